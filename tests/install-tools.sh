@@ -1,6 +1,7 @@
 #!/bin/sh
-# Installs the programs that the tests use, from Debian 12's packages, and moto, which stands in for AWS, from PyPI. Prints
-# what it installs, uses sudo if it is not run as root, and starts none of the packages' services.
+# Installs the programs that the tests use, from Debian 12's packages, and moto, which stands in for AWS, from PyPI; the tests
+# fetch Kafka and other Java programs with Maven. Prints what it installs,
+# uses sudo if it is not run as root, and starts none of the packages' services.
 #
 #   --long                      also installs what only the long tests need (`make test-long`)
 #   POINTSMAN_TEST_INSTALL=no   installs nothing; tests that lack a tool say so and are skipped
@@ -20,6 +21,7 @@ redis-server:redis-server
 redis-sentinel:redis-sentinel
 zookeeper:/usr/share/zookeeper/bin/zkServer.sh
 default-jre-headless:java
+maven:mvn
 nats-server:nats-server
 unbound:unbound
 bind9-dnsutils:dig
@@ -55,13 +57,12 @@ systemd:systemd-analyze
 faketime:faketime
 ca-certificates:update-ca-certificates"
 if [ "${1:-}" = --long ]; then
-    # Cassandra, Elasticsearch, Kafka and OpenSearch come from Maven Central, a local DynamoDB from npm.
+    # A local DynamoDB comes from npm.
     wanted="$wanted
 npm:npm
 chromium:chromium
 debhelper:dh
 debootstrap:debootstrap
-maven:mvn
 default-jdk-headless:javac"
 fi
 

@@ -84,9 +84,9 @@ async fn stays(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Step<Str
 /// Checks until the condition has held often enough in a row.
 async fn look(net: &Net, op: &WaitOp, until: &Until, deadline: Deadline) -> Step<Outcome> {
     let needed = op.consecutive.max(1);
-    let mut in_a_row = 0;
+    let (mut in_a_row, mut last) = (0, String::new());
     loop {
-        let last = match once(net, until, deadline.within(LOOK_TIME_MAX)).await? {
+        last = match once(net, until, deadline.within(LOOK_TIME_MAX)).await? {
             Ok(words) => {
                 in_a_row += 1;
                 if in_a_row >= needed {
@@ -94,6 +94,8 @@ async fn look(net: &Net, op: &WaitOp, until: &Until, deadline: Deadline) -> Step
                 }
                 format!("{words}, {in_a_row} of {needed} times in a row")
             }
+            // A check that the end of the attempt has cut short says less than the one before it.
+            Err(_) if deadline.over() && !last.is_empty() => last,
             Err(words) => {
                 in_a_row = 0;
                 words

@@ -2,27 +2,25 @@
 //! observed only from outside, by its log, its sockets and its commands.
 
 use std::fmt;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use pointsman::base::Timestamp;
 use pointsman::decide::view::Status;
 use pointsman::workflow::ExecutionView;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Program, Scratch, client, until};
+use super::{Program, Scratch, client, find, http, until};
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_pointsman");
 
 /// Longest time that the daemon may take until it serves.
 const START: Duration = Duration::from_secs(20);
-/// Timeout for a request; it takes milliseconds unless the machine is busy.
-const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
 /// The zone file `gtm.example.com.zone` that is written beside every configuration.
 pub const ZONE: &str = "\
@@ -224,11 +222,7 @@ impl Daemon {
     /// body, or `None` without an answer.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
         match &self.http {
-            Some(http) => {
-                let stream = TcpStream::connect_timeout(http, ANSWER_WAIT).ok()?;
-                stream.set_read_timeout(Some(ANSWER_WAIT)).unwrap();
-                exchange(stream, method, path, body)
-            }
+            Some(address) => http::request(&address.to_string(), method, path, "", body),
             None => self.control_request(method, path, body),
         }
     }
@@ -236,8 +230,8 @@ impl Daemon {
     /// The same, always over the control socket, which also accepts orders.
     pub fn control_request(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
         let stream = UnixStream::connect(self.control()).ok()?;
-        stream.set_read_timeout(Some(ANSWER_WAIT)).unwrap();
-        exchange(stream, method, path, body)
+        stream.set_read_timeout(Some(http::ANSWER_WAIT)).unwrap();
+        http::exchange(stream, method, path, "", body)
     }
 
     fn try_get(&self, path: &str) -> Option<(u16, String)> {
@@ -330,16 +324,15 @@ pub fn pointsman(config: &Path, arguments: &[&str]) -> Said {
     binary().arg("--config").arg(config).args(arguments).output().unwrap().into()
 }
 
-/// Sends one request on a connection of its own, so that the answer ends with the connection.
-fn exchange(mut stream: impl Read + Write, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
-    let length = body.len();
-    let head = format!(
-        "{method} {path} HTTP/1.1\r\nhost: pointsman\r\nconnection: close\r\n\
-         content-type: application/json\r\ncontent-length: {length}\r\n\r\n"
-    );
-    stream.write_all((head + body).as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+/// A command that runs a program whose clock shows this time now. `None`: libfaketime is missing; the reason was printed.
+pub fn at_time(program: &Path, time: Timestamp) -> Option<Command> {
+    find("faketime", "faketime", &[])?;
+    let libraries = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
+    let mut libraries = libraries.map(|path| path.join("faketime/libfaketimeMT.so.1"));
+    let library = libraries.find(|path| path.is_file()).expect("the library that comes with faketime");
+    let since = pointsman::io::Clock.now().wall.duration_since(time);
+    let mut command = Command::new(program);
+    command.env_clear().env("PATH", "/usr/bin:/bin").env("LD_PRELOAD", library);
+    command.env("FAKETIME", format!("{:+}s", -since.as_secs())).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+    Some(command)
 }

@@ -73,6 +73,13 @@ impl Kafka {
         format!("{}:{port}", host.address)
     }
 
+    /// A virtual machine for a short life, which an optimising compiler would only make longer.
+    fn jvm(&self) -> Command {
+        let mut command = Command::new(&self.java);
+        command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+        command
+    }
+
     fn java(&self, n: usize, command: &mut Command) -> std::process::Output {
         self.nodes[n].host.run(|| command.output()).unwrap()
     }
@@ -105,7 +112,7 @@ auto.create.topics.enable=false
             self.nodes.len(),
         );
         std::fs::write(self.file(n), text).unwrap();
-        let mut format = Command::new(&self.java);
+        let mut format = self.jvm();
         format.args(["-cp", &self.jars, "kafka.tools.StorageTool", "format", "-t", CLUSTER, "-c"]);
         let formatted = self.java(n, format.arg(self.file(n)));
         assert!(formatted.status.success(), "{}", String::from_utf8_lossy(&formatted.stderr));
@@ -117,8 +124,8 @@ auto.create.topics.enable=false
 
     /// Starts a node, or restarts it with its old data.
     pub fn start_node(&mut self, n: usize) {
-        let mut command = Command::new(&self.java);
-        command.args(["-Xmx384m", "-XX:TieredStopAtLevel=1", "-cp", &self.jars]);
+        let mut command = self.jvm();
+        command.args(["-Xmx384m", "-cp", &self.jars]);
         command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn").arg("kafka.Kafka").arg(self.file(n));
         let log = self.scratch.path().join(format!("n{n}.log"));
         let program = self.nodes[n].host.run(|| Program::start(&mut command, "kafka", &log));
@@ -126,7 +133,7 @@ auto.create.topics.enable=false
     }
 
     fn topics(&self, n: usize, arguments: &[&str]) -> bool {
-        let mut command = Command::new(&self.java);
+        let mut command = self.jvm();
         command.args(["-Xmx128m", "-cp", &self.jars, "org.apache.kafka.tools.TopicCommand"]);
         command.args(["--bootstrap-server", &self.address(n)]);
         self.java(n, command.args(arguments)).status.success()
@@ -134,7 +141,7 @@ auto.create.topics.enable=false
 
     /// Writes a message without key or headers, compressed like this.
     pub fn produce(&self, topic: &str, text: &str, compression: &str) {
-        let mut command = Command::new(&self.java);
+        let mut command = self.jvm();
         command.args(["-Xmx128m", "-cp", &self.jars, "kafka.tools.ConsoleProducer"]);
         command.args(["--bootstrap-server", &self.address(0), "--topic", topic]);
         command.args(["--compression-codec", compression]).stdin(Stdio::piped()).stderr(Stdio::null());

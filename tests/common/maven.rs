@@ -21,6 +21,7 @@ pub fn fetch(pom: &str, into: &Path) -> Option<()> {
     let maven = find("mvn", "maven", &[])?;
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(pom);
     let fetched = Command::new(maven)
+        .env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
         .current_dir(std::env::temp_dir())
         .args(["-q", "-B", "-f", path.to_str().unwrap(), "dependency:copy-dependencies"])
         .arg(format!("-DoutputDirectory={}", into.display()))

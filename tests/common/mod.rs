@@ -10,6 +10,7 @@ pub mod daemon;
 pub mod etcd;
 pub mod fleet;
 pub mod galera;
+pub mod http;
 pub mod kafka;
 pub mod kubernetes;
 pub mod maven;
@@ -176,11 +177,10 @@ impl Drop for Program {
 /// ms at first and then less often, because a check may be expensive.
 pub fn until(what: &str, within: Duration, mut so: impl FnMut() -> bool) {
     let start = now();
-    let mut pause = Duration::from_millis(20);
     while !so() {
-        assert!(now() - start < within, "waited {within:?} for {what}");
-        std::thread::sleep(pause);
-        pause = (pause * 5 / 4).min(Duration::from_millis(100));
+        let waited = now() - start;
+        assert!(waited < within, "waited {within:?} for {what}");
+        std::thread::sleep((waited / 8).clamp(Duration::from_millis(20), Duration::from_millis(250)));
     }
 }
 

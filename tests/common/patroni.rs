@@ -10,7 +10,7 @@ use pointsman::config::{DatabaseTarget, HostPort, PostgresTls};
 
 use super::net::Net;
 use super::scene::System;
-use super::{Program, Scratch, find, until};
+use super::{Program, Scratch, find, http, until};
 
 const USER: &str = "postgres";
 const BINARIES: &str = "/usr/lib/postgresql/15/bin";
@@ -76,7 +76,7 @@ bootstrap:
     loop_wait: 2
     retry_timeout: 4
     postgresql: {{use_pg_rewind: true, parameters: {{max_connections: 40, shared_buffers: 16MB, fsync: \"off\"}}}}
-{follows}  initdb: [{{encoding: UTF8}}, data-checksums]
+{follows}  initdb: [{{encoding: UTF8}}, data-checksums, no-sync, {{wal-segsize: \"1\"}}]
   pg_hba: [host all all 0.0.0.0/0 trust, host replication all 0.0.0.0/0 trust, local all all trust]
 postgresql:
   listen: \"{address}:5432\"
@@ -88,6 +88,7 @@ postgresql:
     superuser: {{username: postgres, password: pg}}
     replication: {{username: repl, password: repl}}
     rewind: {{username: rewind, password: rewind}}
+  basebackup: [no-sync, {{checkpoint: fast}}]
   parameters: {{unix_socket_directories: {own}}}
 ",
             stores = stores.join(", "),
@@ -140,7 +141,7 @@ impl Region {
         region.start_member(1);
         let second = region.addresses[1].clone();
         until("the second server to run", Duration::from_secs(60), || {
-            region.says(&second, "/health") == "200"
+            region.says(&second, "/health") == Some(200)
         });
         Some(region)
     }
@@ -179,16 +180,13 @@ impl Region {
     }
 
     /// The status that a server's Patroni answers with.
-    fn says(&self, address: &str, path: &str) -> String {
-        let mut curl = Command::new("curl");
-        curl.args(["-s", "-m", "2", "-o", "/dev/null", "-w", "%{http_code}"]);
-        let output = curl.arg(format!("http://{address}:8008{path}")).output().unwrap();
-        String::from_utf8_lossy(&output.stdout).into_owned()
+    fn says(&self, address: &str, path: &str) -> Option<u16> {
+        Some(http::request(&format!("{address}:8008"), "GET", path, "", "")?.0)
     }
 
     /// Address of the server that leads the region.
     pub fn leader(&self) -> Option<String> {
-        self.addresses.iter().find(|address| self.says(address, "/leader") == "200").cloned()
+        self.addresses.iter().find(|address| self.says(address, "/leader") == Some(200)).cloned()
     }
 
     pub fn wait_for_leader(&self) -> String {
@@ -202,14 +200,7 @@ impl Region {
     }
 
     pub fn try_sql(&self, sql: &str) -> Result<String, String> {
-        let (leader, user) = (self.wait_for_leader(), "user=postgres dbname=postgres connect_timeout=5");
-        let mut psql = Command::new(Path::new(BINARIES).join("psql"));
-        psql.args(["-X", "-At", "-q", "-v", "ON_ERROR_STOP=1", &format!("host={leader} {user}"), "-c", sql]);
-        let output = psql.output().unwrap();
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-            false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        }
+        super::postgres::query(&format!("host={} user=postgres dbname=postgres", self.wait_for_leader()), sql)
     }
 
     /// Runs a command of `patronictl`, which is given as it would be typed.
@@ -236,10 +227,9 @@ impl Region {
 /// Number of the host whose member calls itself the primary.
 pub fn primary(net: &Net, hosts: usize) -> Option<usize> {
     (0..hosts).find(|host| {
-        let mut curl = net.on(*host, "curl");
-        let output =
-            curl.args(["-s", "-m", "2", &format!("http://{}:8008/patroni", net.address(*host))]).output();
-        let said = String::from_utf8_lossy(&output.unwrap().stdout).into_owned();
+        let place = format!("{}:8008", net.address(*host));
+        let (_, said) =
+            net.host(*host).run(|| http::request(&place, "GET", "/patroni", "", "")).unwrap_or_default();
         said.contains("\"role\": \"master\"") && said.contains("\"state\": \"running\"")
     })
 }

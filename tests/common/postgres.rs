@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use pointsman::base::{Secret, SecretRef};
 use pointsman::config::{DatabaseTarget, HostPort, PostgresTls};
 use rustix::process::Signal;
-use tokio_postgres::NoTls;
+use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use super::net::Host;
 use super::{Program, Scratch, find, now, ports, until, until_async};
@@ -68,6 +68,8 @@ fn make(binaries: &Path) -> Arc<Scratch> {
     let data = scratch.path().join("data");
     let mut initdb = command(&binaries.join("initdb"));
     initdb.arg("-D").arg(&data).args(["-U", "postgres", "-A", "trust", "-N", "--locale=C", "-E", "UTF8"]);
+    // Every server gets a copy of all files, so they are few and small.
+    initdb.arg("--wal-segsize=1");
     run(&mut initdb, &scratch.path().join("initdb.log"));
     std::fs::write(
         data.join("pg_hba.conf"),
@@ -87,13 +89,15 @@ fn make(binaries: &Path) -> Arc<Scratch> {
         binaries: binaries.to_owned(),
         _model: Arc::clone(&scratch),
     };
-    primary.configure(&[]);
+    primary.configure(&["wal_keep_size = 0", "min_wal_size = 2MB"]);
     primary.start();
     primary.sql("CREATE ROLE repl REPLICATION LOGIN");
     primary.sql(ROLES);
     if primary.sql("SELECT current_setting('server_version_num')::int >= 160000") == "t" {
         primary.sql("GRANT app, web, archive TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE");
     }
+    primary.sql("ALTER DATABASE template0 IS_TEMPLATE false");
+    primary.sql("DROP DATABASE template0");
     primary.shut_down();
     scratch
 }
@@ -199,13 +203,7 @@ impl Postgres {
     /// Starts the server and waits until it answers.
     pub fn start(&mut self) {
         self.launch();
-        let (postgres, this) = (self.binaries.join("psql"), &*self);
-        until("PostgreSQL to start", Duration::from_secs(60), || {
-            assert!(this.program.is_some());
-            let mut ask = Command::new(&postgres);
-            ask.args(["-X", "-At", "-c", "SELECT 1", &this.superuser()]).env("PGCONNECT_TIMEOUT", "2");
-            this.host.run(|| ask.output()).is_ok_and(|output| output.status.success())
-        });
+        until("PostgreSQL to start", Duration::from_secs(60), || self.try_sql("SELECT 1").is_ok());
     }
 
     /// A command line that runs the server, for systemd.
@@ -237,20 +235,13 @@ impl Postgres {
         format!("{} user=postgres dbname=postgres", self.place())
     }
 
-    /// Runs SQL as the superuser; returns the last result's lines, with columns separated by `|`.
+    /// Runs SQL as the superuser; returns the lines of all results, with columns separated by `|`.
     pub fn sql(&self, sql: &str) -> String {
         self.try_sql(sql).unwrap_or_else(|why| panic!("{}: {why}", self.name))
     }
 
     pub fn try_sql(&self, sql: &str) -> Result<String, String> {
-        let mut psql = Command::new(self.binaries.join("psql"));
-        psql.args(["-X", "-At", "-q", "-v", "ON_ERROR_STOP=1", &self.superuser(), "-c", sql]);
-        psql.env("PGCONNECT_TIMEOUT", "5");
-        let output = self.host.run(|| psql.output()).unwrap();
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-            false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        }
+        self.host.run(|| query(&self.superuser(), sql))
     }
 
     /// Runs SQL as the superuser, without waiting for it to end.
@@ -516,6 +507,32 @@ impl Pooler {
     }
 }
 
+/// Runs SQL in a session of its own; returns the lines of all results, with columns separated by `|`. Starting `psql`
+/// would cost several times as much as the session.
+pub fn query(login: &str, sql: &str) -> Result<String, String> {
+    let words = |error: tokio_postgres::Error| {
+        error.as_db_error().map_or_else(|| error.to_string(), ToString::to_string)
+    };
+    let session = async {
+        let opened = tokio::time::timeout(Duration::from_secs(5), tokio_postgres::connect(login, NoTls));
+        let (client, connection) = opened.await.map_err(|late| late.to_string())?.map_err(words)?;
+        let connection = tokio::spawn(connection);
+        let messages = client.simple_query(sql).await.map_err(words);
+        drop(client);
+        let _ = connection.await;
+        messages
+    };
+    // The caller's thread may belong to another runtime.
+    let run =
+        || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(session);
+    let messages = std::thread::scope(|scope| scope.spawn(run).join().unwrap())?;
+    let lines = messages.iter().filter_map(|message| {
+        let SimpleQueryMessage::Row(row) = message else { return None };
+        Some((0..row.len()).map(|n| row.get(n).unwrap_or_default()).collect::<Vec<_>>().join("|"))
+    });
+    Ok(lines.collect::<Vec<_>>().join("\n").trim().to_owned())
+}
+
 fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.env("LC_ALL", "C").current_dir("/");
@@ -554,12 +571,6 @@ pub fn give_away(path: &Path) {
 }
 
 fn children(parent: u32) -> Vec<i32> {
-    let processes = std::fs::read_dir("/proc").unwrap().flatten();
-    let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    pids.filter(|pid| {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        let after_name = stat.rsplit(')').next().unwrap_or_default();
-        after_name.split_whitespace().nth(1) == Some(&parent.to_string())
-    })
-    .collect()
+    let listed = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
+    listed.unwrap_or_default().split_whitespace().map(|pid| pid.parse().unwrap()).collect()
 }

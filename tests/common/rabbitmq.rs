@@ -1,13 +1,12 @@
 //! A real RabbitMQ cluster with one node per host of a network.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::net::Net;
-use super::{Program, Scratch, find, now, until};
+use super::{Program, Scratch, find, http, now, until};
 
 pub const MANAGEMENT: u16 = 15672;
 const BIN: &str = "/usr/lib/rabbitmq/bin";
@@ -50,7 +49,6 @@ impl Rabbitmq {
         let server =
             if server.starts_with(BIN) { server } else { PathBuf::from(BIN).join("rabbitmq-server") };
         find("epmd", "erlang-base", &[])?;
-        find("curl", "curl", &[])?;
         let scratch = Scratch::new("rabbitmq");
         let home = scratch.path().join("home");
         std::fs::create_dir_all(&home).unwrap();
@@ -174,12 +172,8 @@ disk_free_limit.absolute = 10MB
 
     /// Sends a request to a node's management API, from the node's own host.
     pub fn api(&self, net: &Net, n: usize, method: &str, path: &str, body: &str) -> String {
-        let url = format!("http://{}:{MANAGEMENT}/api/{path}", net.address(n));
-        let mut curl: Command = net.on(n, "curl");
-        curl.args(["-s", "-m", "10", "-u", "guest:guest", "-X", method, &url]);
-        if !body.is_empty() {
-            curl.args(["-H", "content-type: application/json", "-d", body]);
-        }
-        String::from_utf8_lossy(&curl.output().unwrap().stdout).into_owned()
+        const GUEST: &str = "authorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n";
+        let (place, path) = (format!("{}:{MANAGEMENT}", net.address(n)), format!("/api/{path}"));
+        net.host(n).run(|| http::request(&place, method, &path, GUEST, body)).unwrap_or_default().1
     }
 }

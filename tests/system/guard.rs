@@ -28,7 +28,7 @@ const SITE: usize = 2;
 /// An application that writes whenever it can, and notes the time of each commit.
 fn application(net: &Net, server: &Postgres, notes: &Path) -> Program {
     let host = if server.host.address == net.address(EU) { EU } else { US };
-    let script = "while :; do psql -X -q \"$1\" -c \"INSERT INTO orders (note) VALUES ('x')\" 2>/dev/null \
+    let script = "while :; do /usr/lib/postgresql/15/bin/psql -X -q \"$1\" -c \"INSERT INTO orders (note) VALUES ('x')\" 2>/dev/null \
         && date +%s%N >> \"$2\"; sleep 0.05; done";
     let login = format!("{} user=web dbname=postgres connect_timeout=1", server.place());
     let mut command = net.on(host, "/bin/sh");

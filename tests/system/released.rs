@@ -54,15 +54,7 @@ fn on_the_state(name: &str, which: &str) -> Daemon {
 
 /// A command that runs a program at the samples' time. `None`: libfaketime is missing; the reason was printed.
 fn at_that_time(program: &Path) -> Option<Command> {
-    find("faketime", "faketime", &[])?;
-    let libraries = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
-    let mut libraries = libraries.map(|path| path.join("faketime/libfaketimeMT.so.1"));
-    let library = libraries.find(|path| path.is_file()).expect("the library that comes with faketime");
-    let since = Timestamp::now().duration_since(THEN.parse().unwrap());
-    let mut command = Command::new(program);
-    command.env_clear().env("PATH", "/usr/bin:/bin").env("LD_PRELOAD", library);
-    command.env("FAKETIME", format!("{:+}s", -since.as_secs())).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-    Some(command)
+    crate::common::daemon::at_time(program, THEN.parse().unwrap())
 }
 
 /// Checks everything that the samples' README lists about the state.

@@ -2,13 +2,13 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::base::Timestamp;
 use pointsman::workflow::{Cause, State};
 
-use crate::common::daemon::{Daemon, complete};
+use crate::common::daemon::{BINARY, Daemon, at_time, binary, complete};
 use crate::common::{ports, until};
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -29,7 +29,7 @@ struct Site {
 }
 
 impl Site {
-    fn start(name: &str, starts: &str) -> Self {
+    fn start(name: &str, starts: &str, command: Command) -> Self {
         let regions = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [west, east] = regions.each_ref().map(|region| region.local_addr().unwrap());
         let http = SocketAddr::from(([127, 0, 0, 1], ports::free()));
@@ -58,7 +58,7 @@ workflows:
         let directory = daemon.directory().display().to_string();
         daemon.write("move.yaml", &MOVE.replace("DIRECTORY", &directory));
         daemon.write("token", "hunter2\n");
-        daemon.start();
+        daemon.start_by(command);
         until("both regions to be healthy", PATIENCE, || {
             ["west", "east"].iter().all(|region| daemon.health(region) == "healthy")
         });
@@ -79,7 +79,7 @@ workflows:
 
 #[test]
 fn another_program_starts_a_workflow_with_its_token() {
-    let site = Site::start("start-webhook", "webhook: {token: {file: token}}");
+    let site = Site::start("start-webhook", "webhook: {token: {file: token}}", binary());
     let body = r#"{"from": "west", "reason": "work is announced", "parameters": {"file": "webhook"}}"#;
     for (workflow, token, body, status, why) in [
         ("move", "hunter3", body, "401", "do not belong together"),
@@ -111,18 +111,10 @@ fn another_program_starts_a_workflow_with_its_token() {
 
 #[test]
 fn the_clock_starts_a_drill() {
-    // The first of these minutes may begin before the daemon does.
-    let minute = |more: u64| {
-        let at = pointsman::io::Clock.now().wall + Duration::from_secs(60 * more);
-        Timestamp::strftime(&at, "%H:%M").to_string()
-    };
-    let starts = format!(
-        "schedule: {{from: west, at: [\"{}\", \"{}\"], drill: {{percent: 5, lasts: 2s}}}}",
-        minute(1),
-        minute(2)
-    );
-    let site = Site::start("start-schedule", &starts);
-    until("the drill to have passed", Duration::from_secs(130), || {
+    let Some(soon) = at_time(Path::new(BINARY), "2030-01-07T08:59:50Z".parse().unwrap()) else { return };
+    let starts = "schedule: {from: west, at: [\"09:00\"], drill: {percent: 5, lasts: 2s}}";
+    let site = Site::start("start-schedule", starts, soon);
+    until("the drill to have passed", PATIENCE, || {
         site.daemon.executions().iter().any(|execution| execution.state == State::Succeeded)
     });
     let drill = &site.daemon.executions()[0];

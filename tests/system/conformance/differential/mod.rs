@@ -127,16 +127,25 @@ fn agrees_with_knot_nsd_and_bind() {
         let owners = made.owners(|_| true);
         let cuts = made.owners(|rtype| rtype == "NS").into_iter().filter(|owner| *owner != apex).collect();
         let table = table(&apex, &made.text).unwrap_or_else(|wrong| panic!("{wrong}\n{}", made.text));
-        for asked in (0..QUESTIONS).filter_map(|_| question(&mut rng, made)) {
-            let (ours, whole) = our_answer(&table, &asked);
+        let questions: Vec<Asked> = (0..QUESTIONS).filter_map(|_| question(&mut rng, made)).collect();
+        // All servers at once: on a busy machine each answer waits for its turn on a processor.
+        let answers: Vec<Vec<Vec<u8>>> = std::thread::scope(|scope| {
+            let questions = &questions;
+            let ask =
+                |peer: &Peer| questions.iter().map(|asked| peer.ask(&asked.query, asked.over_tcp)).collect();
+            let asking: Vec<_> = peers.iter().map(|peer| scope.spawn(move || ask(peer))).collect();
+            asking.into_iter().map(|asking| asking.join().unwrap()).collect()
+        });
+        for (nth, asked) in questions.iter().enumerate() {
+            let (ours, whole) = our_answer(&table, asked);
             let (rtype, limit) = (asked.rtype, asked.limit());
-            for peer in &peers {
+            for (peer, answers) in peers.iter().zip(&answers) {
                 compared += 1;
-                let theirs = peer.ask(&asked.query, asked.over_tcp);
+                let theirs = &answers[nth];
                 let octets = theirs.len();
                 let case =
                     Case { apex: &apex, rtype, whole: &whole, limit, octets, owners: &owners, cuts: &cuts };
-                let theirs = Message::read(&theirs)
+                let theirs = Message::read(theirs)
                     .unwrap_or_else(|why| panic!("{:?}: {}: {why}", peer.kind, asked.shown));
                 match compare(peer.kind, &case, &ours, &theirs) {
                     Ok(differences) => met.extend(differences.into_iter().map(|what| (peer.kind, what))),
