@@ -248,9 +248,10 @@ clusters:
       fall: 2
       time_to_truth: 10s        # without a writer for this long counts as lost; default: 10s
       silent_means: unknown     # as with etcd
-      patroni:                  # Patroni runs the servers, as a cluster of its own in each region, and
-                                # promotes; a region may then have several; {}: all as it is by default;
+      patroni:                  # Patroni runs the servers, and promotes; {}: all as it is by default;
                                 # default: no Patroni
+        spans_regions: false    # true: all regions are one Patroni cluster, and the three keys after `patroni`
+                                # do not apply; default: false, a cluster of its own in each region
         port: 8008              # of its REST API, on each server's host; default: 8008
         user: pointsman         # with `password`: who may change its configuration
                                 # (`restapi.authentication`); default: none

@@ -131,7 +131,10 @@ fn report(
     out.push_str(&capacity(setup));
     for (id, cluster) in config.clusters.iter() {
         if let Some(failover) = cluster.kind.failover() {
-            let words = promotion::words(&failover);
+            let words = match cluster.kind.is_spanning_patroni() {
+                true => "a workflow waits until Patroni has replaced it".to_owned(),
+                false => promotion::words(&failover),
+            };
             out.push_str(&format!(
                 "  {}: if the old writer cannot be reached, {words}\n",
                 config.clusters.name(id)

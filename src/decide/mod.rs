@@ -6,6 +6,7 @@
 
 mod aliases;
 mod arming;
+mod candidate;
 mod command;
 mod conclude;
 mod daemon;

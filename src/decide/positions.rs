@@ -65,7 +65,9 @@ impl Positions {
 
     /// Adds the known positions to a plan, which keeps them as they are now.
     pub fn informed(&self, mut plan: Plan) -> Plan {
-        plan.note_writers(|cluster| self.0.get(cluster).map(|known| known.log.clone()));
+        for database in plan.databases_mut() {
+            database.writer_log = self.0.get(&database.cluster).map(|known| Box::new(known.log.clone()));
+        }
         plan
     }
 }

@@ -168,7 +168,7 @@ impl Daemon {
     }
 
     /// The group of a cluster's servers that spans regions; `None` if there is none.
-    fn servers(&self, cluster: ClusterId) -> Option<GroupId> {
+    pub(super) fn servers(&self, cluster: ClusterId) -> Option<GroupId> {
         let config = &self.setup.config;
         config.clusters[cluster].groups.iter().copied().find(|group| config.groups[*group].inside.is_none())
     }

@@ -231,9 +231,11 @@ impl Stage {
                 self.words = format!("done, says {by}");
                 if let Op::Database(database) = &self.plan.op
                     && database.role == DatabaseRole::Writer
+                    && database.spanning_patroni().is_none()
                 {
                     let regions = database.nodes.iter().map(|node| node.region.clone());
                     self.unfenced = regions.filter(|region| *region != database.region).collect();
+                    self.unfenced.dedup();
                 }
                 self.settle(Settled::Vouched, at);
             }

@@ -16,7 +16,6 @@ use super::{
     Target, Text, Until, Workflow, Workloads,
 };
 use crate::base::{ClusterId, Health, RegionId, Timestamp};
-use crate::cluster::WriterLog;
 use crate::config::{
     ClusterKind, Config, DatabaseTarget, Endpoint, HeaderValue, Kubernetes, PostgresTls, Trigger,
     is_workload, parse_url,
@@ -156,13 +155,12 @@ impl Unplannable {
 }
 
 impl Plan {
-    /// Notes the last known log position of each database's writer.
-    pub fn note_writers(&mut self, known: impl Fn(&str) -> Option<WriterLog>) {
-        for stage in &mut self.stages {
-            if let Op::Database(database) = &mut stage.op {
-                database.writer_log = known(&database.cluster).map(Box::new);
-            }
-        }
+    /// The stages that change the role of a database, so that they can be told what is known at admission.
+    pub fn databases_mut(&mut self) -> impl Iterator<Item = &mut DatabaseOp> {
+        self.stages.iter_mut().filter_map(|stage| match stage.op.itself_mut() {
+            Op::Database(database) => Some(database),
+            _ => None,
+        })
     }
 
     /// Every stage, with those that undo others and those that come last.
@@ -508,7 +506,6 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
         let why = format!("cluster `{name}` is {}, whose writer no workflow moves", cluster.kind.word());
         return Err(Unplannable::new(why));
     };
-    let one_in_each = !matches!(&cluster.kind, ClusterKind::Postgres(own) if own.patroni.is_some());
     let mut nodes: Vec<DatabaseNode> = Vec::new();
     for group in cluster.groups.iter().map(|group| &config.groups[*group]) {
         if group.inside.is_some() {
@@ -522,14 +519,6 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
         for member in &group.members {
             let Some(target) = target(&cluster.kind, &member.endpoint) else { continue };
             let region = config.regions.name(member.region).to_string();
-            if one_in_each && nodes.iter().any(|node| node.region == region) {
-                let unplannable =
-                    Unplannable::new(format!("cluster `{name}` has two nodes in region `{region}`"));
-                return Err(unplannable.help(match cluster.kind {
-                    ClusterKind::Mysql(_) => "with one node in each region it is plain which one becomes the writer",
-                    _ => "with one node in each region it is plain which one becomes the writer; if Patroni decides that inside a region, say so with `patroni: {}` in the cluster's options",
-                }));
-            }
             nodes.push(DatabaseNode { region, target });
         }
     }

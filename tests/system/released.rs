@@ -7,14 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::base::Timestamp;
 use pointsman::store::Reader;
 use pointsman::workflow::State;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
 use crate::common::daemon::{BINARY, Daemon, Said};
-use crate::common::{Scratch, find, find_foreign, ports, until};
+use crate::common::{Scratch, find_foreign, ports, until};
 use crate::upgrade::install;
 
 const PATIENCE: Duration = Duration::from_secs(20);

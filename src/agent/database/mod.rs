@@ -47,6 +47,7 @@ mod rights;
 mod risk;
 mod scene;
 mod sessions;
+mod switchover;
 mod takeover;
 mod words;
 mod writer;
@@ -64,7 +65,8 @@ pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
 pub(super) use ready::ready;
 pub(super) use receivers::FirstLooks;
 
-use super::{Guards, not_applied};
+use self::opening::Missing;
+use super::{Guards, Step, not_applied};
 
 /// Time limit of one statement.
 const STATEMENT_TIME_MAX: Duration = Duration::from_secs(10);
@@ -117,6 +119,37 @@ impl Task {
     fn own_nodes(&self) -> impl Iterator<Item = &DatabaseNode> {
         self.op.nodes.iter().filter(|node| node.region == self.op.region)
     }
+
+    /// The nodes that the call may promote: the plan's candidate, or whichever Patroni chooses in the region.
+    fn candidates(&self) -> impl Iterator<Item = &DatabaseNode> {
+        self.own_nodes().filter(|node| self.op.patroni.is_some() || self.op.candidate() == Some(node))
+    }
+
+    /// Those of these nodes that lie in other regions. Only they can be owed a fence, which is put up in a whole region.
+    fn in_other_regions(&self, missing: &[Missing]) -> Vec<Missing> {
+        missing.iter().filter(|missing| missing.spec.region != self.op.region).cloned().collect()
+    }
+
+    /// The outcome if no candidate answers.
+    fn no_candidate(&self, missing: &[Missing]) -> Outcome {
+        match missing.iter().find(|missing| self.candidates().any(|node| *node == missing.spec)) {
+            Some(own) => out_of_reach(&self.op.name_of(&own.spec), &own.failure),
+            None => not_applied(format!("{} has no server that answers", self.op.region), Retry::Backoff),
+        }
+    }
+
+    /// Refuses to take the role from a server of the candidate's own region: records and obligations name regions, and
+    /// could not tell the two apart.
+    fn not_within_region(&self, writer: &DatabaseNode) -> Step<()> {
+        if writer.region != self.op.region {
+            return Ok(());
+        }
+        let writer = self.op.name_of(writer);
+        let why = format!(
+            "{writer} is the writer, and this execution was planned with another server there: cancel it, and run the workflow anew"
+        );
+        Err(not_applied(why, Retry::Never))
+    }
 }
 
 pub(super) async fn perform(
@@ -136,6 +169,9 @@ pub(super) async fn perform(
     }
     if op.mysql.is_some() && call.act == Act::Observe {
         return mysql::observe(&task).await.unwrap_or_else(|outcome| outcome);
+    }
+    if let Some(rest) = op.spanning_patroni() {
+        return switchover::perform(&task, rest).await.unwrap_or_else(|outcome| outcome);
     }
     match (call.act, op.role) {
         (Act::Apply, DatabaseRole::Writer) => writer::apply(&task).await,

@@ -153,6 +153,12 @@ impl Node {
         &self.spec.region
     }
 
+    /// Whether a host and a port are this server's, by the configuration or by its own account.
+    pub(super) fn is_at(&self, place: &(String, u16)) -> bool {
+        let known = &self.spec.target.address;
+        (&known.host, known.port) == (&place.0, place.1) || self.facts.address == *place
+    }
+
     /// Reads the node's facts again.
     pub(super) async fn refresh(&mut self, deadline: Deadline) -> Result<&Facts, SqlFailure> {
         let facts = look(&self.session, &self.spec, deadline).await?;
@@ -182,10 +188,12 @@ async fn log_in(
     Session::open(contact, &task.net, &login).await
 }
 
-/// Opens sessions at all these nodes at once, or at the leaders among them if Patroni runs them. Returns those that
-/// answer, and those that do not.
+/// Opens sessions at all these nodes at once, or at the leaders among them if each region has a Patroni cluster.
+/// Returns those that answer, and those that do not.
 pub(super) async fn open_all(task: &Arc<Task>, specs: Vec<DatabaseNode>) -> (Vec<Node>, Vec<Missing>) {
-    let Some(rest) = &task.op.patroni else { return open_each(task, specs).await };
+    let Some(rest) = task.op.patroni.as_deref().filter(|rest| !rest.spans_regions) else {
+        return open_each(task, specs).await;
+    };
     let Leaders { nodes, missing: leaderless } = patroni::leaders(task, rest, specs).await;
     let (nodes, mut missing) = open_each(task, nodes).await;
     missing.splice(..0, leaderless);

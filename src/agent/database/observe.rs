@@ -27,7 +27,7 @@ pub(super) async fn reader(task: &Arc<Task>) -> Outcome {
 }
 
 async fn observe_writer(task: &Arc<Task>) -> Step<Outcome> {
-    let (mut nodes, missing) = open_all(task, task.own_nodes().cloned().collect()).await;
+    let (mut nodes, missing) = open_all(task, task.candidates().cloned().collect()).await;
     if let Some(first) = missing.first() {
         // Whatever was done there, the next attempt checks again before it acts.
         return Err(out_of_reach(&first.spec.region, &first.failure));
@@ -83,7 +83,7 @@ async fn pause_for(until: Deadline) -> bool {
 }
 
 /// Checks whether everything that belongs to a promotion was done at a node that is out of recovery.
-async fn primary(task: &Task, node: &Node) -> Step<Outcome> {
+pub(super) async fn primary(task: &Task, node: &Node) -> Step<Outcome> {
     let region = node.region();
     let looked = read(task, node).await?;
     let half =

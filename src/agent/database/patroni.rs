@@ -82,7 +82,7 @@ pub(super) async fn has_leader(task: &Arc<Task>, rest: &PatroniRest, region: &st
     missing.is_empty() && nodes.len() == 1 && leads(task, rest, &nodes[0]).await == Ok(true)
 }
 
-async fn leads(task: &Task, rest: &PatroniRest, node: &DatabaseNode) -> Result<bool, Failure> {
+pub(super) async fn leads(task: &Task, rest: &PatroniRest, node: &DatabaseNode) -> Result<bool, Failure> {
     let answer = ask(task, rest, node, Method::GET, "/leader", "").await?;
     Ok(answer.status == StatusCode::OK)
 }
@@ -178,7 +178,7 @@ fn place(rest: &PatroniRest, node: &DatabaseNode) -> HostPort {
     HostPort { host: node.target.address.host.clone(), port: rest.port }
 }
 
-async fn ask(
+pub(super) async fn ask(
     task: &Task,
     rest: &PatroniRest,
     node: &DatabaseNode,

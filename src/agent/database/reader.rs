@@ -46,7 +46,7 @@ async fn run(task: &Arc<Task>, progress: &mut Progress) -> Step<Outcome> {
         let left_behind = newest.is_some_and(|newest| node.facts.timeline < newest);
         if node.facts.in_recovery {
             if own {
-                words.push(reader_already(node));
+                words.push(reader_already(task, node));
             }
         } else if own && moved_on(node) {
             words.push(format!(
@@ -84,10 +84,11 @@ async fn run(task: &Arc<Task>, progress: &mut Progress) -> Step<Outcome> {
     Ok(Outcome::Applied { detail: words.join("; "), outputs, owed: still_owed(task, &nodes, &missing) })
 }
 
-fn reader_already(node: &Node) -> String {
+fn reader_already(task: &Task, node: &Node) -> String {
+    let name = task.op.name_of(&node.spec);
     match node.facts.receiver.is_some() {
-        true => format!("{} is already a reader", node.region()),
-        false => format!("{} is already a reader; it follows nobody at the moment", node.region()),
+        true => format!("{name} is already a reader"),
+        false => format!("{name} is already a reader; it follows nobody at the moment"),
     }
 }
 
@@ -135,6 +136,11 @@ fn still_owed(task: &Task, nodes: &[Node], missing: &[Missing]) -> Option<Box<Ow
             record.stage == Stage::Writer && record.owed.as_deref() == Some(task.op.region.as_str())
         })
     });
-    let next = missing.iter().find(|missing| missing.spec.region != task.op.region)?;
+    // A fence in the writer's region would shut applications out of the writer.
+    let writer =
+        nodes.iter().filter(|node| !node.facts.in_recovery).max_by_key(|node| node.facts.timeline)?;
+    let next = missing
+        .iter()
+        .find(|missing| ![&task.op.region, &writer.spec.region].contains(&&missing.spec.region))?;
     promoted_past.then(|| Box::new(writer::owed(&task.op, &next.spec.region)))
 }

@@ -7,7 +7,7 @@ use super::node::{Missing, Node, open_all};
 use super::record::quoted;
 use super::takeover::paused;
 use super::words::bytes_between;
-use super::{Task, fence, mysql, patroni, proof, written};
+use super::{Task, fence, mysql, patroni, proof, switchover, written};
 use crate::agent::Guards;
 use crate::base::show_span;
 use crate::config::Lag;
@@ -28,7 +28,7 @@ pub(in crate::agent) async fn ready(
 ) -> Vec<Finding> {
     let task = Arc::new(Task::looking("ready", net, op, deadline));
     if op.mysql.is_some() {
-        return mysql::ready(&task).await;
+        return mysql::ready(&task, guards).await;
     }
     let (nodes, missing) = open_all(&task, op.nodes.clone()).await;
     let mut findings: Vec<Finding> = missing.iter().map(away).collect();
@@ -38,12 +38,15 @@ pub(in crate::agent) async fn ready(
         findings.extend(trouble.map(Finding::stops));
         let looked = match node.is_pooled(&task).await {
             Ok(true) => Ok(vec![Finding::stops(node.pooler_words())]),
-            Ok(false) => look(&task, node, writer, nodes.len() + missing.len()).await,
+            Ok(false) => look(&task, node, writer).await,
             Err(error) => Err(error),
         };
         findings.extend(looked.unwrap_or_else(|error| {
             vec![Finding::stops(format!("{} cannot be looked at: {error}", node.region()))]
         }));
+    }
+    if let Some(rest) = op.spanning_patroni() {
+        findings.extend(switchover::ready(&task, rest, &nodes).await);
     }
     if writer.is_none() && missing.is_empty() {
         findings.push(Finding::stops("no server is the writer"));
@@ -55,12 +58,7 @@ pub(super) fn away(missing: &Missing) -> Finding {
     Finding::stops(format!("{} cannot be looked at: {}", missing.spec.region, missing.failure.words))
 }
 
-async fn look(
-    task: &Task,
-    node: &Node,
-    writer: Option<&Node>,
-    members: usize,
-) -> Result<Vec<Finding>, SqlFailure> {
+async fn look(task: &Task, node: &Node, writer: Option<&Node>) -> Result<Vec<Finding>, SqlFailure> {
     let mut findings = rights(task, node, writer).await?;
     let is_writer = writer.is_some_and(|writer| std::ptr::eq(writer, node));
     if is_writer {
@@ -75,11 +73,13 @@ async fn look(
             findings.push(Finding::stops(what));
         }
     } else if node.facts.in_recovery {
-        findings.extend(standby(task, node, writer, members).await?);
+        if task.op.spanning_patroni().is_none() {
+            findings.extend(standby(task, node, writer).await?);
+        }
     } else {
         findings.push(Finding::stops(format!(
             "{} is no standby and not the writer: it must be rewound (pg_rewind) before it can take over",
-            node.region()
+            task.op.name_of(&node.spec)
         )));
     }
     Ok(findings)
@@ -100,13 +100,8 @@ async fn rights(task: &Task, node: &Node, writer: Option<&Node>) -> Result<Vec<F
 }
 
 /// Checks a standby that may have to take over.
-async fn standby(
-    task: &Task,
-    node: &Node,
-    writer: Option<&Node>,
-    members: usize,
-) -> Result<Vec<Finding>, SqlFailure> {
-    let (region, facts) = (node.region(), &node.facts);
+async fn standby(task: &Task, node: &Node, writer: Option<&Node>) -> Result<Vec<Finding>, SqlFailure> {
+    let (region, facts) = (&task.op.name_of(&node.spec), &node.facts);
     let mut findings = Vec::new();
     let set = |name: &str, value: &str| {
         [
@@ -163,8 +158,11 @@ async fn standby(
         let finding = if delay > DELAY_MAX { Finding::stops(what) } else { Finding::advice(what) };
         findings.push(finding.cure(set("recovery_min_apply_delay", "0")));
     }
-    if let Some(words) = written::would_hang(node, task, members).await? {
-        findings.push(Finding::stops(words).cure(set("synchronous_standby_names", "")));
+    if let Some(words) = written::would_hang(node, task).await? {
+        // The others of a region take over only if the first one cannot.
+        let is_first = task.op.nodes.iter().find(|other| other.region == node.region()) == Some(&node.spec);
+        let finding = if is_first { Finding::stops(words) } else { Finding::advice(words) };
+        findings.push(finding.cure(set("synchronous_standby_names", "")));
     }
     if let Some(writer) = writer.filter(|writer| writer.facts.system == facts.system) {
         let behind = bytes_between(received, writer.facts.received);

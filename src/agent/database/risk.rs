@@ -4,7 +4,7 @@
 //! It accepts no more than that: an operator must decide about every other known risk, about all of them at once. An
 //! approval covers only what the question said.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::loss::Loss;
@@ -19,7 +19,7 @@ use crate::agent::Step;
 use crate::agent::guard::Passage;
 use crate::config::{MaximumLag, UnreachableWriter};
 use crate::io::Class;
-use crate::workflow::{Outcome, Retry};
+use crate::workflow::{DatabaseNode, Outcome, Retry, STOPPED_BY_GUARD};
 
 /// The risk that a promotion takes.
 pub(super) struct Risk {
@@ -43,8 +43,8 @@ pub(super) trait Situation {
     fn missing(&self) -> &[Missing];
     /// The fence record of a server that does not answer, if the new writer has replayed it.
     fn fenced_before(&self) -> Option<&Record>;
-    /// The standby that has most of the log, if that is more than the new writer has: its region, and how much more.
-    fn ahead(&self) -> Option<(String, u64)>;
+    /// The standby that has most of the log, if that is more than the new writer has, and how much more.
+    fn ahead(&self) -> Option<(&DatabaseNode, u64)>;
     /// What would be lost; `None` if that is unknown.
     fn loss(&self, task: &Task) -> Option<Loss>;
     /// Looks at every standby again. Returns those that are connected to a server which does not answer, by region.
@@ -73,7 +73,16 @@ pub(super) async fn weigh(task: &Task, scene: &mut Scene) -> Step<Risk> {
 pub(super) async fn of_unseen(task: &Task, scene: &mut impl Situation) -> Step<Risk> {
     never_denied(scene.missing())?;
     let until = before_promotion(task);
-    let guarded = guarded(task, scene.missing()).await;
+    let suspects = task.in_other_regions(scene.missing());
+    if let ([], [Missing { spec, failure }, ..]) = (suspects.as_slice(), scene.missing()) {
+        let why = format!(
+            "{} may be the writer and does not answer ({}), and the role moves only between regions: move it to another region, or take that server out of the configuration if it is gone for good",
+            task.op.name_of(spec),
+            failure.words
+        );
+        return Err(not_applied(why, Retry::Backoff));
+    }
+    let guarded = guarded(task, &suspects).await;
     let mut heard = receivers::listen(task, scene, until).await;
     loop {
         let doubts = Doubts::about(task, scene, &heard, !guarded.is_empty());
@@ -85,7 +94,7 @@ pub(super) async fn of_unseen(task: &Task, scene: &mut impl Situation) -> Step<R
         let approved = approved && (heard == Heard::Nothing || was_told(task, CONNECTED));
         // A guard stops the old writer, whatever its standbys are still waiting for.
         if approved || heard == Heard::Nothing || !guarded.is_empty() {
-            return Ok(Risk { suspects: scene.missing().to_vec(), loss: doubts.loss, approved, guarded });
+            return Ok(Risk { suspects, loss: doubts.loss, approved, guarded });
         }
         heard = receivers::wait(task, scene, until).await.map_err(|(connected, left)| {
             let words: Vec<String> = connected.iter().map(Connected::words).collect();
@@ -99,6 +108,23 @@ pub(super) async fn of_unseen(task: &Task, scene: &mut impl Situation) -> Step<R
 }
 
 impl Risk {
+    /// Adds to the outcome of a promotion what it has lost, and what became of servers that do not answer.
+    pub(super) fn report(&self, task: &Task, detail: &mut String, outputs: &mut BTreeMap<String, String>) {
+        if let Some(loss) = &self.loss {
+            detail.push_str(&format!("; {}", loss.words(&task.op, &task.op.region)));
+            loss.report(&task.op, outputs);
+        }
+        for Missing { spec, failure } in &self.suspects {
+            let (name, why) = (task.op.name_of(spec), &failure.words);
+            if self.guarded.iter().any(|guarded| guarded.region == spec.region) {
+                outputs.insert(STOPPED_BY_GUARD.to_owned(), spec.region.clone());
+                detail.push_str(&format!("; {name} does not answer ({why}), and its guard has stopped it"));
+            } else {
+                detail.push_str(&format!("; {name} could not be fenced: {why}"));
+            }
+        }
+    }
+
     /// The writer answers.
     pub(super) fn none() -> Self {
         Self { suspects: Vec::new(), loss: None, approved: false, guarded: Vec::new() }
@@ -113,7 +139,7 @@ pub(super) struct Doubts {
     lives: bool,
     /// A standby would wait for the old writer for ever.
     never_ends: bool,
-    /// Another standby has more of the log: its region, and how much more.
+    /// Another standby has more of the log: its name, and how much more.
     pub ahead: Option<(String, u64)>,
     /// What would be lost; `None` if that is unknown, or nothing.
     pub loss: Option<Loss>,
@@ -132,13 +158,16 @@ impl Doubts {
         let fenced = scene.fenced_before().is_some();
         let time = if fenced { Duration::MAX } else { task.op.maximum_lag.time };
         let most = MaximumLag { time, ..task.op.maximum_lag };
+        // No guard stops a server in the region that takes over.
+        let all_stopped =
+            guarded && scene.missing().iter().all(|missing| missing.spec.region != task.op.region);
         Self {
-            not_accepted: !guarded && !accepted(task, scene.missing()),
+            not_accepted: !all_stopped && !accepted(task, scene.missing()),
             guarded,
             lives: matches!(heard, Heard::Lives(_)),
             never_ends: !guarded
                 && matches!(heard, Heard::Silence(all) if all.iter().any(|one| one.gives_up_in().is_none())),
-            ahead: scene.ahead(),
+            ahead: scene.ahead().map(|(node, more)| (task.op.name_of(node), more)),
             loses: !whole && loss.map_or(!fenced, |loss| loss.exceeds(most)),
             loss,
         }
@@ -168,6 +197,7 @@ pub(super) fn accepted(task: &Task, suspects: &[Missing]) -> bool {
     let Some(first) = suspects.first() else { return true };
     let away = |missing: &Missing| matches!(missing.failure.class, Class::Refused | Class::Silent);
     task.op.unreachable_writer == UnreachableWriter::Promote
+        && first.spec.region != task.op.region
         && suspects.iter().all(|missing| away(missing) && missing.spec.region == first.spec.region)
 }
 

@@ -12,7 +12,7 @@ use super::words::{Progress, bytes_between, lag, question_primary};
 use super::{Task, not_applied, out_of_reach, patroni, risk, stopped};
 use crate::agent::Step;
 use crate::io::Class;
-use crate::workflow::{Outcome, Retry};
+use crate::workflow::{DatabaseNode, Outcome, Retry};
 
 /// The nodes of a cluster, as they were found.
 pub(super) struct Scene {
@@ -34,13 +34,7 @@ impl Scene {
         {
             return Err(out_of_reach(&own.spec.region, &own.failure));
         }
-        let Some(target) = choose(&nodes, &task.op.region) else {
-            let own = missing.iter().find(|missing| missing.spec.region == task.op.region);
-            return Err(own.map_or_else(
-                || not_applied(format!("{} has no node that answers", task.op.region), Retry::Backoff),
-                |own| out_of_reach(&own.spec.region, &own.failure),
-            ));
-        };
+        let target = choose(&nodes, task).ok_or_else(|| task.no_candidate(&missing))?;
         let mut target = nodes.swap_remove(target);
         for node in std::iter::once(&target).chain(&nodes) {
             not_stale(node.record.as_ref(), node.region(), task)?;
@@ -53,6 +47,10 @@ impl Scene {
         let (standbys, primaries) = nodes.into_iter().partition::<Vec<_>, _>(|node| node.facts.in_recovery);
         let scene = Self { target, primaries, standbys, missing };
         scene.no_split()?;
+        for writer in scene.primaries.iter().filter(|node| node.facts.timeline == scene.target.facts.timeline)
+        {
+            task.not_within_region(&writer.spec)?;
+        }
         Ok(scene)
     }
 
@@ -70,6 +68,16 @@ impl Scene {
             "{regions} are primaries on the same timeline {timeline}: a split brain, which only a person can judge"
         );
         Err(not_applied(why, Retry::Never))
+    }
+
+    /// Standbys that get their log neither from the target nor from another standby, and so will not follow the target.
+    pub(super) fn left_over(&self) -> impl Iterator<Item = &Node> {
+        self.standbys.iter().filter(|standby| {
+            let sender = standby.facts.receiver.as_ref().and_then(|receiver| receiver.sender.as_ref());
+            !sender.is_some_and(|sender| {
+                self.standbys.iter().chain([&self.target]).any(|node| node.is_at(sender))
+            })
+        })
     }
 
     /// Whether the target can be promoted, as far as that can be checked in advance.
@@ -127,11 +135,11 @@ impl Situation for Scene {
         fenced_before(self.target.record.as_ref(), &self.missing)
     }
 
-    fn ahead(&self) -> Option<(String, u64)> {
+    fn ahead(&self) -> Option<(&DatabaseNode, u64)> {
         let received = self.target.facts.received;
         let ahead = self.standbys.iter().filter(|node| node.facts.received > received);
         let ahead = ahead.max_by_key(|node| node.facts.received)?;
-        Some((ahead.region().to_owned(), bytes_between(received, ahead.facts.received)))
+        Some((&ahead.spec, bytes_between(received, ahead.facts.received)))
     }
 
     fn loss(&self, task: &Task) -> Option<Loss> {
@@ -144,13 +152,7 @@ impl Situation for Scene {
             let _ = node.refresh(task.statement()).await;
         }
         let nodes = || self.standbys.iter().chain(&self.primaries).chain([&self.target]);
-        let answers = |(host, port): &(String, u16)| {
-            nodes().any(|node| {
-                let known = &node.spec.target.address;
-                (&known.host, known.port) == (host, *port)
-                    || (&node.facts.address.0, node.facts.address.1) == (host, *port)
-            })
-        };
+        let answers = |sender: &(String, u16)| nodes().any(|node| node.is_at(sender));
         let standbys = nodes().filter(|node| node.facts.in_recovery);
         let connected = standbys.filter_map(|node| {
             let receiver = node.facts.receiver.as_ref()?;
@@ -192,9 +194,9 @@ fn one_history(target: &Node, others: &[Node]) -> Step<()> {
     Ok(())
 }
 
-/// The region's node: the one that is the writer already, else the one with most of the log.
-fn choose(nodes: &[Node], region: &str) -> Option<usize> {
-    let own = nodes.iter().enumerate().filter(|(_, node)| node.region() == region);
+/// Of the candidates the one that is the writer already, else the one with most of the log.
+fn choose(nodes: &[Node], task: &Task) -> Option<usize> {
+    let own = nodes.iter().enumerate().filter(|(_, node)| task.candidates().any(|spec| *spec == node.spec));
     own.max_by_key(|(n, node)| {
         let facts = &node.facts;
         (!facts.in_recovery, facts.timeline, facts.received, std::cmp::Reverse(*n))

@@ -35,14 +35,14 @@ pub(super) fn question(task: &Task, scene: &impl Situation, heard: &Heard, doubt
     let (new, suspects) = (scene.new_region(), scene.missing());
     let mut words = Vec::new();
     for Missing { spec, failure } in suspects {
-        words.push(format!("{} cannot be reached to be fenced: {}.", spec.region, failure.words));
+        words.push(format!("{} cannot be reached to be fenced: {}.", task.op.name_of(spec), failure.words));
     }
     match heard {
         Heard::Nothing => {}
         Heard::Lives(connected) => words.push(connected.words()),
         Heard::Silence(connected) => words.extend(connected.iter().map(Connected::words)),
     }
-    if let [first, ..] = suspects {
+    if let [first, ..] = task.in_other_regions(suspects).as_slice() {
         words.push(match scene.fenced_before() {
             Some(record) => format!(
                 "{} was fenced at {}, and {new} has replayed that fence: unless somebody has let its applications in again since, nothing can be written there and nothing is lost.",
@@ -62,6 +62,10 @@ pub(super) fn question(task: &Task, scene: &impl Situation, heard: &Heard, doubt
         words.push(
             "Nodes in more than one region cannot be reached: this site itself may be cut off.".to_owned(),
         );
+    }
+    for own in suspects.iter().filter(|suspect| suspect.spec.region == new) {
+        let name = task.op.name_of(&own.spec);
+        words.push(format!("{name} will never be fenced: make sure that it is a standby, or stays down."));
     }
     words.push(scene.standing());
     if let Some((ahead, more)) = &doubts.ahead {
@@ -101,7 +105,9 @@ pub(super) fn question_primary(
     let region = &task.op.region;
     let mut words: Vec<String> = missing
         .iter()
-        .map(|Missing { spec, failure }| format!("{} cannot be asked: {}.", spec.region, failure.words))
+        .map(|Missing { spec, failure }| {
+            format!("{} cannot be asked: {}.", task.op.name_of(spec), failure.words)
+        })
         .collect();
     words.push(format!("{region} {what}."));
     if let Some(record) = record.filter(|record| record.stage != Stage::Writer) {
@@ -112,7 +118,7 @@ pub(super) fn question_primary(
     }
     words.push(format!(
         "If {} was made the writer since, {region} was left behind: what is written there then is lost, and what was written elsewhere is missing.",
-        missing[0].spec.region
+        task.op.name_of(&missing[0].spec)
     ));
     words.push(format!("Take {region} for the writer of `{}`?", task.op.cluster));
     words.join(" ")

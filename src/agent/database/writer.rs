@@ -18,7 +18,7 @@ use super::{Task, mysql, not_applied, patroni, stopped, written};
 use crate::agent::{Step, unknown};
 use crate::base::Timestamp;
 use crate::io::{Clock, show};
-use crate::workflow::{DatabaseOp, DatabaseRole, Op, Outcome, Owed, Retry, STOPPED_BY_GUARD};
+use crate::workflow::{DatabaseOp, DatabaseRole, Op, Outcome, Owed, Retry};
 
 /// How long a standby may take to catch up with a live writer before the writer is fenced.
 pub(super) const CATCH_UP_MAX: Duration = Duration::from_secs(30);
@@ -116,7 +116,6 @@ pub(super) fn before_promotion(task: &Task) -> crate::io::Deadline {
 /// of catching up is a second without a writer.
 async fn catch_up(task: &Task, scene: &mut Scene, writer: &str, position: PgLsn) -> Step<()> {
     let until = task.deadline.within(CATCH_UP_MAX.min(task.call.timeout / PROMOTION_SHARE));
-    let members = task.op.nodes.len();
     let target = &mut scene.target;
     replay(target, task, position, until).await?;
     while target.facts.receiver.is_none() {
@@ -128,7 +127,7 @@ async fn catch_up(task: &Task, scene: &mut Scene, writer: &str, position: PgLsn)
         let refreshed = target.refresh(task.statement()).await.map(|_| ());
         refreshed.map_err(|error| stopped(&format!("cannot look at {region}"), &error))?;
     }
-    match written::would_hang(target, task, members).await {
+    match written::would_hang(target, task).await {
         Ok(None) => Ok(()),
         Ok(Some(why)) => Err(not_applied(why, Retry::Backoff)),
         Err(error) => Err(stopped(&format!("cannot look at {}", target.region()), &error)),
@@ -187,12 +186,12 @@ async fn already(task: &Arc<Task>, progress: &mut Progress, scene: &Scene) -> St
     progress.promoted = true;
     let ours = scene.target.record.as_ref().filter(|record| record.key == task.call.idempotency_key());
     let fences = fence_all(task, progress, &scene.primaries).await?;
-    let owed = owed_to(&scene.missing);
+    let suspects = task.in_other_regions(&scene.missing);
+    let owed = owed_to(&suspects);
     let taken = take_over(&scene.target, task, owed.as_deref(), Notes::default()).await?;
     let words = if ours.is_some() { "was promoted by an earlier attempt" } else { "was the writer already" };
     let loss = ours.and_then(|record| record.notes.loss);
-    let risk =
-        Risk { suspects: scene.missing.clone(), loss, approved: task.call.approved, guarded: Vec::new() };
+    let risk = Risk { suspects, loss, approved: task.call.approved, guarded: Vec::new() };
     Ok(done(task, scene, &fences, &taken, None, &risk, words))
 }
 
@@ -232,20 +231,14 @@ fn done(
         ));
         outputs.insert("seconds_without_writer".to_owned(), format!("{seconds:.3}"));
     }
-    if let Some(loss) = &risk.loss {
-        detail.push_str(&format!("; {}", loss.words(&task.op, &task.op.region)));
-        loss.report(&task.op, &mut outputs);
-    }
-    for suspect in suspects {
-        let (region, why) = (&suspect.spec.region, &suspect.failure.words);
-        let guarded = risk.guarded.iter().any(|guarded| guarded.region == *region);
-        if guarded {
-            outputs.insert(STOPPED_BY_GUARD.to_owned(), region.clone());
+    risk.report(task, &mut detail, &mut outputs);
+    if task.op.patroni.is_none() && task.op.nodes.len() > 2 {
+        let writer = &scene.target.spec.target.address;
+        detail.push_str(&format!("; the writer is {writer}"));
+        for standby in scene.left_over() {
+            let name = task.op.name_of(&standby.spec);
+            detail.push_str(&format!("; {name} follows it once its primary_conninfo names that server"));
         }
-        detail.push_str(&match guarded {
-            true => format!("; {region} does not answer ({why}), and its guard has stopped it"),
-            false => format!("; {region} could not be fenced: {why}"),
-        });
     }
     let owed = suspects.first().map(|suspect| Box::new(owed(&task.op, &suspect.spec.region)));
     Outcome::Applied { detail, outputs, owed }

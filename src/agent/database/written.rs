@@ -4,6 +4,7 @@
 //! `synchronous_standby_names` a commit waits for a standby, and after a promotion there may be none. So a promotion is
 //! complete only once a commit was acknowledged, and one that hangs is reported at once, with the fix.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Task;
@@ -125,21 +126,19 @@ pub(super) async fn write(node: &Node, task: &Task, session: &Session) -> Result
     written.map(drop)
 }
 
-/// Why commits of applications would hang if a standby were promoted now; `None` if they would not. `members` is the
-/// size of the cluster, this node included: with more than two, another node may follow it.
-pub(super) async fn would_hang(
-    node: &Node,
-    task: &Task,
-    members: usize,
-) -> Result<Option<String>, SqlFailure> {
+/// Why commits of applications would hang if a standby were promoted now; `None` if they would not.
+pub(super) async fn would_hang(node: &Node, task: &Task) -> Result<Option<String>, SqlFailure> {
     let settings = Settings::of(node, task).await?;
     let followed = node.session.row("SELECT EXISTS (SELECT FROM pg_stat_replication)", &[], task.statement());
-    if members > 2 || !settings.wait() || followed.await?.get(0) {
+    // A standby may come to follow it: Patroni sees to that, and one in a third region may name several hosts.
+    let regions: BTreeSet<&str> = task.op.nodes.iter().map(|node| node.region.as_str()).collect();
+    let may_be_followed = regions.len() > 2 || (task.op.patroni.is_some() && task.op.nodes.len() > 2);
+    if may_be_followed || !settings.wait() || followed.await?.get(0) {
         return Ok(None);
     }
     Ok(Some(format!(
         "once {region} is the writer its commits wait for ever: synchronous_standby_names is '{}' there, and nobody follows {region}; on {region}, before it takes over: ALTER SYSTEM SET synchronous_standby_names = ''; SELECT pg_reload_conf();",
         settings.standbys.replace('\'', "''"),
-        region = node.region()
+        region = task.op.name_of(&node.spec)
     )))
 }

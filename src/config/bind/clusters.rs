@@ -134,6 +134,15 @@ impl Binder<'_> {
         own: spec::Postgres,
         place: SourceSpan,
     ) {
+        let spans = own.patroni.as_ref().and_then(|rest| rest.spans_regions.as_ref());
+        let sets_risks = own.unreachable_writer != Default::default()
+            || own.maximum_lag_on_failover.is_some()
+            || own.maximum_lag_time_on_failover.is_some();
+        if let Some(spans) = spans.filter(|spans| spans.value && sets_risks) {
+            self.mistakes
+                .error(&spans.place, "in a cluster that spans regions Patroni alone replaces a lost writer")
+                .help("leave out `unreachable_writer` and the `maximum_lag_…` keys; set `maximum_lag_on_failover` by `patronictl edit-config`");
+        }
         let options = PostgresOptions {
             password: own.password.map(|secret| self.secret(secret)),
             ca: own.ca.map(|path| self.path(&path)),
@@ -170,7 +179,8 @@ impl Binder<'_> {
         };
         let tls = rest.tls.is_some();
         let Access { ca, identity, .. } = self.access(rest.tls);
-        PatroniRest { port: rest.port.unwrap_or(PATRONI_PORT), tls, ca, identity, login }
+        let spans_regions = rest.spans_regions.is_some_and(|spans| spans.value);
+        PatroniRest { port: rest.port.unwrap_or(PATRONI_PORT), tls, ca, identity, login, spans_regions }
     }
 
     /// What a promotion may lose without asking. A bare number is one of bytes, as Patroni has it, or of transactions.

@@ -190,6 +190,7 @@ pub struct Postgres {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct PatroniRest {
+    pub spans_regions: Option<Placed<bool>>,
     pub port: Option<u16>,
     pub user: Option<Placed<String>>,
     pub password: Option<Placed<SecretRef>>,

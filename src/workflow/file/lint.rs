@@ -33,7 +33,7 @@ pub(super) fn lint(
 ) {
     roles(workflow, config, mistakes);
     moves(workflow, use_, config, mistakes);
-    order(workflow, hints, mistakes);
+    order(workflow, hints, config, mistakes);
     sorted(stages, mistakes);
     undone(workflow, mistakes);
     for (stage, hints) in workflow.stages.iter().chain(&workflow.finally).zip(hints) {
@@ -291,7 +291,7 @@ fn consistent(workflow: &Workflow, plan: &Plan, mistakes: &mut Mistakes) {
     }
 }
 
-fn order(workflow: &Workflow, hints: &[Hints], mistakes: &mut Mistakes) {
+fn order(workflow: &Workflow, hints: &[Hints], config: &Config, mistakes: &mut Mistakes) {
     let database = |stage: &Stage| match &stage.spec {
         Spec::Database { cluster, role, region } => Some((*cluster, *role, *region)),
         _ => None,
@@ -299,6 +299,15 @@ fn order(workflow: &Workflow, hints: &[Hints], mistakes: &mut Mistakes) {
     for (position, stage) in workflow.stages.iter().enumerate() {
         let ancestors = workflow.ancestors(position);
         if let Some((cluster, DatabaseRole::Reader, _)) = database(stage)
+            && config.clusters[cluster].kind.is_spanning_patroni()
+        {
+            let promotes = |at: &usize| matches!(database(&workflow.stages[*at]), Some((of, DatabaseRole::Writer, _)) if of == cluster);
+            if !ancestors.iter().any(promotes) {
+                mistakes
+                    .error(&stage.place, "Patroni demotes its leader only when another server takes over")
+                    .help(format!("let `{}` come after a stage with `role: writer`", stage.name));
+            }
+        } else if let Some((cluster, DatabaseRole::Reader, _)) = database(stage)
             && !hints[position].written.needs
             && let Some(promote) = workflow.stages[..position]
                 .iter()

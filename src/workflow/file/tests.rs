@@ -50,8 +50,9 @@ clusters:
   split:
     postgres:
       inside: {region-a: ["host=c user=pointsman"], region-b: ["host=d user=pointsman"]}
-  crowded:
+  spanning:
     postgres:
+      patroni: {spans_regions: true}
       across: {region-a: ["host=e user=pointsman", "host=f user=pointsman"], region-b: ["host=g user=pointsman"]}
   lonely:
     postgres:
@@ -399,7 +400,7 @@ fn every_message_has_its_place_and_its_cure() {
         (one("{agent: database, spec: {cluster: petstore-region-a, role: writer, region: region-b}}"), Error, "`cluster` stands for region `region-a`, and `region` says `region-b`", ""),
         (one("{agent: database, spec: {cluster: region-eu, role: writer}}"), Error, "alias `region-eu` stands for no cluster", "give it a `cluster`"),
         (one("{agent: database, spec: {cluster: split, role: writer}}"), Error, "cluster `split` has a primary of its own in each region", "`across`"),
-        (one("{agent: database, spec: {cluster: crowded, role: writer}}"), Error, "cluster `crowded` has two nodes in region `region-a`", "one node in each region"),
+        (one("{agent: database, spec: {cluster: spanning, role: reader}}"), Error, "Patroni demotes its leader only when", "after a stage with `role: writer`"),
         (one("{agent: database, spec: {cluster: lonely, role: writer}}"), Error, "cluster `lonely` has no node in region `region-a`", ""),
         (one("{agent: database, on_failure: continue, spec: {cluster: petstore, role: writer}}"), Error, "`it` makes the writer; the rest cannot go on without it", "on_failure: pause"),
         ("version: 1\nstages:\n  b: {agent: database, spec: {cluster: petstore, role: writer}}\n  a: {agent: database, spec: {cluster: petstore, role: writer, region: region-b}}\n".into(), Error, "`b` and `a` both make a writer of `petstore`", "one writer"),

@@ -17,7 +17,7 @@ pub struct DatabaseOp {
     pub role: DatabaseRole,
     /// The region whose node is meant.
     pub region: String,
-    /// Every node of the cluster. Where Patroni runs them, a region may have several.
+    /// Every node of the cluster. Of several in a region the first one is promoted, unless Patroni runs them.
     pub nodes: Vec<DatabaseNode>,
     /// Password of the database role that the agent logs in as.
     pub password: Option<SecretRef>,
@@ -45,6 +45,24 @@ pub struct DatabaseOp {
 }
 
 impl DatabaseOp {
+    /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves could promote two.
+    pub fn candidate(&self) -> Option<&DatabaseNode> {
+        self.nodes.iter().find(|node| node.region == self.region)
+    }
+
+    /// What to call a server: its region, with its address if the region has several.
+    pub fn name_of(&self, node: &DatabaseNode) -> String {
+        match self.nodes.iter().filter(|other| other.region == node.region).count() {
+            0 | 1 => node.region.clone(),
+            _ => format!("{} ({})", node.region, node.target.address),
+        }
+    }
+
+    /// How to reach Patroni, if it runs the servers of all regions as one cluster.
+    pub fn spanning_patroni(&self) -> Option<&PatroniRest> {
+        self.patroni.as_deref().filter(|rest| rest.spans_regions)
+    }
+
     /// The unit in which the servers count their log.
     pub fn unit(&self) -> LagUnit {
         if self.mysql.is_some() { LagUnit::Entries } else { LagUnit::Bytes }

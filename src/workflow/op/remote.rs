@@ -25,6 +25,13 @@ impl Op {
             op => op,
         }
     }
+
+    pub(in crate::workflow) fn itself_mut(&mut self) -> &mut Self {
+        match self {
+            Self::Remote(remote) => remote.op.itself_mut(),
+            op => op,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -14,9 +14,16 @@ pub(super) fn follows(node: &Node, writer: &Node) -> bool {
     node.state.source.as_ref().is_some_and(|source| source.id == writer.state.id && source.runs())
 }
 
+/// Whether [`follow`] has yet to change a server.
+pub(super) fn is_to_follow(node: &Node, task: &Task, writer: &Node) -> bool {
+    task.op.mysql.as_ref().is_some_and(|op| op.replication.is_some())
+        && !follows(node, writer)
+        && writer.state.executed.lacks(&node.state.executed) == 0
+}
+
 /// Makes a server replicate from the writer; returns what was done, or what there is to do, for operators.
 pub(super) async fn follow(node: &mut Node, task: &Task, writer: &Node) -> String {
-    let (region, new) = (node.region().to_owned(), writer.region());
+    let (region, new) = (task.op.name_of(&node.spec), task.op.name_of(&writer.spec));
     let errant = writer.state.executed.lacks(&node.state.executed);
     if errant > 0 {
         return format!(

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::changes::cannot_look;
+use super::follow::is_to_follow;
 use super::node::Node;
 use crate::agent::database::node::pause;
 use crate::agent::database::observe::fence_words;
-use crate::agent::database::opening::open_each;
+use crate::agent::database::opening::{Opened, open_each};
 use crate::agent::database::record::{Record, Stage};
-use crate::agent::database::writer::owed;
+use crate::agent::database::writer::{LAST_TRY, owed};
 use crate::agent::database::{Task, not_applied, out_of_reach};
 use crate::agent::{Step, applied, unknown};
 use crate::io::mysql::ServerRole;
-use crate::workflow::{DatabaseRole, Outcome, Retry};
+use crate::workflow::{DatabaseNode, DatabaseRole, Outcome, Retry};
 
 /// What an attempt had asked for just before it died shows within this time.
 const SETTLES_WITHIN: Duration = Duration::from_secs(2);
@@ -22,13 +23,48 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(2);
 const RESERVE: Duration = Duration::from_millis(500);
 
 pub(in crate::agent::database) async fn observe(task: &Arc<Task>) -> Step<Outcome> {
-    let (mut nodes, missing) = open_each::<Node>(task, task.own_nodes().cloned().collect()).await;
+    let meant: Vec<DatabaseNode> = match task.op.role {
+        DatabaseRole::Writer => task.candidates().cloned().collect(),
+        _ => task.own_nodes().cloned().collect(),
+    };
+    let (mut nodes, missing) = open_each::<Node>(task, meant).await;
     if let Some(first) = missing.first() {
         return Err(out_of_reach(&first.spec.region, &first.failure));
     }
-    let Some(node) = nodes.first_mut() else {
-        return Err(not_applied(format!("{} has no server", task.op.region), Retry::Backoff));
-    };
+    let mut outcome = not_applied(format!("{} has no server", task.op.region), Retry::Backoff);
+    for node in &mut nodes {
+        outcome = has_role(task, node).await?;
+        if !matches!(outcome, Outcome::Applied { .. }) {
+            return Ok(outcome);
+        }
+    }
+    all_follow(task).await?;
+    Ok(outcome)
+}
+
+/// The last step of both roles: servers that can follow the writer do. Servers that are slow to answer are left out,
+/// because clients wait meanwhile.
+async fn all_follow(task: &Task) -> Step<()> {
+    let mut nodes = Vec::new();
+    for spec in &task.op.nodes {
+        nodes.extend(Node::try_open(task, spec, LAST_TRY).await.ok());
+    }
+    let Some(writer) = nodes.iter().position(|node| node.role() == ServerRole::Writer) else { return Ok(()) };
+    let mut writer = nodes.swap_remove(writer);
+    // After the others, so that they have nothing newer.
+    writer.refresh(task).await.map(drop).map_err(|error| cannot_look(writer.region(), &error))?;
+    nodes.retain(|node| task.op.role == DatabaseRole::Writer || node.region() == task.op.region);
+    match nodes.iter().find(|node| is_to_follow(node, task, &writer)) {
+        None => Ok(()),
+        Some(node) => {
+            let why = format!("{} does not follow {} yet", task.op.name_of(&node.spec), writer.region());
+            Err(not_applied(why, Retry::Backoff))
+        }
+    }
+}
+
+/// Checks whether a server has the role that the call was to give it.
+async fn has_role(task: &Task, node: &mut Node) -> Step<Outcome> {
     let region = node.region().to_owned();
     let (settled, until) = (task.deadline.within(SETTLES_WITHIN), task.deadline.less(RESERVE));
     loop {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::node::{Node, log_in};
 use super::scene::{replication_fault, same_server};
 use super::settings::{Settings, starts_read_only};
+use crate::agent::Guards;
 use crate::agent::database::Task;
 use crate::agent::database::opening::open_each;
 use crate::agent::database::ready::{RECEIVER_TIMEOUT_ADVISED, away};
@@ -22,7 +23,7 @@ const DELAY_MAX: u64 = 10;
 /// Time limit of the login that is to prove writes.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-pub(in crate::agent::database) async fn look(task: &Arc<Task>) -> Vec<Finding> {
+pub(in crate::agent::database) async fn look(task: &Arc<Task>, guards: &Guards) -> Vec<Finding> {
     // Replicas first: what they have by then the writer had, too.
     let (mut nodes, missing) = open_each::<Node>(task, task.op.nodes.clone()).await;
     let mut findings: Vec<Finding> = missing.iter().map(away).collect();
@@ -46,6 +47,9 @@ pub(in crate::agent::database) async fn look(task: &Arc<Task>) -> Vec<Finding> {
     };
     let mut executed = None;
     for node in nodes.iter_mut().rev() {
+        let trouble =
+            guards.trouble(&task.op.cluster, node.region(), node.role() == ServerRole::Writer).await;
+        findings.extend(trouble.map(Finding::stops));
         let looked = look_at(task, node, writer.as_ref(), executed.as_ref()).await;
         findings.extend(looked.unwrap_or_else(|error| {
             vec![Finding::stops(format!("{} cannot be looked at: {error}", node.region()))]
@@ -64,7 +68,7 @@ async fn look_at(
     writer: Option<&(String, Statement)>,
     executed: Option<&GtidSet>,
 ) -> Result<Vec<Finding>, MysqlFailure> {
-    let region = node.region().to_owned();
+    let region = task.op.name_of(&node.spec);
     let here = place(node);
     let say = |sql: String| Statement { sql, ..here.clone() };
     let mut findings = Vec::new();
@@ -112,7 +116,7 @@ async fn look_at(
 
 /// Checks a replica that may have to take over.
 fn replica(task: &Task, node: &Node, settings: &Settings, executed: Option<&GtidSet>) -> Vec<Finding> {
-    let (region, mut findings) = (node.region(), Vec::new());
+    let (region, mut findings) = (task.op.name_of(&node.spec), Vec::new());
     let say = |sql: String| Statement { sql, ..place(node) };
     let Some(source) = &node.state.source else { return findings };
     if let Some(trouble) = source.trouble() {

@@ -13,10 +13,10 @@ use crate::agent::database::record::{Record, Stage, not_stale};
 use crate::agent::database::risk::{self, Situation};
 use crate::agent::database::scene::{fenced_before, fenced_by_another, never_denied};
 use crate::agent::database::words::{Progress, amount, question_primary};
-use crate::agent::database::{Task, not_applied, out_of_reach};
+use crate::agent::database::{Task, not_applied};
 use crate::config::LagUnit;
 use crate::io::mysql::{MysqlFailure, Product, ServerRole};
-use crate::workflow::{Outcome, Retry};
+use crate::workflow::{DatabaseNode, Outcome, Retry};
 
 /// The servers of a cluster, as they were found.
 pub(super) struct Scene {
@@ -39,13 +39,8 @@ impl Scene {
                 progress.since = Some(record.since);
             }
         }
-        let Some(target) = nodes.iter().position(|node| node.region() == task.op.region) else {
-            let own = missing.iter().find(|missing| missing.spec.region == task.op.region);
-            return Err(own.map_or_else(
-                || not_applied(format!("{} has no server that answers", task.op.region), Retry::Backoff),
-                |own| out_of_reach(&own.spec.region, &own.failure),
-            ));
-        };
+        let target = nodes.iter().position(|node| task.op.candidate() == Some(&node.spec));
+        let target = target.ok_or_else(|| task.no_candidate(&missing))?;
         let mut target = nodes.swap_remove(target);
         for node in &nodes {
             not_stale(node.record.as_ref(), node.region(), task)?;
@@ -240,11 +235,11 @@ impl Situation for Scene {
         fenced_before(self.target.record.as_ref(), &self.missing)
     }
 
-    fn ahead(&self) -> Option<(String, u64)> {
+    fn ahead(&self) -> Option<(&DatabaseNode, u64)> {
         let own = &self.target.state.received;
         let each = self.replicas.iter().map(|node| (node, own.lacks(&node.state.received)));
         let (ahead, more) = each.max_by_key(|(_, more)| *more).filter(|(_, more)| *more > 0)?;
-        Some((ahead.region().to_owned(), more))
+        Some((&ahead.spec, more))
     }
 
     fn loss(&self, task: &Task) -> Option<Loss> {

@@ -52,6 +52,9 @@ pub(in crate::agent::database) async fn make_writer(
 
 /// Takes the writer role from the server that has it, and gives it to the target.
 async fn take(task: &Arc<Task>, progress: &mut Progress, scene: &mut Scene) -> Step<Outcome> {
+    if let Some(writer) = scene.current() {
+        task.not_within_region(&scene.writers[writer].spec)?;
+    }
     scene.may_be_promoted(task).await?;
     for node in &mut scene.writers {
         node.may_act(task).await?;
@@ -171,13 +174,13 @@ async fn already(task: &Arc<Task>, progress: &mut Progress, scene: &mut Scene) -
     let ours = scene.target.record.clone().filter(|record| record.key == task.call.idempotency_key());
     scene.target.may_act(task).await?;
     let mut fences = fence_all(task, progress, scene, None).await?;
-    let owed_to = scene.missing.first().map(|missing| missing.spec.region.clone());
+    let suspects = task.in_other_regions(&scene.missing);
+    let owed_to = suspects.first().map(|missing| missing.spec.region.clone());
     let words = prove(&mut scene.target, task, owed_to.as_deref()).await?;
     let followers = have_followed(task, scene, &mut fences).await?;
     let how = if ours.is_some() { "was promoted by an earlier attempt" } else { "was the writer already" };
     let loss = ours.and_then(|record| record.notes.loss);
-    let risk =
-        Risk { suspects: scene.missing.clone(), loss, approved: task.call.approved, guarded: Vec::new() };
+    let risk = Risk { suspects, loss, approved: task.call.approved, guarded: Vec::new() };
     Ok(Done { how, words, without_writer: None, followers }.outcome(task, scene, &fences, &risk))
 }
 
@@ -260,14 +263,7 @@ impl Done {
             detail.push_str(&format!("; applications were without a writer for {}", show(span)));
             outputs.insert("seconds_without_writer".to_owned(), format!("{:.3}", span.as_secs_f64()));
         }
-        if let Some(loss) = &risk.loss {
-            detail.push_str(&format!("; {}", loss.words(&task.op, region)));
-            loss.report(&task.op, &mut outputs);
-        }
-        for suspect in &risk.suspects {
-            let (away, why) = (&suspect.spec.region, &suspect.failure.words);
-            detail.push_str(&format!("; {away} could not be fenced: {why}"));
-        }
+        risk.report(task, &mut detail, &mut outputs);
         let owed = risk.suspects.first().map(|suspect| Box::new(owed(&task.op, &suspect.spec.region)));
         Outcome::Applied { detail, outputs, owed }
     }

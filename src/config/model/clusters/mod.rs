@@ -142,6 +142,11 @@ impl ClusterKind {
         Some(Failover { unreachable_writer, maximum_lag, unit: self.lag()?, receiver_timeout })
     }
 
+    /// Whether it is PostgreSQL under one Patroni cluster over all regions, which replaces a lost writer by itself.
+    pub fn is_spanning_patroni(&self) -> bool {
+        matches!(self, Self::Postgres(own) if own.patroni.as_ref().is_some_and(|rest| rest.spans_regions))
+    }
+
     /// What the parts of a sharded system are called, and how many of them may be lost.
     pub fn parts(&self) -> Option<(&'static str, LostMax)> {
         self.profile().parts

@@ -39,6 +39,9 @@ pub struct PatroniRest {
     pub identity: Option<(PathBuf, PathBuf)>,
     /// The user that may change Patroni's configuration, and the password.
     pub login: Option<(String, SecretRef)>,
+    /// The servers of all regions are one cluster; otherwise each region has a cluster of its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spans_regions: bool,
 }
 
 /// How much of an old writer's log a promotion may give up without asking an operator: both bounds hold.
