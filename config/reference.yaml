@@ -988,7 +988,7 @@ agents:
       tls: {ca: tls/etcd-ca.pem}               # as for clusters
       username: pointsman-agents               # default: none; with a password only
       password: {file: secrets/etcd-agents}
-    carries: [capacity, exec, http, notify, update, wait]      # stages of these kinds go to it without a
+    carries: [capacity, database, exec, http, notify, update, wait]  # such stages go to it without a
                                 # `runs_on`; any agent may have this, one for each kind; default: none
 
 # Names that workflow files use for things named otherwise here; one of the three at least.

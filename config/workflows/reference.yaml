@@ -86,7 +86,7 @@ stages:
     agent: exec
     needs: []
     runs_on: "in-${deactivate}" # the agent on another machine that carries it out, one of the configuration's
-                                # `agents`; not for approval, database and dial; default: the daemon itself
+                                # `agents`; not for approval and dial; default: the daemon itself
     when:                       # the stage is skipped unless all of this holds; default: always needed. Of a
                                 # list, one is enough
       from: [eu-west]           # the region that is left

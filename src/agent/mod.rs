@@ -7,6 +7,7 @@
 mod bus;
 mod capacity;
 mod database;
+mod dispatch;
 mod exec;
 mod guard;
 mod http;
@@ -18,14 +19,13 @@ mod update;
 mod wait;
 mod web;
 
-pub use bus::{Taker, Tried, try_agents};
+pub use bus::{Restart, Taker, Tried, try_agents};
 pub use guard::{Guard, Guards, forget};
 pub use remote::{Order, Worker};
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::config::Reached;
 use crate::io::{Clock, Net};
 use crate::workflow::{Call, DatabaseOp, Memory, Op, Outcome, Provider, Retry};
 
@@ -69,12 +69,7 @@ impl Agents {
             Op::Exec(op) => exec::perform(call, op, deadline).await,
             Op::Http(op) => http::perform(&self.net, call, op, deadline).await,
             Op::Notify(op) => notify::perform(&self.net, call, op, deadline).await,
-            Op::Remote(op) => match &op.reached {
-                Reached::Http { url, token } => {
-                    remote::perform(&self.net, call, op, remote::Place { url, token }, deadline).await
-                }
-                Reached::Bus { bus } => bus::perform(&self.net, call, op, bus, deadline).await,
-            },
+            Op::Remote(op) => self.dispatch(call, op, deadline).await,
             Op::Update(op) => update::perform(&self.net, call, op, deadline).await,
             Op::Wait(op) => wait::perform(&self.net, call, op, deadline).await,
             Op::Database(op) => {

@@ -12,8 +12,8 @@ use reqwest::Url;
 use rustls::pki_types::ServerName;
 
 use super::web::{text, url};
-use super::{Agents, Step, database, not_applied, remote, scale, update};
-use crate::config::{HostPort, Reached};
+use super::{Agents, Step, database, not_applied, scale, update};
+use crate::config::HostPort;
 use crate::io::{Clock, Close, Contact, Deadline, Net, TrustFiles};
 use crate::workflow::{Finding, NotifyOp, Op, Outcome, Provider, Receiver, Retry, Text};
 
@@ -40,14 +40,7 @@ impl Agents {
                 answers(net, "the target", &url, op.headers.values(), deadline).await
             }
             Op::Exec(op) => runs(op.argv.first().map_or("", String::as_str), op.env.values(), deadline).await,
-            Op::Remote(op) => {
-                return match &op.reached {
-                    Reached::Http { url, token } => {
-                        remote::ready(net, op, remote::Place { url, token }, deadline).await
-                    }
-                    Reached::Bus { bus } => super::bus::ready(net, op, bus, deadline).await,
-                };
-            }
+            Op::Remote(op) => return self.remote_ready(op, deadline).await,
             Op::Update(op) => update::ready(net, op, deadline).await,
             // A wait's condition need not hold yet, and a dial changes only the daemon's own table.
             Op::Approval(_) | Op::Dial(_) | Op::Wait(_) => Ok(()),

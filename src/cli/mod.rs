@@ -1,6 +1,7 @@
 //! The command line: subcommands, what they print, and their exit codes.
 
 mod agent;
+mod agent_test;
 mod args;
 mod check;
 mod client;

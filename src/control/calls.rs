@@ -66,7 +66,7 @@ impl Calls {
     /// Cancels waiting stages, which change nothing, of executions that are ending.
     pub(super) fn call_off(&mut self, is_ending: impl Fn(&ExecutionId) -> bool) {
         for UnderWay { call, goes_on, .. } in self.under_way.values_mut() {
-            if matches!(call.op, Op::Wait(_)) && is_ending(&call.execution) {
+            if matches!(call.op.itself(), Op::Wait(_)) && is_ending(&call.execution) {
                 *goes_on = None;
             }
         }

@@ -348,13 +348,13 @@ impl Daemon {
 
     /// Takes in how a call to an agent has ended.
     pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> Heard {
-        if let (Op::Database(op), Outcome::Applied { .. }) = (&call.op, &outcome)
+        if let (Op::Database(op), Outcome::Applied { .. }) = (call.op.itself(), &outcome)
             && op.role == DatabaseRole::Writer
         {
             self.promoted.push((op.cluster.clone(), op.region.clone()));
         }
         self.engine_moved = true;
-        if matches!((&outcome, &call.op), (Outcome::Stale { .. }, Op::Database(_))) {
+        if matches!((&outcome, call.op.itself()), (Outcome::Stale { .. }, Op::Database(_))) {
             self.doubt_fences();
         }
         self.engine.outcome(call, outcome)

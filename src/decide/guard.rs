@@ -48,7 +48,7 @@ impl<'a> Stages<'a> {
     /// The region whose server the plan makes the writer of a cluster; `None` if it promotes none.
     fn promoted(&self, cluster: &str) -> Option<&str> {
         let done = self.plan.stages.iter().filter(|stage| !self.skipped.contains(&stage.name));
-        let mut promoted = done.filter_map(|stage| match &stage.op {
+        let mut promoted = done.filter_map(|stage| match stage.op.itself() {
             Op::Database(op) if op.role == DatabaseRole::Writer && op.cluster == cluster => Some(&*op.region),
             _ => None,
         });

@@ -35,7 +35,7 @@ impl Plan {
             ops.into_iter().any(|op| matches!(op, Op::Capacity(op) if op.region == region))
         };
         let each = self.stages.iter().enumerate().filter_map(|(position, stage)| {
-            let (what, harms) = match &stage.op {
+            let (what, harms) = match stage.op.itself() {
                 Op::Database(op) if op.role == DatabaseRole::Writer && op.region == from => {
                     (format!("makes {from} the writer of `{}`, and {from} is left", op.cluster), true)
                 }

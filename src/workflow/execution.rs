@@ -469,12 +469,12 @@ impl Execution {
 }
 
 fn changes_role(stage: &Stage) -> bool {
-    matches!(stage.plan.op, Op::Database(_))
+    stage.plan.op.database().is_some()
 }
 
 /// The obligation to fence a region's node of the database that `op` moves.
 fn fence(op: &Op, region: &str) -> Option<Owed> {
-    let Op::Database(database) = op else { return None };
+    let database = op.database()?;
     let what = format!(
         "`{}` in {region} must become a reader (an operator has vouched for the promotion in {})",
         database.cluster, database.region

@@ -63,7 +63,7 @@ pub struct Shut {
 impl Shut {
     /// What an outcome says about applications that are shut out, whether the attempt succeeded or not.
     pub(super) fn told(outcome: &Outcome, op: &Op, words: &str, at: Timestamp) -> Option<Self> {
-        let Op::Database(database) = op else { return None };
+        let database = op.database()?;
         if let Outcome::Applied { outputs, .. } = outcome {
             let fenced = database.role == DatabaseRole::Reader && has_fenced(outputs);
             let region = Some(database.region.clone());
@@ -123,7 +123,7 @@ impl Execution {
         for (position, stage) in self.main().enumerate() {
             let done = matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
             let done = stage.ended.filter(|_| done && !self.was_undone(position));
-            match &stage.plan.op {
+            match stage.plan.op.itself() {
                 Op::Database(op) => {
                     let what = Moved::Database(op.cluster.clone());
                     let known = moves.iter().position(|known| known.what == what);

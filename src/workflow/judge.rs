@@ -78,7 +78,7 @@ fn by_hand(observable: bool, idempotent: bool) -> Recovery {
 
 /// Whether a stage may be deferred as an obligation when its target cannot be reached.
 pub(super) fn deferrable(op: &Op) -> bool {
-    matches!(op, Op::Database(database) if database.role == DatabaseRole::Reader)
+    op.database().is_some_and(|database| database.role == DatabaseRole::Reader)
 }
 
 /// The circumstances of an outcome.
@@ -141,7 +141,7 @@ fn again(case: &Case<'_>, reason: &str, asked: Duration, rng: &mut fastrand::Rng
 fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
     let patience = DEFER_AFTER.min(case.elapsed.saturating_add(case.left)).saturating_sub(case.elapsed);
     if patience.is_zero() {
-        let Op::Database(database) = case.op else {
+        let Some(database) = case.op.database() else {
             return again(case, reason, Duration::ZERO, rng);
         };
         let tried = show_span(case.elapsed);
@@ -149,7 +149,9 @@ fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
             "`{}` in {} must become a reader (not reached in {tried}: {reason})",
             database.cluster, database.region
         );
-        return Then::Defer(Box::new(Owed { region: database.region.clone(), what, op: case.op.clone() }));
+        // The daemon meets obligations itself: the server may be back before the agent beside it is.
+        let op = case.op.itself().clone();
+        return Then::Defer(Box::new(Owed { region: database.region.clone(), what, op }));
     }
     Then::Again { after: case.retry.wait(case.tries, rng).min(patience) }
 }

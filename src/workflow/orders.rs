@@ -212,7 +212,7 @@ impl Stage {
                 self.approved = (self.approved && !anew) || what == Word::Approve;
                 // For a database, "not applied" does not prove that nothing changed: a fence may
                 // stand without a promotion.
-                self.touched &= what != Word::NotApplied || matches!(self.plan.op, Op::Database(_));
+                self.touched &= what != Word::NotApplied || self.plan.op.database().is_some();
                 // The stage gets all its attempts and its whole timeout again.
                 (self.tries, self.looks, self.clock) = (0, 0, None);
                 self.phase = Phase::Backoff { until: now };
@@ -229,7 +229,7 @@ impl Stage {
             (Word::Applied, _) => {
                 self.touched = true;
                 self.words = format!("done, says {by}");
-                if let Op::Database(database) = &self.plan.op
+                if let Some(database) = self.plan.op.database()
                     && database.role == DatabaseRole::Writer
                     && database.spanning_patroni().is_none()
                 {

@@ -12,7 +12,7 @@
 use super::condition::End;
 use super::execution::{Ending, Execution};
 use super::stage::{Phase, Settled, Stage};
-use super::{Op, Plan, PlannedStage};
+use super::{Plan, PlannedStage};
 use crate::base::Timestamp;
 
 /// The part of an execution that a stage belongs to.
@@ -145,7 +145,7 @@ impl Execution {
 
     /// The stage that may have moved the writer of a database, so that nothing can be undone any more.
     pub fn past_return(&self) -> Option<&Stage> {
-        self.main().find(|stage| matches!(stage.plan.op, Op::Database(_)) && stage.may_have_moved_a_writer())
+        self.main().find(|stage| stage.plan.op.database().is_some() && stage.may_have_moved_a_writer())
     }
 
     /// Whether what a stage has done was undone.

@@ -184,16 +184,13 @@ impl Plan {
 
     /// The clusters whose roles it changes.
     pub fn clusters(&self) -> impl Iterator<Item = &str> {
-        self.stages.iter().filter_map(|stage| match &stage.op {
-            Op::Database(database) => Some(database.cluster.as_str()),
-            _ => None,
-        })
+        self.stages.iter().filter_map(|stage| Some(stage.op.database()?.cluster.as_str()))
     }
 
     /// The regions that it uses: the one moved to, and those that get a writer or traffic.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         let by_stage = self.stages.iter().flat_map(|stage| -> Vec<&str> {
-            match &stage.op {
+            match stage.op.itself() {
                 Op::Database(database) if database.role == DatabaseRole::Writer => vec![&database.region],
                 Op::Dial(dial) => dial
                     .shares

@@ -176,7 +176,7 @@ impl Execution {
 
     /// The stage that promotes a node of a database, and the region of that node.
     pub fn promotion(&self, cluster: &str) -> Option<(&Stage, &str)> {
-        self.stages.iter().find_map(|stage| match &stage.plan.op {
+        self.stages.iter().find_map(|stage| match stage.plan.op.itself() {
             Op::Database(op) if op.cluster == cluster && op.role == DatabaseRole::Writer => {
                 Some((stage, op.region.as_str()))
             }
@@ -187,7 +187,8 @@ impl Execution {
     /// An old writer that has answered again since this stage asked what to do without it: a description with the time,
     /// and since when this process has observed it.
     fn answers_again(&self, stage: &Stage, seen: &Seen) -> Option<(String, Mono)> {
-        let (Op::Database(op), Phase::Asking { .. } | Phase::Declined) = (&stage.plan.op, &stage.phase)
+        let (Op::Database(op), Phase::Asking { .. } | Phase::Declined) =
+            (stage.plan.op.itself(), &stage.phase)
         else {
             return None;
         };
@@ -212,13 +213,15 @@ impl Execution {
 
     /// While the execution is ending: a promotion with an unknown outcome has turned out not to have happened.
     fn not_done(&self, seen: &Seen, now: Mono) -> Option<Relief> {
-        self.stages.iter().enumerate().find_map(|(position, stage)| match (&stage.plan.op, &stage.phase) {
-            (Op::Database(database), Phase::Unresolved { .. }) => {
-                let region = self.still_writes(database, seen, now)?;
-                let why = format!("applications still write to `{}` in {region}", database.cluster);
-                Some(Relief::NotDone(position, why))
+        self.stages.iter().enumerate().find_map(|(position, stage)| {
+            match (stage.plan.op.itself(), &stage.phase) {
+                (Op::Database(database), Phase::Unresolved { .. }) => {
+                    let region = self.still_writes(database, seen, now)?;
+                    let why = format!("applications still write to `{}` in {region}", database.cluster);
+                    Some(Relief::NotDone(position, why))
+                }
+                _ => None,
             }
-            _ => None,
         })
     }
 }

@@ -389,7 +389,7 @@ impl Stage {
             self.outputs.clone_from(outputs);
             self.left_unfenced = owed.as_ref().map(|owed| owed.region.clone());
         }
-        self.touched = match (&answer.outcome, &self.plan.op) {
+        self.touched = match (&answer.outcome, self.plan.op.itself()) {
             // A node that already was a reader has not changed, unless it was fenced.
             (Outcome::Applied { outputs, .. }, Op::Database(op)) if op.role == DatabaseRole::Reader => {
                 self.touched || has_fenced(outputs)

@@ -11,11 +11,11 @@ use super::keys::Keys;
 use super::semaphore::{Kept, Opened, Request, Seen};
 use super::topic::Topic;
 use crate::agent::remote::Order;
-use crate::agent::{not_applied, unknown};
+use crate::agent::unknown;
 use crate::base::{Timestamp, Token};
 use crate::config::Bus;
 use crate::io::{Clock, Deadline, Net};
-use crate::workflow::{Act, Call, Finding, Outcome, RemoteOp, Retry};
+use crate::workflow::{Act, Call, Outcome, RemoteOp};
 
 /// Time that is left to close a request which nobody has answered.
 const CLOSE_MAX: Duration = Duration::from_millis(500);
@@ -205,24 +205,9 @@ impl Asking<'_> {
             (_, Some(why)) => self.unbegun(&why),
             (Act::Apply, None) => {
                 let topic = &self.bus.kafka.topic;
-                not_applied(format!("no agent has taken it from topic `{topic}` in time"), Retry::Backoff)
+                self.unbegun(&format!("no agent has taken it from topic `{topic}` in time"))
             }
             (Act::Observe, None) => unknown("no agent has looked in time"),
         }
     }
-}
-
-/// What is in the way of calls: agents do not say what they would find, but that they are there.
-pub(in crate::agent) async fn ready(net: &Net, op: &RemoteOp, bus: &Bus, deadline: Deadline) -> Vec<Finding> {
-    let found = deadline.bound(async {
-        Topic::connect(net, &bus.kafka).await?;
-        Keys::connect(&bus.etcd).await?.agents(&bus.kafka.topic).await.map_err(|why| format!("etcd: {why}"))
-    });
-    let why = match found.await {
-        Ok(Ok(1..)) => return Vec::new(),
-        Ok(Ok(0)) => format!("none takes calls from topic `{}`", bus.kafka.topic),
-        Ok(Err(why)) => why,
-        Err(late) => late.to_string(),
-    };
-    vec![Finding::stops(format!("agent `{}`: {why}", op.agent))]
 }

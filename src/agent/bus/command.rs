@@ -93,9 +93,9 @@ fn resource(order: &Order) -> String {
         Op::Http(http) => &http.url,
         Op::Notify(notify) => &notify.channel,
         Op::Update(update) => &update.zone,
-        Op::Approval(_) | Op::Bootstrap(_) | Op::Database(_) | Op::Dial(_) | Op::Remote(_) | Op::Wait(_) => {
-            &order.stage
-        }
+        Op::Bootstrap(bootstrap) => &bootstrap.cluster,
+        Op::Database(database) => &database.cluster,
+        Op::Approval(_) | Op::Dial(_) | Op::Remote(_) | Op::Wait(_) => &order.stage,
     };
     format!("{}/{what}", op.agent())
 }

@@ -5,9 +5,9 @@
 //!                              started   the last call that was begun          agent
 //!                              lock      an agent is at work (its lease)       agent
 //!                              result    what came of it                       agent
-//! PREFIX agents/TOPIC/NAME               an agent is there (its lease)         agent
 //! ```
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -89,7 +89,13 @@ impl Keys {
 
     /// Waits until something of a call may have changed since it was `seen`.
     pub async fn changed(&self, call: &str, seen: &Seen) -> Result<(), String> {
-        let (_watch, mut changes) = self.client.watch(&self.call(call), seen.revision + 1).await?;
+        self.changed_in(&format!("calls/{call}/"), seen.revision).await
+    }
+
+    /// Waits until something in a folder below the prefix may have changed since a revision.
+    pub async fn changed_in(&self, folder: &str, revision: i64) -> Result<(), String> {
+        let place = format!("{}{folder}", self.options.prefix);
+        let (_watch, mut changes) = self.client.watch(&place, revision + 1).await?;
         let change = async {
             while let Ok(Some(change)) = changes.message().await {
                 if !change.events.is_empty() {
@@ -189,17 +195,24 @@ impl Keys {
         let _ = self.client.revoke(lease.id).await;
     }
 
-    /// Says that an agent takes calls from a topic.
-    pub async fn register(&self, topic: &str, name: &str, lease: &Lease) -> Result<(), String> {
-        let key = format!("{}agents/{topic}/{name}", self.options.prefix).into();
-        let put = Operation::Put(Put { key, value: b"{}".to_vec(), lease: lease.id });
+    /// Writes a key below the prefix, for as long as a lease lasts.
+    pub async fn publish(&self, key: &str, value: &impl Serialize, lease: i64) -> Result<(), String> {
+        let value = serde_json::to_vec(value).expect("texts, numbers and lists always serialise");
+        let put = Operation::Put(Put { key: format!("{}{key}", self.options.prefix).into(), value, lease });
         self.transact(Vec::new(), vec![put]).await.map(drop)
     }
 
-    /// How many agents take calls from a topic.
-    pub async fn agents(&self, topic: &str) -> Result<usize, String> {
-        let place = below(&format!("{}agents/{topic}/", self.options.prefix));
-        self.client.all(place).await.map(|found| found.pairs.len())
+    /// The readable values in a folder below the prefix, by name, and the revision at which they were read.
+    pub async fn list<T: DeserializeOwned>(
+        &self,
+        folder: &str,
+    ) -> Result<(BTreeMap<String, T>, i64), String> {
+        let place = format!("{}{folder}", self.options.prefix);
+        let found = self.client.all(below(&place)).await?;
+        let values = found.pairs.iter().filter_map(|pair| {
+            Some((pair.texts()?.0.strip_prefix(&place)?.to_owned(), kept(pair).ok()?.value))
+        });
+        Ok((values.collect(), found.header.map_or(0, |header| header.revision)))
     }
 }
 

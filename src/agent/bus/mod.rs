@@ -9,11 +9,13 @@
 mod client;
 mod command;
 mod keys;
+mod readiness;
 mod semaphore;
 mod taker;
 mod topic;
 mod trial;
 
-pub(super) use client::{perform, ready};
+pub(super) use client::perform;
+pub(super) use readiness::ready;
 pub use taker::Taker;
-pub use trial::{Tried, try_agents};
+pub use trial::{Restart, Tried, try_agents};

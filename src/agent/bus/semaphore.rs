@@ -129,17 +129,14 @@ impl Seen {
         if let Some(applied) = self.applied() {
             return Ok(Opened::Answer(applied.clone()));
         }
-        let Some(started) = self.started() else {
+        if self.started.is_none() {
             return Ok(match act {
                 Act::Apply => Opened::Send,
                 Act::Observe => Opened::Answer(not_applied("no agent has begun it, and none will")),
             });
-        };
+        }
         Ok(match (act, self.became()) {
-            (Act::Apply, _) if self.locked => Opened::Answer(unknown(format!(
-                "agent {} is still at work on an earlier call",
-                started.agent
-            ))),
+            (Act::Apply, _) if self.locked => Opened::Wait,
             (Act::Apply, _) => Opened::Send,
             (Act::Observe, Some(outcome)) if !matches!(outcome, Outcome::Unknown { .. }) => {
                 Opened::Answer(not_applied(outcome.words().1))
@@ -293,7 +290,7 @@ mod tests {
             (asked(7), ["stale", "stale"]),
             // Call 5 has come to nobody. From now on it comes too late.
             (asked(5), ["send", "not_applied"]),
-            (asked(5).begun(OTHER, true), ["unknown", "wait"]),
+            (asked(5).begun(OTHER, true), ["wait", "wait"]),
             (asked(5).begun(OTHER, false), ["send", "send"]),
             (asked(5).begun(OTHER, false).ended(5, applied()), ["applied", "applied"]),
             (asked(5).begun(OTHER, false).ended(5, failed()), ["send", "not_applied"]),

@@ -17,6 +17,7 @@ use tracing::{debug, info, warn};
 
 use super::command::Command;
 use super::keys::{Keys, Lease};
+use super::readiness;
 use super::semaphore::{Asked, Concluded, Seen, Started, Turn};
 use super::topic::{Found, From, Reader, Topic};
 use crate::agent::remote::{Order, Worker};
@@ -76,6 +77,7 @@ impl Taker {
     pub async fn run(self: Arc<Self>) {
         tokio::select! {
             () = self.register() => {}
+            () = self.tell_readiness() => {}
             () = Arc::clone(&self).look_after() => {}
         }
     }
@@ -87,7 +89,7 @@ impl Taker {
             let registered = async {
                 let keys = Keys::connect(&self.bus.etcd).await?;
                 let lease = keys.lease().await?;
-                keys.register(&self.bus.kafka.topic, &self.name, &lease).await?;
+                readiness::register(&keys, &self.bus.kafka.topic, &self.name, &lease).await?;
                 Ok::<_, String>(lease)
             };
             match registered.await {
@@ -100,6 +102,16 @@ impl Taker {
                     tokio::time::sleep(AGAIN).await;
                 }
             }
+        }
+    }
+
+    /// Tells daemons that ask whether this agent could act.
+    async fn tell_readiness(&self) {
+        let mut keys = self.keys().await;
+        loop {
+            // `register` logs it if etcd fails.
+            let _ = readiness::answer(&keys, &self.bus.kafka.topic, &self.name, &self.worker).await;
+            self.mend(&mut keys).await;
         }
     }
 

@@ -19,6 +19,9 @@ const TOKEN: Token = Token { epoch: 1, index: 5 };
 /// What was expected of the agents, and what they did instead.
 pub type Tried = Vec<(&'static str, Result<(), String>)>;
 
+/// Kills the agents that are tested, and starts them again.
+pub type Restart<'a> = &'a dyn Fn() -> Result<(), String>;
+
 struct Trial {
     keys: Keys,
     topic: Topic,
@@ -31,7 +34,7 @@ struct Trial {
 ///
 /// # Errors
 /// Kafka or etcd cannot be reached, or no agent takes a call.
-pub async fn try_agents(bus: &Bus, op: Op) -> Result<Tried, String> {
+pub async fn try_agents(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tried, String> {
     let run = format!("{:x}", Clock.now().wall.as_nanosecond());
     let execution = ExecutionId(format!("agent-test-1-{run}"));
     let (keys, topic) = (Keys::connect(&bus.etcd).await?, Topic::connect(&Net::new(), &bus.kafka).await?);
@@ -86,6 +89,15 @@ pub async fn try_agents(bus: &Bus, op: Op) -> Result<Tried, String> {
     let silent = || Err("it does not answer".to_owned());
     tried.push(("goes on after a message that nobody can read", next.as_ref().map_or_else(silent, applied)));
     tried.push(("looks what became of another agent's call", looked.map_or_else(silent, |_| Ok(()))));
+    if let Some(restart) = restart {
+        restart()?;
+        trial.send(&first).await?;
+        trial.ask("restarted", &trial.message("restarted", Act::Apply), |_| {}).await?;
+        let restarted = trial.answered("restarted").await?;
+        tried
+            .push(("takes calls again after it was killed", restarted.as_ref().map_or_else(silent, applied)));
+        tried.push(("repeats nothing after it was killed", trial.unchanged("once", &once).await?));
+    }
     Ok(tried)
 }
 

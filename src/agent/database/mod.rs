@@ -64,6 +64,7 @@ use crate::workflow::{Act, Call, DatabaseNode, DatabaseOp, DatabaseRole, Executi
 pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
 pub(super) use ready::ready;
 pub(super) use receivers::FirstLooks;
+pub(super) use writer::owed;
 
 use self::opening::Missing;
 use super::{Guards, Step, not_applied};

@@ -254,7 +254,7 @@ fn without_writer(fences: &[Fence], record: Option<&Record>, promoted_at: Option
 }
 
 /// The obligation to fence an old writer.
-pub(super) fn owed(op: &DatabaseOp, region: &str) -> Owed {
+pub(in crate::agent) fn owed(op: &DatabaseOp, region: &str) -> Owed {
     Owed {
         region: region.to_owned(),
         what: format!(

@@ -84,7 +84,12 @@ const BARRED: &str = "barred";
 
 /// What all keys about the guards of a cluster in a region begin with.
 fn below(prefix: &str, cluster: &str, region: &str) -> String {
-    format!("{prefix}guards/{cluster}/{region}/")
+    format!("{}{region}/", of_cluster(prefix, cluster))
+}
+
+/// The same for all regions.
+fn of_cluster(prefix: &str, cluster: &str) -> String {
+    format!("{prefix}guards/{cluster}/")
 }
 
 fn put(key: String, value: String, lease: i64) -> Operation {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::{BARRED, CLOCK_RATE, MARGIN, Stored, all, below, delete, put};
+use super::{BARRED, CLOCK_RATE, MARGIN, Stored, all, below, delete, of_cluster, put};
 use crate::agent::{Step, not_applied};
 use crate::base::show_span;
 use crate::config::EtcdStore;
@@ -37,6 +37,13 @@ impl Guards {
     /// Guards that use the store of the sites.
     pub fn at(store: EtcdStore, joined: Arc<AtomicU64>) -> Self {
         Self(Some(Arc::new(Shared { store, joined })))
+    }
+
+    /// Whether etcd has anything about guards of a cluster.
+    pub(in crate::agent) async fn exist(&self, cluster: &str) -> Result<bool, String> {
+        let Some(shared) = &self.0 else { return Ok(false) };
+        let keys = beginning_with(&of_cluster(&shared.store.prefix, cluster));
+        Ok(!Client::connect(&shared.store).await?.all(keys).await?.pairs.is_empty())
     }
 
     /// Whether each server of a region has a guard. `servers`: how many there are.

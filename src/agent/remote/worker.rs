@@ -43,14 +43,15 @@ impl Worker {
 
     /// Carries out a call, or tells what became of it. It goes on if the caller is gone.
     pub async fn take(self: &Arc<Self>, order: Order) -> Outcome {
-        let call = order.call();
+        let mut call = order.call();
         let key = call.idempotency_key();
+        self.wait_for_earlier(&mut call).await;
         let mut under_way = self.under_way.lock().await;
         under_way.retain(|_, outcome| outcome.borrow().is_none());
         let now = Clock.now().wall;
         let (known, next) = match self.next(&call, under_way.contains_key(&key), now) {
             Ok(next) => next,
-            Err(why) => return forgetful(&why),
+            Err(why) => return forgetful(&why, call.act),
         };
         let mut outcome = match next {
             Next::Answer(outcome) if call.act == Act::Apply => return outcome,
@@ -59,7 +60,7 @@ impl Worker {
                 let state = known.map_or(State::NeverCame, |entry| entry.state);
                 return match self.ledger.write(&Entry { key, token: call.token, state }) {
                     Ok(()) => outcome,
-                    Err(why) => forgetful(&why),
+                    Err(why) => forgetful(&why, call.act),
                 };
             }
             Next::Join => match under_way.get(&key) {
@@ -72,13 +73,13 @@ impl Worker {
                     _ => State::Begun(now + call.broken_off_after()),
                 };
                 if let Err(why) = self.ledger.write(&Entry { key: key.clone(), token: call.token, state }) {
-                    return forgetful(&why);
+                    return forgetful(&why, call.act);
                 }
                 let (tell, outcome) = watch::channel(None);
                 under_way.insert(key.clone(), outcome.clone());
                 let worker = Arc::clone(self);
                 tokio::spawn(async move {
-                    let mut outcome = worker.agents.perform(&call).await;
+                    let mut outcome = conclusive(worker.agents.perform(&call).await, call.act);
                     if let Err(why) = worker.remember(&key, call.token, &outcome).await {
                         outcome = Outcome::Unknown { reason: format!("{}; {why}", outcome.words().1) };
                     }
@@ -94,9 +95,20 @@ impl Worker {
         }
     }
 
+    /// Lets a call of the same stage end that is under way, within this one's time. A daemon that has restarted would
+    /// otherwise use up its attempts on hearing that the agent is still at work.
+    async fn wait_for_earlier(&self, call: &mut Call) {
+        let earlier = self.under_way.lock().await.get(&call.idempotency_key()).cloned();
+        let Some(mut earlier) = earlier.filter(|outcome| outcome.borrow().is_none()) else { return };
+        let deadline = Clock.deadline(call.timeout);
+        // Half of the time is kept for what there may be to do afterwards.
+        let _ = deadline.within(call.timeout / 2).bound(earlier.wait_for(Option::is_some)).await;
+        call.timeout = deadline.left();
+    }
+
     fn next(&self, call: &Call, under_way: bool, now: Timestamp) -> io::Result<(Option<Entry>, Next)> {
         let known = self.ledger.read(&call.idempotency_key())?;
-        let now = self.leaves_orphans.then_some(now);
+        let now = (self.leaves_orphans && !call.op.refuses_old_tokens()).then_some(now);
         let next = next(known.as_ref(), (call.token, call.act), under_way, now);
         Ok((known, next))
     }
@@ -111,7 +123,7 @@ impl Worker {
             Ok((_, Next::Act | Next::Look)) => None,
             Ok((_, Next::Answer(outcome))) => Some(outcome),
             Ok((_, Next::Join)) => Some(Outcome::Unknown { reason: "it is still at work".to_owned() }),
-            Err(why) => Some(forgetful(&why)),
+            Err(why) => Some(forgetful(&why, call.act)),
         }
     }
 
@@ -139,7 +151,19 @@ fn ended() -> Outcome {
 }
 
 /// Without a memory, a call could happen twice.
-fn forgetful(why: &io::Error) -> Outcome {
+fn forgetful(why: &io::Error, act: Act) -> Outcome {
     let reason = format!("the agent cannot use its directory, and does nothing without: {why}");
-    Outcome::NotApplied { reason, retry: Retry::Backoff }
+    match act {
+        Act::Apply => Outcome::NotApplied { reason, retry: Retry::Backoff },
+        Act::Observe => Outcome::Unknown { reason },
+    }
+}
+
+/// A check that has found neither that a call was applied nor that it was not leaves its outcome unknown. Any other outcome
+/// would be remembered as that of the call, and taken for "not applied" later.
+fn conclusive(outcome: Outcome, act: Act) -> Outcome {
+    match (&outcome, act) {
+        (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) | (_, Act::Apply) => outcome,
+        (_, Act::Observe) => Outcome::Unknown { reason: outcome.words().1.to_owned() },
+    }
 }

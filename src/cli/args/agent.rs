@@ -49,5 +49,8 @@ pub enum AgentCommand {
         /// File with another operation, as JSON, for an agent that runs no programs.
         #[arg(long, value_name = "FILE")]
         op: Option<PathBuf>,
+        /// A shell command that kills the agent (`kill -9`) and has it started again, to test what it knows afterwards.
+        #[arg(long, value_name = "COMMAND")]
+        restart: Option<String>,
     },
 }

@@ -38,6 +38,8 @@ pub enum Reached {
 pub enum Carried {
     /// Adds capacity in a region.
     Capacity,
+    /// Changes the role of a database.
+    Database,
     /// Runs a program.
     Exec,
     /// Sends an HTTP request.
@@ -55,6 +57,7 @@ impl Carried {
     pub fn word(self) -> &'static str {
         match self {
             Self::Capacity => "capacity",
+            Self::Database => "database",
             Self::Exec => "exec",
             Self::Http => "http",
             Self::Notify => "notify",

@@ -237,7 +237,7 @@ fn consistent(workflow: &Workflow, plan: &Plan, mistakes: &mut Mistakes) {
         .stages
         .iter()
         .zip(&workflow.stages)
-        .filter_map(|(planned, stage)| match &planned.op {
+        .filter_map(|(planned, stage)| match planned.op.itself() {
             Op::Database(database) => Some((database, stage)),
             _ => None,
         })

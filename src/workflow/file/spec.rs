@@ -460,10 +460,10 @@ impl Reader<'_> {
     /// Checks which agent carries out a stage.
     pub(super) fn runs_on(&mut self, name: &Placed<String>, agent: Agent) {
         self.template(name);
-        if matches!(agent, Agent::Approval | Agent::Database | Agent::Dial) {
+        if matches!(agent, Agent::Approval | Agent::Dial) {
             self.mistakes
                 .error(&name.place, "the daemon itself carries out such a stage")
-                .help("`runs_on` is for capacity, exec, http, notify, update and wait");
+                .help("`runs_on` is for capacity, database, exec, http, notify, update and wait");
         } else if !name.value.contains("${") && !self.config.agents.contains_key(&name.value) {
             let near = nearest(&name.value, self.config.agents.keys().map(String::as_str));
             let help = near.map(|near| format!("did you mean `{near}`?"));

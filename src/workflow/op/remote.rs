@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Op;
+use super::{DatabaseOp, Op};
 use crate::config::Reached;
 
 /// Has an agent on another machine carry out an operation.
@@ -23,6 +23,14 @@ impl Op {
         match self {
             Self::Remote(remote) => remote.op.itself(),
             op => op,
+        }
+    }
+
+    /// The change of a database's role, if it is one, wherever that is done.
+    pub fn database(&self) -> Option<&DatabaseOp> {
+        match self.itself() {
+            Self::Database(database) => Some(database),
+            _ => None,
         }
     }
 

@@ -1,0 +1,86 @@
+//! Hands a call to an agent on another machine, over HTTP or over Kafka, and checks what comes back.
+
+use super::{Agents, bus, database, remote};
+use crate::config::Reached;
+use crate::io::Deadline;
+use crate::workflow::{Call, DatabaseOp, Finding, Op, Outcome, RemoteOp};
+
+impl Agents {
+    pub(super) async fn dispatch(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
+        let net = &self.net;
+        let outcome = match (self.with_guards(op).await, &op.reached) {
+            (Err(reason), _) => return Outcome::Unreachable { reason },
+            (Ok(Some(own)), _) => {
+                let (first_looks, guards) = (self.first_looks.clone(), self.guards.clone());
+                return database::perform(net, first_looks, guards, call, own, deadline).await;
+            }
+            (Ok(None), Reached::Http { url, token }) => {
+                remote::perform(net, call, op, remote::Place { url, token }, deadline).await
+            }
+            (Ok(None), Reached::Bus { bus }) => bus::perform(net, call, op, bus, deadline).await,
+        };
+        owing_only_fences(outcome, &op.op)
+    }
+
+    pub(super) async fn remote_ready(&self, op: &RemoteOp, deadline: Deadline) -> Vec<Finding> {
+        let net = &self.net;
+        match (self.with_guards(op).await, &op.reached) {
+            (Err(why), _) => vec![Finding::stops(why)],
+            (Ok(Some(own)), _) => {
+                let mut found = database::ready(net, &self.guards, own, deadline).await;
+                found.push(Finding::advice(format!(
+                    "`{}` has guards, so the daemon moves its writer, and agent `{}` does not",
+                    own.cluster, op.agent
+                )));
+                found
+            }
+            (Ok(None), Reached::Http { url, token }) => {
+                remote::ready(net, op, remote::Place { url, token }, deadline).await
+            }
+            (Ok(None), Reached::Bus { bus }) => bus::ready(net, op, bus, deadline).await,
+        }
+    }
+
+    /// The operation, if it is about a database with guards. Only a site may promote then: guards let a writer go on as
+    /// long as all sites confirm that they promote nobody, and know nothing of agents.
+    async fn with_guards<'op>(&self, op: &'op RemoteOp) -> Result<Option<&'op DatabaseOp>, String> {
+        let Some(database) = op.op.database() else { return Ok(None) };
+        match self.guards.exist(&database.cluster).await {
+            Ok(exist) => Ok(exist.then_some(database)),
+            Err(why) => Err(format!("cannot tell whether `{}` has guards: {why}", database.cluster)),
+        }
+    }
+}
+
+/// The daemon carries out what is owed, with its own rights. So an agent may name a region that is owed a fence, and no
+/// operation of its own choice.
+fn owing_only_fences(mut outcome: Outcome, op: &Op) -> Outcome {
+    if let Outcome::Applied { owed, .. } = &mut outcome {
+        *owed = owed.take().zip(op.database()).map(|(owed, op)| Box::new(database::owed(op, &owed.region)));
+    }
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::workflow::DatabaseRole;
+
+    #[test]
+    fn an_agent_cannot_make_the_daemon_run_a_program() {
+        let program = json!({"exec": {"argv": ["true"], "env": {}, "observe": null, "idempotent": true}});
+        let promotion = json!({"database": {"cluster": "db", "role": "writer", "region": "us", "nodes": [],
+            "application": {"roles": []}, "unreachable_writer": "ask"}});
+        let answer = json!({"applied": {"detail": "", "owed": {"region": "eu", "what": "", "op": program}}});
+        let owed = |op| match owing_only_fences(from_value(answer.clone()).unwrap(), &from_value(op).unwrap())
+        {
+            Outcome::Applied { owed, .. } => owed.map(|owed| owed.op),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(owed(program), None);
+        let Some(Op::Database(fence)) = owed(promotion) else { panic!("a fence is owed") };
+        assert_eq!((fence.role, fence.region.as_str()), (DatabaseRole::Reader, "eu"));
+    }
+}

@@ -1,0 +1,188 @@
+//! `agent test`: whether an agent can be relied on.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use super::text::print;
+use super::{Done, Exit};
+use crate::agent::{Agents, Restart, Tried, try_agents};
+use crate::base::{SecretRef, Token};
+use crate::config::Reached;
+use crate::io::{Clock, Net};
+use crate::workflow::{Act, Call, ExecOp, ExecutionId, Op, Outcome, RemoteOp};
+
+/// How long one call of the test may take.
+const CALL_MAX: Duration = Duration::from_secs(10);
+/// How long an agent may take to come back after it was killed.
+const RESTART_MAX: Duration = Duration::from_secs(30);
+/// Time for an agent to begin a call.
+const BEGINS_WITHIN: Duration = Duration::from_secs(1);
+
+/// What was expected of an agent, its answer, and whether that will do.
+type Checked = (&'static str, Outcome, bool);
+
+pub(super) async fn run(reached: Reached, op: Option<&Path>, restart: Option<&str>) -> Done {
+    let op = operation(op)?;
+    let restart = restart.map(|command| move || shell(command));
+    let restart = restart.as_ref().map(|restart| restart as Restart<'_>);
+    match reached {
+        Reached::Http { url, token } => test(&url, token, op, restart).await,
+        Reached::Bus { bus } => {
+            let tried = try_agents(&bus, op, restart).await.map_err(Exit::Missing)?;
+            tell(&format!("topic {}", bus.kafka.topic), &tried)
+        }
+    }
+}
+
+fn shell(command: &str) -> Result<(), String> {
+    match Command::new("/bin/sh").args(["-c", command]).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("the command of `--restart` has failed: {status}")),
+        Err(why) => Err(format!("the command of `--restart` cannot be run: {why}")),
+    }
+}
+
+fn program(argv: &[&str]) -> Op {
+    let argv = argv.iter().map(|word| (*word).to_owned()).collect();
+    Op::Exec(ExecOp { argv, env: [].into(), observe: None, idempotent: false })
+}
+
+/// An agent that is tested, by what it answers to calls that are repeated, late, or never came.
+struct Tested {
+    agents: Agents,
+    remote: RemoteOp,
+    /// Tells this test's calls from those of earlier ones.
+    run: String,
+}
+
+impl Tested {
+    async fn ask(&self, stage: &str, index: u64, act: Act) -> Outcome {
+        self.ask_as(self.remote.clone(), stage, index, act).await
+    }
+
+    async fn ask_as(&self, remote: RemoteOp, stage: &str, index: u64, act: Act) -> Outcome {
+        let call = Call {
+            execution: ExecutionId(format!("agent-test-1-{}", self.run)),
+            stage: stage.to_owned(),
+            attempt: 1,
+            act,
+            token: Token { epoch: 1, index },
+            op: Op::Remote(remote),
+            timeout: CALL_MAX,
+            began: None,
+            approved: false,
+            asked: String::new(),
+        };
+        self.agents.perform(&call).await
+    }
+
+    /// Kills the agent at work, after the stages `once` and `late` were tested.
+    async fn killed(&self, restart: Restart<'_>) -> Result<[Checked; 3], String> {
+        let mut slow = self.remote.clone();
+        if *slow.op == program(&["true"]) {
+            *slow.op = program(&["sleep", "5"]);
+        }
+        let kill = async {
+            tokio::time::sleep(BEGINS_WITHIN).await;
+            restart()
+        };
+        tokio::join!(self.ask_as(slow.clone(), "killed", 5, Act::Apply), kill).1?;
+        let until = Clock.deadline(RESTART_MAX);
+        let late = loop {
+            let late = self.ask("late", 4, Act::Apply).await;
+            let is_back = !matches!(late, Outcome::Unreachable { .. } | Outcome::Unknown { .. });
+            if is_back || until.sleep(Duration::from_millis(200)).await.is_err() {
+                break late;
+            }
+        };
+        let done = self.ask("once", 8, Act::Observe).await;
+        let begun = self.ask_as(slow, "killed", 6, Act::Observe).await;
+        let one_of = |what, outcome: Outcome, words: &[&str]| {
+            let holds = words.contains(&outcome.words().0);
+            (what, outcome, holds)
+        };
+        Ok([
+            one_of("still refuses a late call after it was killed", late, &["stale", "not_applied"]),
+            one_of("still knows what was done", done, &["applied"]),
+            one_of("does not deny a call that it was killed at", begun, &["applied", "unknown"]),
+        ])
+    }
+}
+
+/// What agents are told to do in a test: the operation in a file, or to run the program `true`.
+fn operation(file: Option<&Path>) -> Result<Op, Exit> {
+    let Some(file) = file else { return Ok(program(&["true"])) };
+    let text = std::fs::read_to_string(file);
+    let text = text.map_err(|why| Exit::Missing(format!("{}: {why}", file.display())))?;
+    serde_json::from_str(&text).map_err(|why| Exit::No(format!("{}: {why}", file.display())))
+}
+
+async fn test(url: &str, token: SecretRef, op: Op, restart: Option<Restart<'_>>) -> Done {
+    let run = format!("{:x}", Clock.now().wall.as_nanosecond());
+    let reached = Reached::Http { url: url.to_owned(), token };
+    let remote = RemoteOp { agent: "tested".to_owned(), reached, op: Box::new(op) };
+    let tested = Tested { agents: Agents::new(Net::new()), remote, run };
+
+    // This program's own file is readable, and no token.
+    let reached = Reached::Http { url: url.to_owned(), token: SecretRef::File("/etc/hostname".into()) };
+    let stranger = RemoteOp { reached, ..tested.remote.clone() };
+    let refused = tested.ask_as(stranger, "refused", 1, Act::Apply).await;
+    let first = tested.ask("once", 5, Act::Apply).await;
+    if let Outcome::Unreachable { reason } = &first {
+        return Err(Exit::Missing(reason.clone()));
+    }
+    let repeated = tested.ask("once", 5, Act::Apply).await;
+    let older = tested.ask("once", 4, Act::Apply).await;
+    let newer = tested.ask("once", 6, Act::Apply).await;
+    let looked = tested.ask("once", 7, Act::Observe).await;
+    let never_came = tested.ask("late", 5, Act::Observe).await;
+    let late = tested.ask("late", 4, Act::Apply).await;
+    let both = tokio::join!(tested.ask("twice", 5, Act::Apply), tested.ask("twice", 5, Act::Apply));
+
+    let results = [
+        ("refuses another token", &refused, refused.words().1.contains(" answers 40")),
+        ("does what it is told", &first, first.words().0 == "applied"),
+        ("answers a repeated call as the first one", &repeated, repeated == first),
+        ("refuses a call that is older than the last one", &older, older.words().0 == "stale"),
+        ("does not do twice what a later attempt asks for again", &newer, newer == first),
+        ("knows afterwards that it was done", &looked, looked.words().0 == "applied"),
+        ("knows that a call never came", &never_came, never_came.words().0 == "not_applied"),
+        (
+            "refuses that call if it comes after all",
+            &late,
+            ["stale", "not_applied"].contains(&late.words().0),
+        ),
+        ("answers two equal calls at once alike", &both.1, both.0 == both.1 && both.0.words().0 == "applied"),
+    ];
+    let mut results: Vec<Checked> =
+        results.map(|(what, outcome, holds)| (what, outcome.clone(), holds)).into();
+    if let Some(restart) = restart {
+        results.extend(tested.killed(restart).await.map_err(Exit::Missing)?);
+    }
+    let tried: Tried = results
+        .into_iter()
+        .map(|(what, outcome, holds)| {
+            let (word, words) = outcome.words();
+            (what, if holds { Ok(()) } else { Err(format!("it answers `{word}`, {words}")) })
+        })
+        .collect();
+    tell(url, &tried)
+}
+
+fn tell(who: &str, tried: &Tried) -> Done {
+    let mut failed = 0;
+    for (what, found) in tried {
+        match found {
+            Ok(()) => print(&format!("ok      {what}\n")),
+            Err(why) => {
+                failed += 1;
+                print(&format!("FAILED  {what}: {why}\n"));
+            }
+        }
+    }
+    match failed {
+        0 => Ok(()),
+        n => Err(Exit::No(format!("{who} cannot be relied on: {n} of {} tests failed", tried.len()))),
+    }
+}
