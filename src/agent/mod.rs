@@ -20,7 +20,7 @@ mod wait;
 mod web;
 
 pub use bus::{Restart, Taker, Tried, try_agents};
-pub use guard::{Guard, Guards, forget};
+pub use guard::{Guard, GuardedServer, Guards, forget};
 pub use remote::{Order, Worker};
 
 use std::collections::BTreeMap;

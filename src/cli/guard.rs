@@ -1,6 +1,7 @@
 //! `guard`: keeps a database server's right to write, and ends when that is over, so that systemd stops the server.
 
 use std::cell::RefCell;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -9,8 +10,9 @@ use tracing::{error, info};
 use super::args::{Common, GuardArguments};
 use super::text::{colour, print};
 use super::{Done, Exit};
-use crate::agent::{Guard, forget};
-use crate::base::show_span;
+use crate::agent::{Guard, GuardedServer, forget};
+use crate::base::{ClusterId, RegionId, show_span};
+use crate::config::{ClusterKind, Config, Endpoint, HostPort};
 use crate::sys::{self, Systemd};
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
@@ -18,12 +20,9 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         .map_err(|mistakes| Exit::unusable(&mistakes, mistakes.render(colour(true))))?;
     let GuardArguments { cluster, region, data, name, lease, stops_within, sites, log, .. } = arguments;
     let no = |why: String| Exit::No(why);
-    let known = |kind: &str, name: &str, is_known: bool| match is_known {
-        true => Ok(()),
-        false => Err(no(format!("{} has no {kind} `{name}`", common.config.display()))),
-    };
-    known("cluster", &cluster, config.clusters.id(&cluster).is_some())?;
-    known("region", &region, config.regions.id(&region).is_some())?;
+    let unknown = |kind: &str, name: &str| no(format!("{} has no {kind} `{name}`", common.config.display()));
+    let cluster_id = config.clusters.id(&cluster).ok_or_else(|| unknown("cluster", &cluster))?;
+    let region_id = config.regions.id(&region).ok_or_else(|| unknown("region", &region))?;
     let Some(store) = config.store.etcd.clone() else {
         return Err(no(
             "a guard keeps its lease where the sites agree, and the configuration has no `store: {etcd: …}`"
@@ -32,14 +31,12 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     };
     let runtime =
         tokio::runtime::Runtime::new().map_err(|why| Exit::Missing(format!("no event loop: {why}")))?;
-    let Some(data) = data.filter(|_| !arguments.forget) else {
+    if arguments.forget {
         let done = runtime.block_on(forget(&store, &cluster, &region)).map_err(Exit::Missing)?;
         print(&format!("{done}\n"));
         return Ok(());
-    };
-    if !data.join("PG_VERSION").exists() {
-        return Err(no(format!("{} is no data directory of PostgreSQL", data.display())));
     }
+    let server = server(&config, cluster_id, region_id, &name, data).map_err(no)?;
     if !sites.is_empty() && sites.len() != config.sites.len() {
         return Err(no(format!(
             "`--ask` names {} sites, and there are {}: all have to confirm",
@@ -71,11 +68,51 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
             words.clone_into(&mut told.borrow_mut());
         }
     };
-    let guard = Guard { store, cluster, region, name, data, lease, stops_within, sites };
+    let guard = Guard { store, cluster, region, name, server, lease, stops_within, sites };
     runtime.block_on(guard.keep(tell)).map_err(|why| {
         error!(event = "guard.stops", %why, "the server must stop: {why}");
         Exit::No(format!("the server must stop: {why}"))
     })
+}
+
+/// The server that the arguments mean.
+fn server(
+    config: &Config,
+    id: ClusterId,
+    region: RegionId,
+    name: &str,
+    data: Option<PathBuf>,
+) -> Result<GuardedServer, String> {
+    let (cluster, called) = (&config.clusters[id], config.clusters.name(id));
+    match (&cluster.kind, data) {
+        (kind, _) if kind.failover().is_none() || kind.is_spanning_patroni() => {
+            Err(format!("`{called}` chooses its writer itself, so that no promotion would wait for a guard"))
+        }
+        (ClusterKind::Mysql(_), Some(_)) => {
+            Err("MySQL and MariaDB are asked for their role: leave out `--data`".to_owned())
+        }
+        (ClusterKind::Mysql(own), None) => {
+            let members = cluster.groups.iter().flat_map(|group| &config.groups[*group].members);
+            let servers = members.filter_map(|member| match &member.endpoint {
+                Endpoint::Port(address) if member.region == region => Some(address),
+                _ => None,
+            });
+            let servers: Vec<&HostPort> = servers.collect();
+            let (names, region): (Vec<String>, _) =
+                (servers.iter().map(ToString::to_string).collect(), config.regions.name(region));
+            match names.iter().position(|known| known == name || names.len() == 1) {
+                Some(at) => Ok(GuardedServer::Mysql(servers[at].clone(), own.login.clone())),
+                None if names.is_empty() => Err(format!("`{called}` has no server in {region}")),
+                None => Err(format!(
+                    "`{called}` has several servers in {region}: add `--name {}`",
+                    names.join("` or `--name ")
+                )),
+            }
+        }
+        (_, Some(data)) if data.join("PG_VERSION").exists() => Ok(GuardedServer::Postgres(data)),
+        (_, Some(data)) => Err(format!("{} is no data directory of PostgreSQL", data.display())),
+        (_, None) => Err("add `--data` with the data directory of PostgreSQL".to_owned()),
+    }
 }
 
 /// Makes sure that systemd stops the server when this process ends or hangs. Returns how long it may hang.

@@ -1,15 +1,14 @@
 //! The process beside a server: keeps the lease, and ends when the server must be stopped.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use reqwest::{Method, Url};
-use rustix::time::{ClockId, clock_gettime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{BARRED, Record, Stored, all, below, delete, put};
+use super::server::{GuardedServer, Role};
+use super::{BARRED, Record, Stored, all, below, delete, now, put};
 use crate::config::EtcdStore;
 use crate::io::etcd::messages::{Operation, Range, Result as StepResult};
 use crate::io::etcd::{Client, below as beginning_with};
@@ -32,8 +31,8 @@ pub struct Guard {
     pub region: String,
     /// This guard's name, if the region has several servers.
     pub name: String,
-    /// The server's data directory.
-    pub data: PathBuf,
+    /// The server, and how its role is found.
+    pub server: GuardedServer,
     /// Length of the lease.
     pub lease: Duration,
     /// How long systemd may take to stop the server.
@@ -47,6 +46,8 @@ pub struct Guard {
 struct Held {
     /// Until when a writer may run, by [`now`]; `None`: nobody has allowed it yet.
     until: Option<Duration>,
+    /// The latest `until` that there has been.
+    latest: Duration,
     /// What has given the role away.
     barred: Option<String>,
     /// Why the last try to renew it has failed.
@@ -62,12 +63,6 @@ enum Verdict {
     Not(String),
 }
 
-/// Time since the machine was started. Unlike the monotonic clock it goes on while the machine sleeps.
-fn now() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
-    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
-}
-
 impl Guard {
     /// Keeps the lease until the server must stop, or this process is told to end. `tell` gets the state in words, and
     /// whether the server may start; it is called at least as often as systemd's watchdog needs.
@@ -76,12 +71,13 @@ impl Guard {
     /// Why the server must stop.
     pub async fn keep(self, tell: impl Fn(bool, &str)) -> Result<(), String> {
         let (report, held) = watch::channel(Held::default());
-        let guard = self.clone();
-        let renewing = tokio::spawn(async move { guard.renew(&report).await });
+        let role = self.server.clone().watch().await;
+        let (guard, its_role) = (self.clone(), role.clone());
+        let renewing = tokio::spawn(async move { guard.renew(&report, &its_role).await });
         let mut end = signal(SignalKind::terminate()).map_err(|why| why.to_string())?;
         let mut runs = false;
         loop {
-            let verdict = judge(self.writes(), &held.borrow(), now() + self.stops_within);
+            let verdict = judge(&role.borrow(), &held.borrow(), now() + self.stops_within);
             match &verdict {
                 Verdict::Runs => {
                     tell(true, "the server may run");
@@ -111,24 +107,25 @@ impl Guard {
         Ok(())
     }
 
-    /// Whether the server is, or would start as, one that accepts writes. PostgreSQL removes the file when it is
-    /// promoted, before it accepts any.
-    fn writes(&self) -> bool {
-        !self.data.join("standby.signal").exists()
-    }
-
     /// Renews the lease for ever. Each result is reported.
-    async fn renew(&self, report: &watch::Sender<Held>) {
+    async fn renew(&self, report: &watch::Sender<Held>, role: &watch::Receiver<Role>) {
         let beat = self.lease / 4;
         let mut lease = None;
         loop {
             let sent = now();
-            let renewed = tokio::time::timeout(ASK_MAX, self.renew_once(&mut lease)).await;
+            let latest = report.borrow().latest;
+            let writes = role.borrow().writes(latest);
+            let renewed = tokio::time::timeout(ASK_MAX, self.renew_once(&mut lease, writes)).await;
             let renewed = renewed.unwrap_or_else(|_| Err("etcd does not answer in time".to_owned()));
             match renewed {
                 Ok(barred) => {
                     let until = barred.is_none().then_some(sent + self.lease);
-                    report.send_replace(Held { until, barred, trouble: None });
+                    report.send_replace(Held {
+                        until,
+                        latest: until.unwrap_or(latest),
+                        barred,
+                        trouble: None,
+                    });
                 }
                 Err(why) => {
                     // Only what is allowed already may go on.
@@ -138,7 +135,8 @@ impl Guard {
                     report.send_modify(|held| {
                         held.trouble = Some(why);
                         if goes_on {
-                            held.until = Some(sent + self.lease);
+                            held.latest = sent + self.lease;
+                            held.until = Some(held.latest);
                         }
                     });
                 }
@@ -149,7 +147,7 @@ impl Guard {
 
     /// Renews the lease, or takes a new one. Returns what bars the server; then it is not renewed, since whoever gives the
     /// role away waits for its end.
-    async fn renew_once(&self, lease: &mut Option<i64>) -> Result<Option<String>, String> {
+    async fn renew_once(&self, lease: &mut Option<i64>, writes: bool) -> Result<Option<String>, String> {
         let client = Client::connect(&self.store).await?;
         let below = below(&self.store.prefix, &self.cluster, &self.region);
         let (guard, key) = (format!("{below}guard/{}", self.name), format!("{below}lease/{}", self.name));
@@ -157,7 +155,7 @@ impl Guard {
         let is_own = |id: i64| stored.leases.get(&self.name).is_some_and(|lease| *lease == id.to_string());
         if stored.barred.is_some() {
             // A standby needs none. That of an earlier process stays: its server may still be stopping.
-            if lease.is_some_and(is_own) && !self.writes() {
+            if lease.is_some_and(is_own) && !writes {
                 client.transact(all([delete(Range { key: key.into(), end: Vec::new() })])).await?;
             }
             return Ok(stored.barred);
@@ -209,12 +207,18 @@ impl Guard {
 }
 
 /// Decides about the server. `by`: when it would have stopped, if that began now.
-fn judge(writes: bool, held: &Held, by: Duration) -> Verdict {
-    if !writes {
+fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
+    if !role.writes(held.latest) {
         return Verdict::Runs;
     }
+    let not = |why: String| match role {
+        Role::Unknown(trouble) => {
+            Verdict::Not(format!("{why}; the server does not tell its role: {trouble}"))
+        }
+        _ => Verdict::Not(why),
+    };
     if let Some(by) = &held.barred {
-        return Verdict::Not(format!(
+        return not(format!(
             "the writer is in another region since {by}: make this server a standby, or run `pointsman guard --forget`"
         ));
     }
@@ -222,7 +226,7 @@ fn judge(writes: bool, held: &Held, by: Duration) -> Verdict {
         Some(until) if by < until => Verdict::Runs,
         _ => {
             let why = held.trouble.as_deref().unwrap_or("it was not renewed in time");
-            Verdict::Not(format!("there is no lease: {why}"))
+            not(format!("there is no lease: {why}"))
         }
     }
 }
@@ -266,7 +270,8 @@ mod tests {
             (false, &barred, 500, true),
         ];
         for (writes, held, by, runs) in table {
-            assert_eq!(judge(writes, held, second(by)) == Verdict::Runs, runs, "{writes} {held:?} {by}");
+            let role = if writes { Role::Writer } else { Role::Reader };
+            assert_eq!(judge(&role, held, second(by)) == Verdict::Runs, runs, "{writes} {held:?} {by}");
         }
     }
 }

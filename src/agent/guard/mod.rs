@@ -15,10 +15,12 @@
 
 mod keeper;
 mod passage;
+mod server;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
 use crate::io::etcd::messages::{Found, Operation, Put, Range, Transaction};
@@ -26,6 +28,7 @@ use crate::io::etcd::messages::{Found, Operation, Put, Range, Transaction};
 pub use keeper::{Guard, forget};
 pub use passage::Guards;
 pub(super) use passage::Passage;
+pub use server::GuardedServer;
 
 /// How much slower than etcd's clock a guard's clock may run: one part in so many.
 const CLOCK_RATE: u32 = 10;
@@ -90,6 +93,12 @@ fn below(prefix: &str, cluster: &str, region: &str) -> String {
 /// The same for all regions.
 fn of_cluster(prefix: &str, cluster: &str) -> String {
     format!("{prefix}guards/{cluster}/")
+}
+
+/// Time since the machine was started. Unlike the monotonic clock it goes on while the machine sleeps.
+fn now() -> Duration {
+    let time = clock_gettime(ClockId::Boottime);
+    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
 fn put(key: String, value: String, lease: i64) -> Operation {

@@ -118,7 +118,9 @@ impl Guards {
             let client = Client::connect(&shared.store).await.map_err(lost)?;
             client.transact(all([delete(Range { key, end: Vec::new() })])).await.map_err(lost)?;
         }
-        while !stored.guards.is_empty() && stored.leases.is_empty() {
+        // Any of several guards may be the new writer's. One that has no lease after two of its renewals does not run.
+        let renewed = Clock.deadline(stored.longest() / 2);
+        while stored.leases.len() < stored.guards.len() && (stored.leases.is_empty() || !renewed.over()) {
             if until.sleep(LOOK_EVERY).await.is_err() {
                 let why =
                     format!("the guard in {region} has no lease, and would stop the new writer at once");

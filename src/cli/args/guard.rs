@@ -15,10 +15,11 @@ pub struct GuardArguments {
     pub cluster: String,
     /// The region that it lies in.
     pub region: String,
-    /// The server's data directory.
-    #[arg(long, value_name = "DIRECTORY", required_unless_present = "forget")]
+    /// PostgreSQL: the server's data directory.
+    #[arg(long, value_name = "DIRECTORY")]
     pub data: Option<PathBuf>,
-    /// A name for this guard, if there are several servers in the region.
+    /// Which of the region's servers it is, if there are several: HOST:PORT as in the configuration, or with PostgreSQL
+    /// any name.
     #[arg(long, default_value = "server")]
     pub name: String,
     /// How long a promotion waits for a server that nobody can reach.

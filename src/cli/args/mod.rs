@@ -154,7 +154,7 @@ pub enum Command {
     /// Checks, starts, shows and steers workflows.
     #[command(subcommand)]
     Workflow(WorkflowCommand),
-    /// Runs beside a PostgreSQL server, and has systemd stop it unless it may be the writer.
+    /// Runs beside a database server, and has systemd stop it unless it may be the writer.
     Guard(GuardArguments),
     /// Carries out stages of workflows on other machines.
     #[command(subcommand)]
