@@ -107,7 +107,8 @@ stages:
     # http: sends a request, with an Idempotency-Key and a Fence-Token. 408, 425, 429 and 503: again; 3xx,
     # other 4xx, 501 and 505: never again; no answer, other 2xx and 5xx: unknown, looked at with `observe`.
     agent: http
-    needs: []
+    wave: 1                     # stages of one wave run side by side, once the wave before is settled, and
+                                # their `needs`; the stage below them waits for all of them; default: none
     spec:
       url: "https://jobs.example.com/${deactivate}/stop"        # required; http or https
       method: POST              # GET, HEAD, PUT, POST, PATCH or DELETE; default: POST

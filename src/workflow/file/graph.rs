@@ -66,6 +66,11 @@ impl Parser<'_> {
             }
         }
         for position in 0..drafts.len() {
+            for need in wave_before(&drafts, position) {
+                if !needs[position].contains(&need) {
+                    needs[position].push(need);
+                }
+            }
             // Whether a stage has failed shows once it is over, and whether it was good once that is verified.
             let mut after = if last { Vec::new() } else { failed[position].clone() };
             let verified = needs[position].iter().map(|need| need + 1);
@@ -101,6 +106,21 @@ impl Parser<'_> {
         }
         sound.then_some(stages)
     }
+}
+
+/// The stages of the wave that a stage waits for: the one before its own. A stage with neither `wave` nor `needs` waits for
+/// the last wave above it, if it comes right after a stage of a wave.
+fn wave_before(drafts: &[Draft], position: usize) -> impl Iterator<Item = usize> {
+    let (draft, above) = (&drafts[position], &drafts[..position]);
+    let follows_wave = above.iter().rfind(|other| !other.verifies).is_some_and(|other| other.wave.is_some());
+    let wave = match draft.wave {
+        Some(own) => drafts.iter().filter_map(|other| other.wave).filter(|wave| *wave < own).max(),
+        None if follows_wave && draft.needs.is_none() && !draft.verifies => {
+            above.iter().filter_map(|other| other.wave).max()
+        }
+        None => None,
+    };
+    (0..drafts.len()).filter(move |at| wave.is_some() && drafts[*at].wave == wave)
 }
 
 /// Finds stages that wait for each other. The first one is repeated at the end.

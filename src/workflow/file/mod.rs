@@ -35,9 +35,10 @@ const STAGES_MAX: usize = 64;
 /// Keys that only `version: 1` allows, at the top and in a stage.
 const TOP_KEYS: [&str; 7] =
     ["version", "name", "description", "timeout", "defaults", "parameters", "finally"];
-const STAGE_KEYS: [&str; 11] = [
+const STAGE_KEYS: [&str; 12] = [
     "name",
     "needs",
+    "wave",
     "description",
     "timeout",
     "attempt_timeout",
@@ -104,6 +105,7 @@ struct Parser<'a> {
 struct Draft {
     name: Placed<String>,
     needs: Option<Vec<Placed<String>>>,
+    wave: Option<u32>,
     description: Option<String>,
     policy: StagePolicy,
     /// Which settings the file gives, rather than leaving them to a default.
@@ -328,7 +330,7 @@ impl Parser<'_> {
                 || defaults.attempt_timeout.is_some()
                 || defaults.retry.is_some(),
             attempt_timeout: limits.attempt_timeout.is_some(),
-            needs: stage.needs.is_some(),
+            needs: stage.needs.is_some() || stage.wave.is_some(),
         };
         let policy = self.policy(&limits, defaults, form, agent, spec.as_ref(), last);
         let verify = verify.map(|(spec, node)| {
@@ -337,6 +339,7 @@ impl Parser<'_> {
             Draft {
                 policy: self.policy(&limits, defaults, form, Agent::Wait, Some(&spec), last),
                 needs: None,
+                wave: None,
                 description: None,
                 written: Written { limits: false, attempt_timeout: false, needs: false },
                 spec: Some(spec),
@@ -350,11 +353,15 @@ impl Parser<'_> {
             }
         });
         let nodes = stage.spec.into_iter().chain(stage.rollback.and_then(|undo| undo.spec)).collect();
-        let (needs, description, failed) = (stage.needs, stage.description, stage.when.failed);
+        // The stages of a wave do not wait for the one before them in the file.
+        let wave = stage.wave.map(|wave| wave.value);
+        let needs = stage.needs.or(wave.map(|_| Vec::new()));
+        let (description, failed) = (stage.description, stage.when.failed);
         let (runs_on, verifies) = (stage.runs_on.map(|name| name.value), false);
         let mut draft = Draft {
             name,
             needs,
+            wave,
             description,
             policy,
             written,

@@ -81,6 +81,7 @@ impl Parser<'_> {
             let draft = |name, policy, spec, nodes| Draft {
                 name,
                 needs: None,
+                wave: dial.wave,
                 description: None,
                 policy,
                 written: Written { limits: false, attempt_timeout: false, needs: false },

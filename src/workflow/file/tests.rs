@@ -209,6 +209,38 @@ fn a_version_1_translation_of_the_article_plans_the_same() {
 }
 
 #[test]
+fn a_wave_waits_for_all_of_the_wave_before() {
+    let stages = [
+        "wave: 1",
+        "wave: 1, verify: {for: 1s}",
+        "wave: 5",
+        "wave: 5, needs: [s2]",
+        "wave: 1",
+        "description: last",
+    ];
+    let stage = |(n, keys)| format!("  s{n}: {{agent: wait, spec: {{for: 1s}}, {keys}}}\n");
+    let workflow =
+        sound(&format!("version: 1\nstages:\n{}", String::from_iter(stages.iter().enumerate().map(stage))));
+    let needs = workflow.stages.iter().map(|stage| {
+        let mut names: Vec<&str> = stage.needs.iter().map(|at| workflow.stages[*at].name.as_str()).collect();
+        names.sort_unstable();
+        format!("{}: {}", stage.name, names.join(" "))
+    });
+    assert_eq!(
+        needs.collect::<Vec<_>>(),
+        [
+            "s0: ",
+            "s1: ",
+            "s1.verify: s1",
+            "s2: s0 s1 s1.verify s4",
+            "s3: s0 s1 s1.verify s2 s4",
+            "s4: ",
+            "s5: s2 s3 s4"
+        ]
+    );
+}
+
+#[test]
 fn stages_may_be_a_list_in_both_forms() {
     let list =
         "stages:\n- {name: b, agent: wait, spec: {for: 1s}}\n- {name: a, agent: wait, spec: {for: 1s}}\n";
