@@ -805,6 +805,12 @@ regions:
           - http: {url: "https://us.example.com/healthz", expect: {body: {equals: OK}}}
           - http: {url: "https://us.example.com/version", expect: {json: {/version: {contains: "8."}}}}
           - http: {url: "https://us.example.com/cart/healthz"}
+          - kubernetes:         # counts the ready nodes of the region's `kubernetes`, by their topology labels
+              region: us-east-1 # only those with this topology.kubernetes.io/region; default: all
+              selector: pool=shop            # and with these labels, as for `kubectl -l`; default: all
+              ready_percent: 50 # so many of them must be ready; default: 50; 1 to 100
+              zones: 2          # so many values of topology.kubernetes.io/zone must have one; default: 1
+              interval: 15s
       quorum:
         weights:
           - cluster:            # a cluster, where more is to be said than its name

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::exposed::{self, Accesses};
+use super::exposed;
 use super::handle::Handle;
 use super::keys::Way;
 use crate::config::Config;
 use crate::decide::{Lookup, Resolved};
-use crate::io::{Clock, Deadline, dns};
+use crate::io::{Clock, Deadline, Net, dns};
 use crate::table::address;
 use crate::wire::{Message, Name, Rcode, RecordType};
 
@@ -73,7 +73,7 @@ pub async fn resolve(names: impl IntoIterator<Item = Name>, config: &Arc<Config>
 struct Asking {
     lookups: JoinSet<Lookup>,
     names: HashSet<Name>,
-    accesses: Accesses,
+    net: Net,
 }
 
 impl Asking {
@@ -85,10 +85,10 @@ impl Asking {
             if servers.is_empty() {
                 servers = dns::system_resolvers();
             }
-            let (servers, config, accesses) = (servers.clone(), Arc::clone(config), self.accesses.clone());
+            let (servers, config, net) = (servers.clone(), Arc::clone(config), self.net.clone());
             self.lookups.spawn(async move {
                 match config.exposed.get(&name) {
-                    Some(object) => exposed::look_up(name, object, &config, &accesses, &servers).await,
+                    Some(object) => exposed::look_up(name, object, &config, &net, &servers).await,
                     None => look_up(name, &servers).await,
                 }
             });

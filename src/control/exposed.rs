@@ -3,20 +3,16 @@
 //! Some load balancers have addresses, others a name, whose addresses a resolver is then asked for. An object without
 //! either has not lost its addresses: its controller may be restarting. So that counts as no answer.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::StatusCode;
 use serde_json::Value;
 
 use super::aliases::ask;
-use crate::base::Mono;
-use crate::config::{Config, Exposed, ExposedKind, Kubernetes};
+use crate::config::{Config, Exposed, ExposedKind};
 use crate::decide::{Lookup, Resolved};
-use crate::io::kubernetes::Api;
-use crate::io::{Clock, Deadline, Failure, Net};
+use crate::io::{Contact, Net, kubernetes};
 use crate::wire::{Name, RecordType};
 
 /// For how many seconds an address is valid. The cluster is asked again when half of that is over.
@@ -24,45 +20,14 @@ const TTL: u32 = 20;
 /// Time that the cluster has for an answer.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// Access to the clusters, by kubeconfig file and context, and when it was opened. A program that issues credentials may
-/// take seconds, so it does not run for each question.
-#[derive(Clone, Default)]
-pub(super) struct Accesses(Arc<Mutex<BTreeMap<String, (Api, Mono)>>>);
-
-/// For how long an access is used.
-const ACCESS_FRESH: Duration = Duration::from_secs(60);
-
-impl Accesses {
-    async fn open(&self, cluster: &Kubernetes, deadline: Deadline) -> Result<Api, Failure> {
-        let key = format!("{:?} {:?}", cluster.kubeconfig, cluster.context);
-        let now = Clock.mono();
-        let known = self.lock().get(&key).cloned();
-        if let Some((api, _)) = known.filter(|(_, since)| now.since(*since) < ACCESS_FRESH) {
-            return Ok(api);
-        }
-        let api = Api::open(cluster.kubeconfig.as_ref(), cluster.context.as_deref(), deadline).await?;
-        self.lock().insert(key, (api.clone(), now));
-        Ok(api)
-    }
-
-    /// Has the next question open all accesses anew.
-    fn forget(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Api, Mono)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 pub(super) async fn look_up(
     target: Name,
     object: &Exposed,
     config: &Config,
-    accesses: &Accesses,
+    net: &Net,
     resolvers: &[SocketAddr],
 ) -> Lookup {
-    let (families, via) = match places(object, config, accesses).await {
+    let (families, via) = match places(object, config, net).await {
         Ok(places) => families(places, resolvers).await,
         Err(said) => ([said.clone(), said], Vec::new()),
     };
@@ -70,34 +35,26 @@ pub(super) async fn look_up(
 }
 
 /// The addresses and names of the object's load balancer, or why there are none.
-async fn places(object: &Exposed, config: &Config, accesses: &Accesses) -> Result<Vec<String>, Resolved> {
+async fn places(object: &Exposed, config: &Config, net: &Net) -> Result<Vec<String>, Resolved> {
     let Exposed { kind, namespace, name, region } = object;
     let unknown = |why: String| Resolved::Unknown(why);
     let Some(cluster) = &config.regions[*region].kubernetes else {
         return Err(unknown("its region has no Kubernetes cluster".to_owned()));
     };
-    let deadline = Clock.deadline(WAIT);
-    let api = accesses.open(cluster, deadline).await.map_err(|failure| unknown(failure.words))?;
     let (group, kinds) = match kind {
         ExposedKind::Gateway => ("apis/gateway.networking.k8s.io/v1", "gateways"),
         ExposedKind::Ingress => ("apis/networking.k8s.io/v1", "ingresses"),
         ExposedKind::Service => ("api/v1", "services"),
     };
     let path = format!("/{group}/namespaces/{namespace}/{kinds}/{name}");
-    match api.get(&Net::new(), &path, deadline).await {
+    match kubernetes::read(net, cluster, &path, &mut Contact::new(WAIT)).await {
         Ok(object) => {
             let places = places_of(&object["status"]);
             let none = || unknown("it has no address yet, or its controller has taken it back".to_owned());
             if places.is_empty() { Err(none()) } else { Ok(places) }
         }
         Err(trouble) if trouble.is(StatusCode::NOT_FOUND) => Err(Resolved::Nothing(trouble.to_string())),
-        Err(trouble) => {
-            // A token may have ended before its time.
-            if trouble.is(StatusCode::UNAUTHORIZED) {
-                accesses.forget();
-            }
-            Err(unknown(trouble.to_string()))
-        }
+        Err(trouble) => Err(unknown(trouble.to_string())),
     }
 }
 

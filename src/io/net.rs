@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::kubernetes::Accesses;
 use super::tls::Trusts;
 use super::{Cleanups, Deadline, Failure, Resolver, Scrutiny, Tokens, Trust, TrustFiles};
 use crate::config::Source;
@@ -15,6 +16,7 @@ pub struct Net {
     resolver: Resolver,
     trusts: Trusts,
     tokens: Tokens,
+    pub(super) kubernetes: Accesses,
     cleanups: Cleanups,
     source: Source,
     turns: Turns,

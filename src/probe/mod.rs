@@ -11,6 +11,7 @@ mod grpc;
 mod http;
 mod icmp;
 mod inbox;
+mod kubernetes;
 mod prometheus;
 mod schedule;
 mod tcp;
@@ -63,6 +64,7 @@ async fn probe(net: &Net, kind: &CheckKind, contact: &mut Contact) -> Option<Fin
         CheckKind::Dns(check) => Box::pin(dns::probe(net, check, contact)).await,
         CheckKind::Icmp(check) => Box::pin(icmp::probe(net, check, contact)).await,
         CheckKind::Prometheus(check) => Box::pin(prometheus::probe(net, check, contact)).await,
+        CheckKind::Kubernetes(check) => Box::pin(kubernetes::probe(net, check, contact)).await,
         CheckKind::Exec(check) => Box::pin(exec::probe(net, check, contact)).await,
         CheckKind::Push(_) | CheckKind::Alertmanager(_) | CheckKind::Cluster(_) => return None,
     };

@@ -257,7 +257,10 @@ fn target(who: TargetOwner, schedule: &Schedule) -> Target {
 fn indirect(kind: &CheckKind) -> Option<bool> {
     match kind {
         CheckKind::Push(_) => Some(false),
-        CheckKind::Exec(_) | CheckKind::Prometheus(_) | CheckKind::Alertmanager(_) => Some(true),
+        CheckKind::Exec(_)
+        | CheckKind::Prometheus(_)
+        | CheckKind::Kubernetes(_)
+        | CheckKind::Alertmanager(_) => Some(true),
         _ => None,
     }
 }
@@ -280,6 +283,7 @@ fn host_of(kind: &CheckKind) -> Option<&str> {
         // A report from a program or a Prometheus server came another way; voters are asked as a group.
         CheckKind::Exec(_)
         | CheckKind::Prometheus(_)
+        | CheckKind::Kubernetes(_)
         | CheckKind::Push(_)
         | CheckKind::Alertmanager(_)
         | CheckKind::Cluster(_) => None,

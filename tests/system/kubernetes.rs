@@ -16,7 +16,7 @@ use pointsman::io::Net;
 use pointsman::workflow::{Act, Call, CapacityOp, ExecutionId, Op, Outcome, Provider, Retry, Workloads};
 use serde_json::{Value, json};
 
-use crate::common::daemon::Daemon;
+use crate::common::daemon::{Daemon, complete};
 use crate::common::kubernetes::Kubernetes;
 use crate::common::servers::Server;
 use crate::common::{Scratch, find_foreign, until};
@@ -116,6 +116,49 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     }
     over.store(true, Ordering::Relaxed);
     node.join().unwrap();
+}
+
+#[test]
+#[ignore = "long: part of `make test-long`"]
+fn a_region_follows_its_nodes_and_zones() {
+    let Some(mut kubernetes) = Kubernetes::start() else { return };
+    let set = |name: &str, ready: &str| {
+        kubernetes.expose(
+            &format!("/api/v1/nodes/{name}"),
+            &json!({"conditions": [{"type": "Ready", "status": ready}]}),
+        );
+    };
+    for zone in ["eu-a", "eu-b", "us-a", "us-b"] {
+        let labels = json!({"topology.kubernetes.io/region": zone[..2], "topology.kubernetes.io/zone": zone});
+        kubernetes.ask("POST", "/api/v1/nodes", &json!({"metadata": {"name": zone, "labels": labels}}));
+        set(zone, "True");
+    }
+    let regions = ["eu", "us"].map(|name| {
+        let cluster = format!("kubernetes: {{kubeconfig: {{file: {}}}}}", kubernetes.admin().display());
+        format!(
+            "  {name}: {{{cluster}, layers: {{service: [{{kubernetes: {{region: {name}, zones: 2}}}}]}}}}\n"
+        )
+    });
+    let mut daemon = Daemon::prepare("kubernetes-nodes");
+    let checks = "defaults: {check: {interval: 1s, timeout: 900ms, fall: 1, rise: 1}}";
+    daemon.write("pointsman.yaml", &complete(&format!("{checks}\nregions:\n{}", regions.concat())));
+    daemon.start();
+    let turn = |health: [&str; 2]| {
+        until(&format!("{health:?}"), PATIENCE, || ["eu", "us"].map(|name| daemon.health(name)) == health);
+    };
+    turn(["healthy", "healthy"]);
+    set("eu-b", "Unknown");
+    until("eu to fail", PATIENCE, || {
+        daemon
+            .region("eu")
+            .to_string()
+            .contains("1 of 2 nodes are ready (eu-a: 1 of 1, eu-b: 0 of 1); 2 zones")
+    });
+    turn(["unreachable", "healthy"]);
+    set("eu-b", "True");
+    turn(["healthy", "healthy"]);
+    kubernetes.silence();
+    turn(["unknown", "unknown"]);
 }
 
 /// Answers follow what controllers write into the status of an ingress, a service and a gateway.

@@ -164,6 +164,8 @@ pub enum CheckKind {
     Exec(ExecCheck),
     /// Compares the value of a Prometheus expression with a bound.
     Prometheus(PrometheusCheck),
+    /// Counts the nodes of a Kubernetes cluster that are ready, by zone.
+    Kubernetes(KubernetesCheck),
     /// Takes the reports that the target sends about itself.
     Push(PushCheck),
     /// Takes alerts from an Alertmanager.
@@ -184,16 +186,17 @@ impl CheckKind {
             Self::Icmp(_) => "icmp",
             Self::Exec(_) => "exec",
             Self::Prometheus(_) => "prometheus",
+            Self::Kubernetes(_) => "kubernetes",
             Self::Push(_) => "push",
             Self::Alertmanager(_) => "alertmanager",
             Self::Cluster(_) => "cluster",
         }
     }
 
-    /// Whether another probe right away could give a new result. What others report, and what Prometheus has
-    /// scraped, would be the same.
+    /// Whether another probe right away could give a new result. What others report, what Prometheus has
+    /// scraped, and what Kubernetes has heard of its nodes would be the same.
     pub fn answers_anew(&self) -> bool {
-        !self.is_told() && !matches!(self, Self::Prometheus(_))
+        !self.is_told() && !matches!(self, Self::Prometheus(_) | Self::Kubernetes(_))
     }
 
     /// Whether a second probe may start while the first one has no answer yet. A program is never run twice at once.
@@ -500,6 +503,19 @@ impl std::fmt::Display for HostPort {
             Err(_) => write!(f, "{}:{}", self.host, self.port),
         }
     }
+}
+
+/// Asks a Kubernetes cluster which of its nodes are ready.
+#[derive(Clone, Debug)]
+pub struct KubernetesCheck {
+    /// The cluster of the check's region.
+    pub cluster: super::Kubernetes,
+    /// The label selector of the nodes that count; empty: all.
+    pub selector: String,
+    /// Percentage of them that must be ready.
+    pub ready_percent: u8,
+    /// Number of zones that must have a ready one.
+    pub zones: u8,
 }
 
 /// Asks a Prometheus server for the value of an expression.

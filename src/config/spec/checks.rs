@@ -23,6 +23,7 @@ pub enum Check {
     Icmp(Timed<IcmpCheck>),
     Exec(Timed<ExecCheck>),
     Prometheus(Box<Timed<PrometheusCheck>>),
+    Kubernetes(Timed<KubernetesCheck>),
     Push(Timed<PushCheck>),
     Alertmanager(Timed<AlertmanagerCheck>),
     Cluster(ClusterCheck),
@@ -166,6 +167,15 @@ pub struct ClusterCheck {
     pub name: Placed<String>,
     pub weight: Option<Placed<u32>>,
     pub monitoring_only: Option<Placed<bool>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct KubernetesCheck {
+    pub region: Option<Placed<String>>,
+    pub selector: Option<String>,
+    pub ready_percent: Option<Placed<u8>>,
+    pub zones: Option<Placed<u8>>,
 }
 
 #[derive(Deserialize, Debug)]

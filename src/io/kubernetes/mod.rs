@@ -1,6 +1,10 @@
 //! A client for the Kubernetes API, as far as Pointsman needs it: reading objects, and changing fields of them.
 
+mod accesses;
 mod config;
+
+pub(super) use accesses::Accesses;
+pub use accesses::read;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +91,7 @@ impl Api {
     /// # Errors
     /// See [`Trouble`].
     pub async fn get(&self, net: &Net, path: &str, deadline: Deadline) -> Result<Value, Trouble> {
-        self.ask(net, Method::GET, path, None, deadline).await
+        self.ask(net, Method::GET, path, None, &mut contact(deadline)).await
     }
 
     /// Changes fields of an object (RFC 7396). With `try_only` the API checks whether it would, and changes nothing.
@@ -104,7 +108,7 @@ impl Api {
     ) -> Result<Value, Trouble> {
         let dry = if try_only { "&dryRun=All" } else { "" };
         let path = format!("{path}?fieldManager={MANAGER}{dry}");
-        self.ask(net, Method::PATCH, &path, Some(change), deadline).await
+        self.ask(net, Method::PATCH, &path, Some(change), &mut contact(deadline)).await
     }
 
     async fn ask(
@@ -113,7 +117,7 @@ impl Api {
         method: Method,
         path: &str,
         change: Option<&Value>,
-        deadline: Deadline,
+        contact: &mut Contact,
     ) -> Result<Value, Trouble> {
         let base = self.server.as_str().trim_end_matches('/');
         let url = Url::parse(&format!("{base}{path}"))
@@ -133,8 +137,7 @@ impl Api {
             close: Close::Gracefully,
             ..Request::new(method, &url, &files)
         };
-        let mut contact = Contact::new(deadline.left().min(REQUEST_TIME_MAX));
-        let answer = exchange(&mut contact, net, request).await?;
+        let answer = exchange(contact, net, request).await?;
         let host = url.host_str().unwrap_or_default();
         if answer.status.is_success() {
             let odd = || Failure::rubbish(format!("{host} does not answer like Kubernetes"));
@@ -148,4 +151,8 @@ impl Api {
         };
         Err(Trouble::Refused { status, words })
     }
+}
+
+fn contact(deadline: Deadline) -> Contact {
+    Contact::new(deadline.left().min(REQUEST_TIME_MAX))
 }

@@ -84,7 +84,7 @@ async fn ask(
 }
 
 /// Encodes a value for `application/x-www-form-urlencoded` (WHATWG URL §5.2).
-fn form_encoded(text: &str) -> String {
+pub(super) fn form_encoded(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len() * 3);
     for byte in text.bytes() {
         match byte {

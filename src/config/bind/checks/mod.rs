@@ -4,6 +4,7 @@ mod connect;
 mod dns;
 mod exec;
 mod http;
+mod kubernetes;
 mod matching;
 mod prometheus;
 mod told;
@@ -59,6 +60,9 @@ impl Binder<'_> {
             spec::Check::Prometheus(prometheus) => {
                 let Beside { shared, own } = *prometheus;
                 (CheckKind::Prometheus(self.prometheus(own, &item.place)?), shared)
+            }
+            spec::Check::Kubernetes(Beside { shared, own }) => {
+                (CheckKind::Kubernetes(self.kubernetes_check(region, own, &item.place)?), shared)
             }
             spec::Check::Push(Beside { shared, own }) => {
                 (CheckKind::Push(self.push(scope, own, &shared, &item.place)?), shared)

@@ -1,0 +1,87 @@
+//! Counts the ready nodes of a Kubernetes cluster in each zone, by their topology labels.
+//!
+//! The API is not the target: pods go on serving without it. So if it cannot answer, the check is unknown, never failed.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::prometheus::form_encoded;
+use crate::config::KubernetesCheck;
+use crate::health::Finding;
+use crate::io::{Contact, Net, kubernetes};
+
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+
+pub(super) async fn probe(net: &Net, check: &KubernetesCheck, contact: &mut Contact) -> Finding {
+    // From the API server's cache, so that frequent checks put no load on its etcd.
+    let path = format!("/api/v1/nodes?resourceVersion=0&labelSelector={}", form_encoded(&check.selector));
+    match kubernetes::read(net, &check.cluster, &path, contact).await {
+        Ok(list) => judge(check, list["items"].as_array().map_or(&[], Vec::as_slice)),
+        Err(trouble) => Finding::Unknown(trouble.to_string()),
+    }
+}
+
+fn judge(check: &KubernetesCheck, nodes: &[Value]) -> Finding {
+    if nodes.is_empty() {
+        // A mistyped label looks the same as nodes that are gone.
+        return Finding::Unknown(match check.selector.as_str() {
+            "" => "the cluster has no nodes".to_owned(),
+            selector => format!("no node has the labels `{selector}`"),
+        });
+    }
+    // For each zone: the nodes that are ready, and all.
+    let mut zones: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+    for node in nodes {
+        let zone =
+            zones.entry(node["metadata"]["labels"][ZONE_LABEL].as_str().unwrap_or("no zone")).or_default();
+        *zone = (zone.0 + usize::from(is_ready(node)), zone.1 + 1);
+    }
+    let ready: usize = zones.values().map(|(ready, _)| ready).sum();
+    let each: Vec<String> =
+        zones.iter().map(|(zone, (ready, all))| format!("{zone}: {ready} of {all}")).collect();
+    let words = format!("{ready} of {} nodes are ready ({})", nodes.len(), each.join(", "));
+    if ready * 100 < nodes.len() * usize::from(check.ready_percent) {
+        Finding::Fail(format!("{words}; {} % are needed", check.ready_percent))
+    } else if zones.values().filter(|(ready, _)| *ready > 0).count() < usize::from(check.zones) {
+        Finding::Fail(format!("{words}; {} zones are needed", check.zones))
+    } else {
+        Finding::Pass(words)
+    }
+}
+
+/// A cordoned node counts: its pods go on serving, and upgrades cordon whole pools.
+fn is_ready(node: &Value) -> bool {
+    let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::config::Kubernetes;
+
+    /// One letter for each node: its zone, in upper case if it is ready.
+    fn found(nodes: &str, ready_percent: u8, zones: u8) -> Finding {
+        let node = |letter: char| {
+            let ready = if letter.is_uppercase() { "True" } else { "Unknown" };
+            json!({"metadata": {"labels": {ZONE_LABEL: letter.to_ascii_lowercase()}}, "status": {"conditions": [
+                {"type": "DiskPressure", "status": "True"}, {"type": "Ready", "status": ready}]}})
+        };
+        let cluster = Kubernetes { kubeconfig: None, context: None, namespace: None, replicas: [].into() };
+        let check = KubernetesCheck { cluster, selector: String::new(), ready_percent, zones };
+        judge(&check, &nodes.chars().map(node).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn enough_nodes_in_enough_zones() {
+        assert_eq!(
+            found("AAbb", 50, 1),
+            Finding::Pass("2 of 4 nodes are ready (a: 2 of 2, b: 0 of 2)".to_owned())
+        );
+        let words = [found("AAbb", 51, 1), found("AAbb", 50, 2), found("AaBb", 50, 2), found("", 50, 1)];
+        assert_eq!(words.map(|found| found.word()), ["fail", "fail", "pass", "unknown"]);
+    }
+}
