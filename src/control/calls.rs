@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::task::{Id, JoinSet};
+use tokio::task::{Id, JoinError, JoinSet};
 use tracing::{error, info};
 
 use super::telemetry;
@@ -72,9 +72,19 @@ impl Calls {
         }
     }
 
-    /// Waits for the next call to end; `None` if none is in flight. Cancel-safe.
-    pub(super) async fn ended(&mut self) -> Option<(Call, Outcome)> {
-        let (id, outcome) = match self.tasks.join_next_with_id().await? {
+    /// Waits until a call has ended, and returns all that have: each decision looks at every execution, so thousands of
+    /// outcomes must share one. `None` if none is in flight. Cancel-safe.
+    pub(super) async fn ended(&mut self) -> Option<Vec<(Call, Outcome)>> {
+        let first = self.tasks.join_next_with_id().await?;
+        let mut ended = vec![self.end(first)];
+        while let Some(next) = self.tasks.try_join_next_with_id() {
+            ended.push(self.end(next));
+        }
+        Some(ended)
+    }
+
+    fn end(&mut self, joined: Result<(Id, Outcome), JoinError>) -> (Call, Outcome) {
+        let (id, outcome) = match joined {
             Ok(ended) => ended,
             Err(broken) => {
                 // The agent panicked, perhaps after it had changed its target: the outcome is unknown.
@@ -92,7 +102,7 @@ impl Calls {
             event = "workflow.outcome", execution = %call.execution, stage = %call.stage, attempt = call.attempt,
             outcome = word, "{}/{}: {word} after {}: {words}", call.execution, call.stage, show_span(took)
         );
-        Some((call, outcome))
+        (call, outcome)
     }
 
     /// Aborts all calls at once, and forgets them.

@@ -33,9 +33,14 @@ impl Notices {
         });
     }
 
-    /// Waits for the next notification to end; `None` if none is in flight.
-    pub(super) async fn ended(&mut self) -> Option<(Call, Outcome)> {
-        let (call, outcome) = self.tasks.join_next().await?.ok()?;
+    /// Waits until a notification has ended, and returns all that have; `None` if none is in flight.
+    pub(super) async fn ended(&mut self) -> Option<Vec<(Call, Outcome)>> {
+        let first = self.tasks.join_next().await?;
+        let ended = std::iter::once(first).chain(std::iter::from_fn(|| self.tasks.try_join_next()));
+        Some(ended.flatten().inspect(|(call, outcome)| Self::log(call, outcome)).collect())
+    }
+
+    fn log(call: &Call, outcome: &Outcome) {
         let (word, words) = outcome.words();
         let (execution, about, attempt) = (&call.execution, &call.stage, call.attempt);
         match word {
@@ -44,7 +49,6 @@ impl Notices {
                 warn!(event = "notice.failed", %execution, %about, attempt, "a channel was not told: {words}")
             }
         }
-        Some((call, outcome))
     }
 }
 

@@ -2,6 +2,7 @@
 //! obstacle is known before a workflow starts.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ impl Tried {
             Agents::new(Net::new()).guarded(guards)
         });
         let mut readiness = Vec::new();
-        let mut known = Vec::new();
+        let mut known = BTreeMap::new();
         for prospect in prospects {
             readiness.push(look_at(agents, prospect, &mut known).await);
         }
@@ -96,20 +97,21 @@ impl Tried {
 }
 
 /// Tests every stage of a workflow. `known` holds the stages tested already in this round.
-async fn look_at(agents: &Agents, prospect: Prospect, known: &mut Vec<(Op, Vec<Finding>)>) -> Readiness {
+async fn look_at(
+    agents: &Agents,
+    prospect: Prospect,
+    known: &mut BTreeMap<String, Vec<Finding>>,
+) -> Readiness {
     let mut findings: Vec<Finding> = Vec::new();
     match prospect.plans {
         Err(why) => findings.push(Finding::stops(why)),
         Ok(plans) => {
             for stage in plans.iter().flat_map(Plan::all_stages) {
-                let place = match known.iter().position(|(op, _)| is_same(op, &stage.op)) {
-                    Some(place) => place,
-                    None => {
-                        known.push((stage.op.clone(), agents.ready(&stage.op).await));
-                        known.len() - 1
-                    }
+                let found = match known.entry(needs(&stage.op)) {
+                    Entry::Occupied(found) => found.into_mut(),
+                    Entry::Vacant(new) => new.insert(agents.ready(&stage.op).await),
                 };
-                for finding in &known[place].1 {
+                for finding in &*found {
                     // Stages that move the same database share its findings: list each only once.
                     if !findings.iter().any(|known| known.what == finding.what) {
                         findings.push(Finding { stage: stage.name.clone(), ..finding.clone() });
@@ -122,10 +124,12 @@ async fn look_at(agents: &Agents, prospect: Prospect, known: &mut Vec<(Op, Vec<F
     Readiness { workflow: prospect.workflow, at: Clock.now().wall, findings }
 }
 
-/// Whether two stages need the same things. A database is tested as a whole, whichever way its writer moves.
-fn is_same(one: &Op, other: &Op) -> bool {
-    match (one, other) {
-        (Op::Database(one), Op::Database(other)) => one.cluster == other.cluster,
-        _ => one == other,
+/// A key that is equal for stages that need the same things. A database is tested as a whole, whichever way its writer
+/// moves.
+fn needs(op: &Op) -> String {
+    match op {
+        Op::Database(op) => format!("database {}", op.cluster),
+        Op::Remote(remote) => format!("agent {}: {}", remote.agent, needs(&remote.op)),
+        _ => serde_json::json!(op).to_string(),
     }
 }

@@ -332,8 +332,12 @@ impl Control {
                 }
                 Some(event) = inputs.stored.recv() => self.stored(event),
                 Some(event) = next(&mut self.shared) => self.shared(event),
-                Some((call, outcome)) = self.calls.ended() => self.call_ended(&call, outcome),
-                Some((call, outcome)) = self.notices.ended() => self.daemon.notice_ended(&call, &outcome, Clock.now()),
+                Some(ended) = self.calls.ended() => {
+                    ended.into_iter().for_each(|(call, outcome)| self.call_ended(&call, outcome));
+                }
+                Some(ended) = self.notices.ended() => {
+                    ended.iter().for_each(|(call, outcome)| self.daemon.notice_ended(call, outcome, Clock.now()));
+                }
                 Some((found, asked)) = self.fences.found() => self.fences_found(&found, asked),
                 Some(prepared) = self.preparing.join_next() => self.prepared(prepared).await,
                 Some(written) = self.catch_up.ended() => {

@@ -262,12 +262,13 @@ impl Daemon {
                 }
             }
         }
-        let stands = |execution: &String, about: &String| {
-            wanted.iter().any(|(of, subject, _)| of == execution && subject == about)
-        };
-        self.notices.pending.retain(|(execution, about, channel), _| match about.as_str() {
-            TRACE => traces.iter().any(|(of, _)| of == execution),
-            _ => stands(execution, about) && channels.contains(channel),
+        let stands: BTreeSet<(&str, &str)> = wanted
+            .iter()
+            .map(|(of, about, _)| (of.as_str(), about.as_str()))
+            .chain(traces.iter().map(|(of, _)| (of.as_str(), TRACE)))
+            .collect();
+        self.notices.pending.retain(|(execution, about, channel), _| {
+            stands.contains(&(execution, about)) && (about == TRACE || channels.contains(channel))
         });
         for (execution, spans) in &traces {
             self.notices.want(execution, TRACE, COLLECTOR, (spans, true), now.mono);

@@ -267,11 +267,10 @@ impl Engine {
         at: Timestamp,
     ) {
         let mut spoken = BTreeSet::new();
-        let mut later = VecDeque::new();
+        let (mut later, mut octets) = (VecDeque::new(), 0);
         while let Some((receipt, record)) = self.asked.pop_front() {
             let about = whole(&record);
             let waits = about.as_ref().is_some_and(|about| spoken.contains(about));
-            let octets: usize = batch.iter().map(|(_, _, record)| octets_of(record, self.batch_max.1)).sum();
             if waits || batch.len() >= self.batch_max.0 || octets >= self.batch_max.1 / 2 {
                 later.push_back((receipt, record));
                 continue;
@@ -283,6 +282,7 @@ impl Engine {
                 continue;
             }
             spoken.extend(about);
+            octets += octets_of(&record, self.batch_max.1);
             batch.push((Some(receipt), at, record));
         }
         self.asked = later;

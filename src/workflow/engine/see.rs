@@ -42,6 +42,14 @@ impl Engine {
     /// One execution, by its id, by its id without the tag (`petstore-failover-417`), or by the
     /// workflow's name for its newest.
     pub fn execution(&self, name: &str, now: Now) -> Option<ExecutionView> {
+        // A whole id needs no search.
+        if let Some(number) = ExecutionId(name.to_owned()).number() {
+            let open = self.executions.get(&number).map(|execution| self.view(execution, now));
+            let found = open.or_else(|| self.settled.get(&number).cloned());
+            if found.as_ref().is_some_and(|view| view.id.0 == name) {
+                return found;
+            }
+        }
         let fits = |id: &ExecutionId, workflow: &str| {
             id.0 == name || id.0.rsplit_once('-').is_some_and(|(head, _)| head == name) || workflow == name
         };
