@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub struct Kubernetes {
     programs: Vec<Program>,
     scratch: Scratch,
-    port: u16,
+    pub port: u16,
 }
 
 impl Kubernetes {

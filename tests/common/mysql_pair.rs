@@ -15,6 +15,7 @@ use pointsman::io::mysql::{Login, Session};
 use pointsman::io::{Contact, Net, TrustFiles};
 use rustix::process::Signal;
 
+use super::net::Host;
 use super::postgres::Write;
 use super::{Program, Scratch, find, now, ports, servers, until, until_async};
 
@@ -127,6 +128,7 @@ impl Kind {
 pub struct Server {
     pub port: u16,
     pub kind: Kind,
+    host: Host,
     number: u32,
     /// Files of this server, for this test and for the server.
     place: (PathBuf, PathBuf),
@@ -139,7 +141,7 @@ pub struct Server {
 
 impl Server {
     /// A server on a copy of the model, not started yet.
-    fn new(kind: &Kind, number: u32) -> Self {
+    fn new(kind: &Kind, number: u32, host: &Host) -> Self {
         let model = kind.model();
         let scratch = Scratch::new("mysql");
         let place = kind.place(scratch.path(), "data");
@@ -150,6 +152,7 @@ impl Server {
         Self {
             port: ports::free(),
             kind: kind.clone(),
+            host: host.clone(),
             number,
             place,
             starts_read_only: true,
@@ -161,7 +164,13 @@ impl Server {
 
     /// Starts a writer, and as many replicas of it as there are further numbers.
     pub fn cluster(kind: &Kind, servers: u32) -> Vec<Self> {
-        let mut all: Vec<Self> = (1..=servers).map(|number| Self::new(kind, number)).collect();
+        Self::cluster_on(kind, &vec![Host::here(); servers as usize])
+    }
+
+    /// The same with a server on each of these hosts.
+    pub fn cluster_on(kind: &Kind, hosts: &[Host]) -> Vec<Self> {
+        let mut all: Vec<Self> =
+            (1..).zip(hosts).map(|(number, host)| Self::new(kind, number, host)).collect();
         all.iter_mut().for_each(Self::launch);
         all.iter().for_each(Self::until_up);
         all[0].sql("SET GLOBAL read_only = OFF");
@@ -181,10 +190,17 @@ impl Server {
 
     /// Starts the server without waiting.
     pub fn launch(&mut self) {
+        let (mut server, log) = (self.command(), self.log());
+        self.program = Some(self.host.run(|| Program::start(&mut server, "a database server", &log)));
+    }
+
+    /// The command that runs the server.
+    pub fn command(&self) -> Command {
         let inside = &self.place.1;
         let certificates = self.kind.place(self._model.path(), "").1;
         let mut server = self.kind.program("mariadbd", "mysqld");
-        server.args(["--no-defaults", "--user=root", "--skip-name-resolve", "--bind-address=127.0.0.1"]);
+        server.args(["--no-defaults", "--user=root", "--skip-name-resolve"]);
+        server.arg(format!("--bind-address={}", self.host.address));
         server.arg(format!("--port={}", self.port)).arg(format!("--server-id={}", self.number));
         server.arg(format!("--datadir={}", inside.display()));
         server.arg(format!("--socket={}", inside.join("s").display()));
@@ -207,7 +223,7 @@ impl Server {
                 server.args(["--innodb-redo-log-capacity=16M", "--secure-file-priv=NULL"]);
             }
         }
-        self.program = Some(Program::start(&mut server, "a database server", &self.log()));
+        server
     }
 
     fn log(&self) -> PathBuf {
@@ -231,14 +247,14 @@ impl Server {
 
     /// Has this server replicate from another one.
     pub fn follow(&self, writer: &Self) {
-        let port = writer.port;
+        let HostPort { host, port } = writer.address();
         self.sql(&match self.kind {
             Kind::Mariadb => format!(
-                "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT={port}, MASTER_USER='replica', \
+                "CHANGE MASTER TO MASTER_HOST='{host}', MASTER_PORT={port}, MASTER_USER='replica', \
                  MASTER_PASSWORD='copy', MASTER_CONNECT_RETRY=1, MASTER_USE_GTID=slave_pos; START SLAVE"
             ),
             Kind::Mysql(_) => format!(
-                "CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT={port}, SOURCE_USER='replica', \
+                "CHANGE REPLICATION SOURCE TO SOURCE_HOST='{host}', SOURCE_PORT={port}, SOURCE_USER='replica', \
                  SOURCE_PASSWORD='copy', SOURCE_CONNECT_RETRY=1, SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1; \
                  START REPLICA"
             ),
@@ -329,7 +345,7 @@ impl Server {
     }
 
     pub fn address(&self) -> HostPort {
-        HostPort { host: "127.0.0.1".to_owned(), port: self.port }
+        HostPort { host: self.host.address.clone(), port: self.port }
     }
 
     /// The CA that has signed the certificates of all servers.

@@ -27,6 +27,11 @@ impl Host {
         Self { address: "127.0.0.1".to_owned(), namespace: None }
     }
 
+    /// Moves this thread to the host for good.
+    pub fn enter(&self) {
+        self.namespace.iter().for_each(|namespace| enter(namespace));
+    }
+
     /// Runs a function on the host: the sockets that it opens and the programs that it starts belong to it.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         let Some(namespace) = &self.namespace else { return work() };

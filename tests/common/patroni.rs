@@ -106,7 +106,7 @@ fn unshared(unshare: &mut Command, patroni: &Path, own: &Path) {
 
 /// A region with a Patroni cluster of its own, on loopback addresses of its own: two servers and their store.
 pub struct Region {
-    addresses: [String; 2],
+    pub addresses: [String; 2],
     programs: [Option<Program>; 2],
     etcd: Option<Program>,
     binaries: (PathBuf, PathBuf),
@@ -192,6 +192,16 @@ impl Region {
     pub fn wait_for_leader(&self) -> String {
         until("the region to have a leader", Duration::from_secs(60), || self.leader().is_some());
         self.leader().expect("it had one a moment ago")
+    }
+
+    /// Waits until the second server streams from the leader, and Patroni knows that it runs.
+    pub fn wait_for_standby(&self) {
+        until("the standby to stream", Duration::from_secs(60), || {
+            let listed =
+                http::request(&format!("{}:8008", self.wait_for_leader()), "GET", "/cluster", "", "");
+            listed.is_some_and(|(_, members)| members.matches("\"running\"").count() == 2)
+                && self.try_sql("SELECT state FROM pg_stat_replication").as_deref() == Ok("streaming")
+        });
     }
 
     /// Runs SQL at the leader, as the superuser.

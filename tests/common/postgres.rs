@@ -176,7 +176,8 @@ impl Postgres {
         standby
     }
 
-    fn copy_from(&mut self, primary: &Self) {
+    /// Makes a stopped server a standby of another one, with a new copy of its data.
+    pub fn copy_from(&mut self, primary: &Self) {
         let _ = std::fs::remove_dir_all(&self.data);
         let mut copy = command(&self.binaries.join("pg_basebackup"));
         copy.arg("-D")

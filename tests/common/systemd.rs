@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::net::Host;
@@ -13,6 +14,12 @@ pub struct Systemd {
 }
 
 impl Systemd {
+    /// Waits until no other test needs one. Two managers would share their control groups, and kill each other's services.
+    pub fn turn() -> MutexGuard<'static, ()> {
+        static TURN: Mutex<()> = Mutex::new(());
+        TURN.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Starts it with these units: their names and texts. `None`: not installed.
     pub fn start(host: &Host, units: &[(&str, String)]) -> Option<Self> {
         let systemd = find("systemd", "systemd", &["/lib/systemd"])?;

@@ -9,7 +9,7 @@ use rskafka::client::ClientBuilder;
 use rskafka::client::partition::{Compression, UnknownTopicHandling};
 use rskafka::record::{Record, RecordAndOffset};
 
-use crate::common::daemon::{Daemon, binary, complete};
+use crate::common::daemon::{Daemon, binary, complete, pointsman};
 use crate::common::etcd::Etcd;
 use crate::common::kafka::Kafka;
 use crate::common::postgres::Postgres;
@@ -24,7 +24,7 @@ const ARTICLE: &str = include_str!("../integration/workflow/article.yaml");
 struct World {
     kafka: Kafka,
     etcd: Etcd,
-    _database: [Postgres; 2],
+    database: [Postgres; 2],
     shop: Shop,
     daemon: Daemon,
     agents: [Option<Program>; 2],
@@ -40,7 +40,7 @@ impl World {
         kafka.create_topic(TOPIC, 2, &[]);
         let daemon = Daemon::prepare("bus");
         let shop = Shop::start().await;
-        let mut world = Self { kafka, etcd, _database: [old, new], shop, daemon, agents: [None, None] };
+        let mut world = Self { kafka, etcd, database: [old, new], shop, daemon, agents: [None, None] };
         world.configure();
         for n in 0..2 {
             world.start_agent(n);
@@ -59,9 +59,9 @@ impl World {
             self.etcd.url(0)
         );
         self.daemon.write("bus.yaml", &format!("{bus}}}\n"));
-        let [old, new] = self._database.each_ref().map(|server| server.port);
+        let [old, new] = self.database.each_ref().map(|server| server.port);
         let [points, app] = [("points", "points"), ("app", "apples")].map(|(name, value)| {
-            match self._database[0].password(name, value) {
+            match self.database[0].password(name, value) {
                 pointsman::base::SecretRef::File(path) => path.display().to_string(),
                 other => panic!("not a file: {other}"),
             }
@@ -97,7 +97,7 @@ aliases:
   petstore-region-a.com: {{service: petstore}}
   my-k8s-cluster-region-a: {{region: region-a}}
 agents:
-  beside: {bus}, carries: [capacity, exec]}}
+  beside: {bus}, carries: [capacity, database, exec]}}
 workflows: [{{file: article.yaml}}, {{file: freeze.yaml}}, {{file: thaw.yaml}}]
 "
             )),
@@ -120,7 +120,6 @@ stages:
         );
         let thaw = format!("stages: {{thaw: {{agent: exec, spec: {{command: [{place}/thaw]}}}}}}\n");
         self.daemon.write("thaw.yaml", &thaw);
-        script(&self.daemon.directory().join("thaw"), &format!("echo thawed >> {place}/done"));
         script(
             &self.daemon.directory().join("freeze"),
             &format!("echo began >> {place}/done; sleep 1; echo ended >> {place}/done"),
@@ -198,16 +197,26 @@ stages:
 async fn stages_go_over_kafka_and_happen_once() {
     let Some(mut world) = World::start().await else { return };
 
+    // Each agent says what it lacks.
+    until("the agents to miss a program", PATIENCE, || {
+        world.daemon.cli(&["workflow", "ready"]).out.matches("thaw` is no program").count() == 2
+    });
+    let place = world.daemon.directory();
+    script(&place.join("thaw"), &format!("echo thawed >> {}/done", place.display()));
+
     // The article's workflow knows nothing of agents elsewhere.
     world.begin("article");
     world.succeeds("article");
+    assert_eq!(world.database[1].times_promoted(), 1);
+    let headline = world.daemon.executions().remove(0).headline;
+    assert!(headline.contains("petstore-db"), "{headline}");
     assert_eq!(world.shop.times_asked_for_room(), 1, "{}", world.logs());
-    assert_eq!(world.told("\"agent.call\"").iter().sum::<usize>(), 1, "{}", world.logs());
+    assert_eq!(world.told("\"agent.call\"").iter().sum::<usize>(), 3, "{}", world.logs());
 
     // Every message comes again, on both partitions, with others that nobody can read.
     let mut again: Vec<Record> =
         world.messages().await.into_iter().flatten().map(|found| found.record).collect();
-    assert_eq!(again.len(), 1);
+    assert_eq!(again.len(), 3);
     let strange = Record { value: Some(b"\0\xff".to_vec()), ..again[0].clone() };
     let bare = Record { key: None, value: None, headers: [].into(), timestamp: again[0].timestamp };
     again.extend([strange, bare]);
@@ -248,8 +257,16 @@ async fn stages_go_over_kafka_and_happen_once() {
 
     // The agents keep the rules that those of other makes must keep as well.
     let bus = world.daemon.directory().join("bus.yaml");
-    let said = world.daemon.cli(&["agent", "test", "--bus", bus.to_str().unwrap()]);
-    assert!(said.succeeded() && said.out.lines().count() == 9, "{said}\n{}", world.logs());
+    world.agents[1] = None;
+    let (config, kill) =
+        (world.daemon.config(), format!("kill -9 {}", world.agents[0].as_ref().unwrap().pid()));
+    let test = std::thread::spawn(move || {
+        pointsman(&config, &["agent", "test", "--bus", bus.to_str().unwrap(), "--restart", &kill])
+    });
+    world.agents[0].as_mut().unwrap().wait();
+    world.start_agent(0);
+    let said = test.join().unwrap();
+    assert!(said.succeeded() && said.out.lines().count() == 11, "{said}\n{}", world.logs());
 }
 
 fn script(path: &Path, text: &str) {

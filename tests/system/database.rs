@@ -182,7 +182,7 @@ pub(crate) fn nothing_changed(pair: &Pair) {
     assert_eq!(pair.east.sql("SELECT to_regnamespace('pointsman') IS NULL"), "t", "nothing was written");
 }
 
-fn notes(server: &Postgres) -> BTreeSet<String> {
+pub(crate) fn notes(server: &Postgres) -> BTreeSet<String> {
     server.sql("SELECT note FROM orders").lines().map(str::to_owned).collect()
 }
 
@@ -477,6 +477,7 @@ async fn a_crash_between_fence_and_promotion_is_seen_and_mended() {
 async fn a_log_that_ends_within_a_record_holds_nothing_up() {
     let Some(mut pair) = Pair::start() else { return };
     pair.east.sql("INSERT INTO orders (note) VALUES ('the last one')");
+    let before = pair.east.sql("SELECT pg_current_wal_lsn()");
     let mut long = pair.east.psql(
         "BEGIN; INSERT INTO orders (note) SELECT repeat('x', 700) FROM generate_series(1, 3000); SELECT pg_sleep(600)",
     );
@@ -489,7 +490,8 @@ async fn a_log_that_ends_within_a_record_holds_nothing_up() {
     };
     // A large part of the transaction's log has arrived, and ends within a record.
     until("a log that ends within a record", Duration::from_secs(20), || {
-        pair.west.sql("SELECT pg_wal_lsn_diff(pg_last_wal_receive_lsn(), '0/3000000') > 1000000") == "t"
+        pair.west.sql(&format!("SELECT pg_wal_lsn_diff(pg_last_wal_receive_lsn(), '{before}') > 1000000"))
+            == "t"
             && unreachable("pg_last_wal_receive_lsn()")
     });
     pair.east.kill();

@@ -408,3 +408,29 @@ async fn what_could_not_end_well_is_refused_before_anything_is_changed() {
         "not_applied"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_several_servers_in_a_region_one_is_promoted_and_all_are_made_readers() {
+    let Some(kind) = Kind::mariadb() else { return };
+    let servers = Server::cluster(&kind, 3);
+    let in_two_regions = |mut op: DatabaseOp| {
+        op.nodes[2].region = "west".to_owned();
+        op
+    };
+    let writable = || servers.iter().map(Server::accepts_writes).collect::<Vec<_>>();
+    // The plan names the second server of the region.
+    let mut promote = in_two_regions(writer(&servers, "west"));
+    promote.nodes.swap(1, 2);
+    applied(apply(PROMOTE, promote.clone()).await, "west was promoted");
+    assert_eq!(writable(), [false, false, true]);
+    servers[..2].iter().for_each(|server| servers[2].wait_for(server));
+    applied(observe(PROMOTE, promote.clone()).await, "west was promoted");
+    // An attempt that was killed before its last step is not done.
+    servers[1].sql("STOP REPLICA");
+    not_applied(observe(PROMOTE, promote).await, Retry::Backoff, "does not follow west yet");
+
+    let demote = in_two_regions(reader(&servers, "west"));
+    not_applied(observe(DEMOTE, demote.clone()).await, Retry::Backoff, "is not fenced");
+    applied(apply(DEMOTE, demote).await, "is fenced");
+    assert_eq!(writable(), [false; 3]);
+}

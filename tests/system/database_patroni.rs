@@ -7,8 +7,9 @@ use pointsman::base::SecretRef;
 use pointsman::cluster::{LogMark, WriterLog};
 use pointsman::config::{MaximumLag, PatroniRest, UnreachableWriter};
 use pointsman::io::Clock;
-use pointsman::workflow::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, Retry};
+use pointsman::workflow::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, Retry, State};
 
+use crate::common::daemon::{Daemon, complete};
 use crate::common::patroni::Region;
 use crate::common::postgres::ROLES;
 use crate::common::{Scratch, until};
@@ -75,7 +76,7 @@ fn writes(region: &Region) -> bool {
 }
 
 /// Whether the leader receives the log of another region.
-fn follows(region: &Region) -> bool {
+pub(crate) fn follows(region: &Region) -> bool {
     const FOLLOWS: &str = "SELECT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_stat_wal_receiver)";
     region.leader().is_some() && region.try_sql(FOLLOWS).as_deref() == Ok("t")
 }
@@ -142,6 +143,68 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_by_itself() 
     let shut = "SELECT count(*) FROM pg_roles WHERE rolname IN ('app', 'web') AND rolcanlogin";
     assert_eq!(regions.west.sql(shut), "0");
     assert_eq!(regions.east.sql(shut), "2");
+}
+
+/// Two servers of one Patroni cluster, each in a region of its own, and the whole daemon.
+#[test]
+fn one_cluster_over_the_regions_is_switched_over_and_fails_over_by_itself() {
+    const PATIENCE: Duration = Duration::from_secs(90);
+    let Some(mut cluster) = Region::start("all", None) else { return };
+    cluster.sql(ROLES);
+    cluster.wait_for_standby();
+    let [east, west] = cluster.addresses.clone();
+    let mut daemon = Daemon::prepare("patroni-spanning");
+    let text = format!(
+        "\
+mode: act
+defaults: {{check: {{interval: 1s, timeout: 900ms, fall: 2, rise: 1}}}}
+clusters:
+  db:
+    postgres:
+      across: {{east: [host={east} user=pointsman], west: [host={west} user=pointsman]}}
+      patroni: {{spans_regions: true, user: admin, password: {{file: patroni}}}}
+regions:
+  east: {{layers: {{reach: [{{tcp: {{address: \"{east}:8008\"}}}}]}}}}
+  west: {{layers: {{reach: [{{tcp: {{address: \"{west}:8008\"}}}}]}}}}
+services:
+  shop:
+    names: [shop.gtm.example.com]
+    policy: {{failover: [east, west]}}
+    switched_by: workflow
+    answers: {{east: 192.0.2.1, west: 192.0.2.2}}
+workflows: [{{file: move.yaml, when: {{region: west, turns: [unreachable], for: 1s, cooldown: 0s}}}}]
+"
+    );
+    daemon.write("pointsman.yaml", &complete(&text));
+    daemon.write("patroni", "patroni");
+    daemon.write(
+        "move.yaml",
+        "version: 1\nstages:\n  promote: {agent: database, spec: {cluster: db, role: writer}}\n  \
+         demote: {agent: database, spec: {cluster: db, role: reader}}\n  dial: {agent: dial, spec: {service: shop}}\n",
+    );
+    daemon.start();
+    until("the workflow to be ready", PATIENCE, || daemon.cli(&["workflow", "ready"]).succeeded());
+    let moved = |nth: usize, how: &str, address: &str| {
+        until("the move", PATIENCE, || {
+            daemon.executions().iter().filter(|view| view.state.is_over()).count() == nth
+        });
+        let view = daemon.executions().into_iter().max_by_key(|view| view.id.number()).unwrap();
+        assert!(view.state == State::Succeeded && view.stages[0].why.contains(how), "{view:#?}");
+        assert_eq!(daemon.addresses("shop.gtm.example.com"), [address]);
+    };
+
+    cluster.sql("INSERT INTO orders (note) VALUES ('before')");
+    let said = daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "work"]);
+    assert!(said.succeeded(), "{said}");
+    moved(1, "Patroni has switched over to all1, on timeline 2", "192.0.2.2");
+    assert_eq!((cluster.wait_for_leader(), orders(&cluster)), (west, "1".to_owned()));
+
+    // The workflow starts long before the leader key expires, and leaves the promotion to Patroni.
+    cluster.wait_for_standby();
+    cluster.kill_leader();
+    moved(2, "Patroni had chosen all0, on timeline 3", "192.0.2.1");
+    assert!(writes(&cluster));
+    assert_eq!(daemon.get("/v1/obligations"), serde_json::json!([]));
 }
 
 fn log_of(region: &Region) -> WriterLog {

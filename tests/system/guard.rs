@@ -5,11 +5,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use pointsman::config::HostPort;
 use pointsman::io::Clock;
 use pointsman::workflow::State;
 
 use crate::common::daemon::{BINARY, Daemon, complete};
 use crate::common::etcd::Etcd;
+use crate::common::mysql_pair::{Kind, Server};
 use crate::common::net::Net;
 use crate::common::postgres::Postgres;
 use crate::common::systemd::Systemd;
@@ -40,24 +42,25 @@ fn commits(notes: &Path) -> Vec<u64> {
     std::fs::read_to_string(notes).unwrap_or_default().lines().filter_map(|line| line.parse().ok()).collect()
 }
 
-fn units(daemon: &Daemon, net: &Net, server: &Postgres) -> [(&'static str, String); 2] {
-    let (data, config) = (server.data().display(), daemon.config().display().to_string());
+/// `server`: its command line; `arguments`: further ones of the guard.
+fn units(daemon: &Daemon, net: &Net, server: &str, arguments: &str) -> [(&'static str, String); 2] {
+    let config = daemon.config().display().to_string();
     let site = format!("http://{}:8053", net.address(SITE));
     let guard = format!(
         "[Unit]\nWants={SERVER}\n[Service]\nType=notify\nWatchdogSec=1s\nRestart=always\nRestartSec=200ms\n\
-         TimeoutStartSec=infinity\nExecStart={BINARY} guard shop-db eu --data {data} --config {config} \
+         TimeoutStartSec=infinity\nExecStart={BINARY} guard shop-db eu {arguments} --config {config} \
          --lease {}s --stops-within 2s --ask {site} --log json\n",
         LEASE.as_secs()
     );
     let server = format!(
-        "[Unit]\nBindsTo={GUARD}\nAfter={GUARD}\nStartLimitIntervalSec=0\n[Service]\nExecStart={}\nKillSignal=SIGQUIT\nTimeoutStopSec=1s\n",
-        server.command_line()
+        "[Unit]\nBindsTo={GUARD}\nAfter={GUARD}\nStartLimitIntervalSec=0\n[Service]\nExecStart={server}\nKillSignal=SIGQUIT\nTimeoutStopSec=1s\n"
     );
     [(GUARD, guard), (SERVER, server)]
 }
 
 #[test]
 fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
+    let _alone = Systemd::turn();
     let Some(net) = Net::start(3) else { return };
     let Some(mut eu) = Postgres::primary_on("eu", &net.host(EU)) else { return };
     let us = eu.standby_on("us", &net.host(US));
@@ -66,12 +69,18 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     us.sql("ALTER SYSTEM SET wal_receiver_timeout = '5s'");
     us.sql("SELECT pg_reload_conf()");
     let mut daemon = Daemon::prepare("guard");
-    configure(&daemon, &net, &etcd, &eu, &us);
+    let cluster = format!(
+        "postgres: {{across: {{eu: [{} user=pointsman], us: [{} user=pointsman]}}, password: {{file: points}}}}",
+        eu.place(),
+        us.place()
+    );
+    configure(&daemon, &net, &etcd, &cluster, [&eu, &us].map(|server| server.target().address));
     net.host(SITE).run(|| daemon.start());
 
     // The server runs under systemd from now on.
     eu.shut_down();
-    let Some(systemd) = Systemd::start(&net.host(EU), &units(&daemon, &net, &eu)) else { return };
+    let units = units(&daemon, &net, &eu.command_line(), &format!("--data {}", eu.data().display()));
+    let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
     assert_eq!(systemd.state(SERVER), "inactive");
     let (begun, said) = systemd.ctl(&["start", SERVER]);
     assert!(begun, "{said}");
@@ -151,7 +160,53 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     assert!(!ready.out.contains("has no lease"), "{ready}");
 }
 
-fn configure(daemon: &Daemon, net: &Net, etcd: &Etcd, eu: &Postgres, us: &Postgres) {
+#[test]
+fn an_unreachable_mariadb_is_stopped_and_comes_back_read_only() {
+    let _alone = Systemd::turn();
+    let Some((net, kind)) = Net::start(3).zip(Kind::mariadb()) else { return };
+    let Some(etcd) = Etcd::start_on(&[net.host(SITE)]) else { return };
+    let [eu, us] = &mut Server::cluster_on(&kind, &[net.host(EU), net.host(US)])[..] else { panic!("two") };
+    let mut daemon = Daemon::prepare("guard-mariadb");
+    let cluster = format!(
+        "mysql: {{across: {{eu: ['{}'], us: ['{}']}}, user: pointsman, password: {{file: points}}}}",
+        eu.address(),
+        us.address()
+    );
+    configure(&daemon, &net, &etcd, &cluster, [eu.address(), us.address()]);
+    // No agent runs there: with guards, the daemon has to do it.
+    let agent = "agents: {beside: {url: 'http://127.0.0.1:9', token: {file: points}, carries: [database]}}\n";
+    daemon.write("pointsman.yaml", &(std::fs::read_to_string(daemon.config()).unwrap() + agent));
+    eu.shut_down();
+    let units = units(&daemon, &net, &format!("{:?}", eu.command()), "");
+    let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
+    let (begun, said) = systemd.ctl(&["start", SERVER]);
+    assert!(begun, "{said}");
+    eu.until_up();
+    until("the guard to have a lease", PATIENCE, || {
+        etcd.ctl(0, &["get", "--prefix", "/"]).1.contains("eu/lease/")
+    });
+    eu.sql("SET GLOBAL read_only = OFF");
+    net.host(SITE).run(|| daemon.start());
+    until("both regions to be healthy", PATIENCE, || {
+        ["eu", "us"].iter().all(|at| daemon.health(at) == "healthy")
+    });
+
+    let writes = |server: &Server| server.try_sql("SELECT @@global.read_only").as_deref() == Ok("0");
+    assert!(writes(eu));
+    net.cut(EU, SITE);
+    net.cut(EU, US);
+    until("the writer to move", PATIENCE, || writes(us));
+    assert!(!writes(eu), "two writers at once");
+    until("the execution to end", PATIENCE, || daemon.executions()[0].state == State::Succeeded);
+    assert!(daemon.executions()[0].stages[0].why.contains("its guard has stopped it"));
+
+    // Without a lease it runs for as long as it is read-only.
+    eu.until_up();
+    eu.sql("SET GLOBAL read_only = OFF");
+    until("the guard to stop it again", Duration::from_secs(10), || !writes(eu));
+}
+
+fn configure(daemon: &Daemon, net: &Net, etcd: &Etcd, cluster: &str, [eu, us]: [HostPort; 2]) {
     let site = net.address(SITE);
     let text = complete(&format!(
         "\
@@ -162,12 +217,10 @@ store: {{embedded: {{path: state}}, etcd: {{endpoints: [\"{}\"], lease: 2s}}}}
 defaults: {{check: {{interval: 500ms, timeout: 400ms, fall: 2, rise: 1}}}}
 clusters:
   shop-db:
-    postgres:
-      across: {{eu: [\"{} user=pointsman\"], us: [\"{} user=pointsman\"]}}
-      password: {{file: points}}
+    {cluster}
 regions:
-  eu: {{layers: {{reach: [{{tcp: {{address: \"{}:{}\"}}}}], quorum: [shop-db]}}}}
-  us: {{layers: {{reach: [{{tcp: {{address: \"{}:{}\"}}}}], quorum: [shop-db]}}}}
+  eu: {{layers: {{reach: [{{tcp: {{address: \"{eu}\"}}}}], quorum: [shop-db]}}}}
+  us: {{layers: {{reach: [{{tcp: {{address: \"{us}\"}}}}], quorum: [shop-db]}}}}
 services:
   shop:
     names: [shop.gtm.example.com]
@@ -177,12 +230,6 @@ services:
 workflows: [{{file: move.yaml, when: {{region: eu, turns: [no_quorum, unreachable], for: 1s}}}}]
 ",
         etcd.url(0),
-        eu.place(),
-        us.place(),
-        eu.host.address,
-        eu.port,
-        us.host.address,
-        us.port,
     ));
     daemon.write("pointsman.yaml", &text);
     daemon.write("points", "points\n");

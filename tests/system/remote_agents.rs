@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use pointsman::agent::Worker;
 use pointsman::workflow::State;
+use serde_json::json;
 
 use crate::common::daemon::{Daemon, binary, complete};
 use crate::common::{ports, until};
@@ -48,9 +50,9 @@ fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], ports::free()))
 }
 
-fn test(address: SocketAddr, token: &Path) -> (bool, String) {
+fn test(address: SocketAddr, token: &Path, more: &[&str]) -> (bool, String) {
     let mut command = binary();
-    command.args(["agent", "test", &format!("http://{address}"), "--token"]).arg(token);
+    command.args(["agent", "test", &format!("http://{address}"), "--token"]).arg(token).args(more);
     let said = command.output().unwrap();
     (
         said.status.success(),
@@ -80,7 +82,7 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
     for address in [shipped, example] {
         // Twice: what an agent remembers of an earlier test must not matter.
         for _ in 0..2 {
-            let (passed, said) = test(address, &token);
+            let (passed, said) = test(address, &token, &[]);
             assert!(passed && said.lines().count() == 9, "{address}:\n{said}");
         }
     }
@@ -88,8 +90,50 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let place = other.local_addr().unwrap();
     drop(other);
-    let (passed, said) = test(place, &token);
+    let (passed, said) = test(place, &token, &[]);
     assert!(!passed && said.contains("connection refused"), "{said}");
+}
+
+#[test]
+fn an_agent_that_forgets_when_it_is_killed_fails_the_test() {
+    let (scratch, address) = (Daemon::prepare("agent-restart"), address());
+    scratch.write("token", "hunter2\n");
+    let directory = scratch.directory();
+    let mut agent = Agent::shipped(directory, address);
+    for forgets in [false, true] {
+        let (token, kill) = (directory.join("token"), format!("kill -9 {}", agent.0.id()));
+        let tested = std::thread::spawn(move || test(address, &token, &["--restart", &kill]));
+        until("the agent to be killed", PATIENCE, || agent.0.try_wait().unwrap().is_some());
+        if forgets {
+            std::fs::remove_dir_all(directory.join("agent")).unwrap();
+        }
+        agent = Agent::shipped(directory, address);
+        let (passed, said) = tested.join().unwrap();
+        assert_eq!(
+            (passed, said.matches("FAILED").count()),
+            if forgets { (false, 3) } else { (true, 0) },
+            "{said}"
+        );
+    }
+}
+
+/// The promotion may have happened, and the database does not answer: no number of checks makes that "not applied".
+#[tokio::test]
+async fn a_check_that_reaches_nobody_settles_nothing() {
+    let scratch = Daemon::prepare("agent-doubt");
+    let worker = Worker::open(&scratch.directory().join("agent")).unwrap();
+    let lost = json!({"exec": {"argv": ["/bin/false"], "env": {}, "idempotent": false}});
+    let target = json!({"address": {"host": "127.0.0.1", "port": ports::free()}, "user": "u", "database": "d", "tls": "disable"});
+    let promotion = json!({"database": {"cluster": "db", "role": "writer", "region": "us", "unreachable_writer": "ask",
+        "nodes": [{"region": "us", "target": target}], "application": {"roles": []}}});
+    for (index, (act, op)) in
+        [("apply", &lost), ("observe", &promotion), ("observe", &promotion)].iter().enumerate()
+    {
+        let order = json!({"execution": "move-1-abcd", "stage": "promote", "attempt": 1, "act": act, "op": op,
+            "token": {"epoch": 1, "index": index}, "timeout_seconds": 2});
+        let outcome = worker.take(serde_json::from_value(order).unwrap()).await;
+        assert_eq!(outcome.words().0, "unknown", "{index}: {outcome:?}");
+    }
 }
 
 #[test]

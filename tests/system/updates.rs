@@ -180,7 +180,6 @@ fn updates_mean_what_they_mean_to_bind() {
     }
 }
 
-/// A BIND server with the same zone.
 /// A workflow gives a zone that BIND serves the records of another region, once, and a late call changes nothing.
 #[tokio::test]
 async fn a_stage_changes_records_on_another_server() {
@@ -237,13 +236,14 @@ async fn a_stage_changes_records_on_another_server() {
     assert!(refused.starts_with("not_applied") && refused.contains("NOTAUTH"), "{refused}");
 }
 
-struct Bind {
-    address: SocketAddr,
+/// A BIND server with the same zone.
+pub(crate) struct Bind {
+    pub(crate) address: SocketAddr,
     _program: Program,
 }
 
 impl Bind {
-    fn start(daemon: &Daemon) -> Option<Self> {
+    pub(crate) fn start(daemon: &Daemon) -> Option<Self> {
         let mut command = tool("named", "bind9")?;
         let home = daemon.directory().join("bind");
         std::fs::create_dir_all(&home).unwrap();
