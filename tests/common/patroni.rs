@@ -190,8 +190,12 @@ impl Region {
     }
 
     pub fn wait_for_leader(&self) -> String {
-        until("the region to have a leader", Duration::from_secs(60), || self.leader().is_some());
-        self.leader().expect("it had one a moment ago")
+        let mut leader = None;
+        until("the region to have a leader", Duration::from_secs(60), || {
+            leader = self.leader();
+            leader.is_some()
+        });
+        leader.unwrap()
     }
 
     /// Waits until the second server streams from the leader, and Patroni knows that it runs.

@@ -49,7 +49,8 @@ impl Worker {
         let mut under_way = self.under_way.lock().await;
         under_way.retain(|_, outcome| outcome.borrow().is_none());
         let now = Clock.now().wall;
-        let (known, next) = match self.next(&call, under_way.contains_key(&key), now) {
+        let orphans = self.may_have_orphans(&call).then_some(now);
+        let (known, next) = match self.next(&call, under_way.contains_key(&key), orphans) {
             Ok(next) => next,
             Err(why) => return forgetful(&why, call.act),
         };
@@ -95,20 +96,38 @@ impl Worker {
         }
     }
 
-    /// Lets a call of the same stage end that is under way, within this one's time. A daemon that has restarted would
-    /// otherwise use up its attempts on hearing that the agent is still at work.
+    /// Lets an earlier call of the same stage end, within this one's time. The daemon would otherwise use up its attempts
+    /// on hearing that something is still at work.
     async fn wait_for_earlier(&self, call: &mut Call) {
-        let earlier = self.under_way.lock().await.get(&call.idempotency_key()).cloned();
-        let Some(mut earlier) = earlier.filter(|outcome| outcome.borrow().is_none()) else { return };
-        let deadline = Clock.deadline(call.timeout);
+        let (key, deadline) = (call.idempotency_key(), Clock.deadline(call.timeout));
         // Half of the time is kept for what there may be to do afterwards.
-        let _ = deadline.within(call.timeout / 2).bound(earlier.wait_for(Option::is_some)).await;
+        let patience = deadline.within(call.timeout / 2);
+        let earlier = self.under_way.lock().await.get(&key).cloned();
+        if let Some(mut earlier) = earlier.filter(|outcome| outcome.borrow().is_none()) {
+            let _ = patience.bound(earlier.wait_for(Option::is_some)).await;
+        } else if self.may_have_orphans(call)
+            && let Ok(Some(Entry { state: State::Begun(until), .. })) = self.ledger.read(&key)
+            && let Ok(left) = until.duration_since(Clock.now().wall).try_into()
+        {
+            let _ = patience.bound(tokio::time::sleep(left)).await;
+        } else {
+            return;
+        }
         call.timeout = deadline.left();
     }
 
-    fn next(&self, call: &Call, under_way: bool, now: Timestamp) -> io::Result<(Option<Entry>, Next)> {
+    /// Whether the stage runs a program, which may have outlived an earlier process of this agent.
+    fn may_have_orphans(&self, call: &Call) -> bool {
+        self.leaves_orphans && matches!(call.op, Op::Exec(_))
+    }
+
+    fn next(
+        &self,
+        call: &Call,
+        under_way: bool,
+        now: Option<Timestamp>,
+    ) -> io::Result<(Option<Entry>, Next)> {
         let known = self.ledger.read(&call.idempotency_key())?;
-        let now = (self.leaves_orphans && !call.op.refuses_old_tokens()).then_some(now);
         let next = next(known.as_ref(), (call.token, call.act), under_way, now);
         Ok((known, next))
     }
@@ -119,7 +138,8 @@ impl Worker {
         let under_way = self.under_way.lock().await;
         let outcome = under_way.get(&call.idempotency_key());
         let is_under_way = outcome.is_some_and(|outcome| outcome.borrow().is_none());
-        match self.next(&call, is_under_way, Clock.now().wall) {
+        // `take` waits for a program that may still run.
+        match self.next(&call, is_under_way, None) {
             Ok((_, Next::Act | Next::Look)) => None,
             Ok((_, Next::Answer(outcome))) => Some(outcome),
             Ok((_, Next::Join)) => Some(Outcome::Unknown { reason: "it is still at work".to_owned() }),

@@ -47,14 +47,14 @@ impl System for Hooks {
             [server.address, shop.address()].map(|at| format!("http://{}", proxy.before(&at.to_string())));
         let stages = [
             format!(
-                "exec, spec: {{command: [{curl}, -sfXPOST, '{jobs}/exec'], observe: [/bin/sh, -c, '{curl} -sf {jobs}/exec || exit 1']}}"
+                "exec, attempt_timeout: 4s, spec: {{command: [{curl}, -sfXPOST, '{jobs}/exec'], observe: [/bin/sh, -c, '{curl} -sf {jobs}/exec || exit 1']}}"
             ),
             format!("http, spec: {{url: '{jobs}/http', observe: {{url: '{jobs}/http'}}}}"),
             format!("capacity, spec: {{hook: {{url: '{hooks}/capacity'}}}}"),
             "notify, spec: {channel: people, message: moved}".to_owned(),
             format!("wait, spec: {{until: {{http: {{url: '{hooks}/healthz'}}}}}}"),
         ];
-        let stages = stages.map(|keys| format!("attempt_timeout: 4s, agent: {keys}")).into();
+        let stages = stages.map(|keys| format!("agent: {keys}")).into();
         let top = format!("channels: {{people: {{webhook: {{url: '{hooks}/told'}}}}}}");
         Some((Self { done, shop, moves: 0, _server: server }, Files { top, stages, ..Files::default() }))
     }
