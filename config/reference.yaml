@@ -226,7 +226,7 @@ clusters:
   petstore-db:
     postgres:                   # one primary, streaming standbys; config/pointsman.yaml has the role's grants
       across:                   # one group over regions: region → its members. Either this or `inside`.
-                                # To move its writer: one node in each region, or `patroni`. A member is a
+                                # A region may have several, the one to promote first. A member is a
                                 # connection string: host and user; port (5432), dbname (postgres), sslmode
                                 # (default: disable). Its values mean what they do to psql: allow, prefer,
                                 # require and verify-ca leave the server's name unproven
@@ -419,7 +419,7 @@ clusters:
       linearizable_timeout: 5s  # for a read that waits for the others; default: 5s; not below `timeout`
   returns-db:
     mysql:                      # MySQL 8.0, MariaDB 10.6 and later: one writer, replicas that follow by GTID
-      across:                   # region → "host:port"; to move its writer: one server in each region
+      across:                   # region → "host:port"; of several in a region, the one to promote first
         eu-west: ["db1.eu.example.com:3306"]
         us-east: ["db1.us.example.com:3306"]
       user: pointsman           # required; its rights are in docs/systems.md

@@ -93,7 +93,12 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Writte
     let begins = broke.map_or(execution.started, |broke| broke.min(execution.started));
     steps.retain(|step| step.at >= begins);
     steps.truncate(STEPS_MAX);
-    let figures = ["seconds_without_writer", "lost_bytes_at_least", "lost_seconds_at_least"];
+    let figures = [
+        "seconds_without_writer",
+        "lost_bytes_at_least",
+        "lost_transactions_at_least",
+        "lost_seconds_at_least",
+    ];
     let outputs = execution.stages.iter().flat_map(|stage| &stage.outputs);
     let measured = outputs.filter(|(key, _)| figures.contains(&key.as_str()));
     let measured = measured.map(|(key, value)| (key.clone(), value.clone())).collect();

@@ -39,6 +39,7 @@ pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
         let (what, unit) = match key.as_str() {
             "seconds_without_writer" => ("nobody could write", "s"),
             "lost_bytes_at_least" => ("lost at least", "bytes of the old writer's log"),
+            "lost_transactions_at_least" => ("lost at least", "transactions"),
             _ => ("lost at least", "s of what was written"),
         };
         figures.push((what, format!("{value} {unit}")));
