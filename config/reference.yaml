@@ -250,7 +250,7 @@ clusters:
       silent_means: unknown     # as with etcd
       patroni:                  # Patroni runs the servers, and promotes; {}: all as it is by default;
                                 # default: no Patroni
-        spans_regions: false    # true: all regions are one Patroni cluster, and the three keys after `patroni`
+        spans_regions: false    # true: all regions are one Patroni cluster, and the next three keys
                                 # do not apply; default: false, a cluster of its own in each region
         port: 8008              # of its REST API, on each server's host; default: 8008
         user: pointsman         # with `password`: who may change its configuration
@@ -805,7 +805,7 @@ regions:
           - http: {url: "https://us.example.com/healthz", expect: {body: {equals: OK}}}
           - http: {url: "https://us.example.com/version", expect: {json: {/version: {contains: "8."}}}}
           - http: {url: "https://us.example.com/cart/healthz"}
-          - kubernetes:         # counts the ready nodes of the region's `kubernetes`, by their topology labels
+          - kubernetes:         # counts the ready nodes of the region's `kubernetes`, by topology labels
               region: us-east-1 # only those with this topology.kubernetes.io/region; default: all
               selector: pool=shop            # and with these labels, as for `kubectl -l`; default: all
               ready_percent: 50 # so many of them must be ready; default: 50; 1 to 100

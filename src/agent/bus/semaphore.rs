@@ -296,7 +296,7 @@ mod tests {
             (asked(5).begun(OTHER, false).ended(5, failed()), ["send", "not_applied"]),
             (asked(5).begun(OTHER, false).ended(5, lost()), ["send", "send"]),
             // An earlier attempt has failed, and this one may not have.
-            (asked(5).begun(OTHER, true).ended(4, failed()), ["unknown", "wait"]),
+            (asked(5).begun(OTHER, true).ended(4, failed()), ["wait", "wait"]),
             // Its own request, whose answer was lost.
             (asked(6), ["send", "not_applied"]),
         ];

@@ -218,7 +218,7 @@ fn a_wave_waits_for_all_of_the_wave_before() {
         "wave: 1",
         "description: last",
     ];
-    let stage = |(n, keys)| format!("  s{n}: {{agent: wait, spec: {{for: 1s}}, {keys}}}\n");
+    let stage = |(n, keys)| format!("  - {{name: s{n}, agent: wait, spec: {{for: 1s}}, {keys}}}\n");
     let workflow =
         sound(&format!("version: 1\nstages:\n{}", String::from_iter(stages.iter().enumerate().map(stage))));
     let needs = workflow.stages.iter().map(|stage| {
