@@ -7,10 +7,10 @@ demo:
 	cargo run --release -- demo
 
 # Installs what the tests run against (see tests/install-tools.sh), then passes them all; or those of some areas:
-# `make test ONLY="patroni cluster"`.
+# `make test ONLY="patroni cluster"`. The compiler works while packages are installed.
 ONLY ?=
 test:
-	./tests/install-tools.sh
+	$(if $(ONLY),,cargo test --locked --no-run --quiet &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
 	./tests/run.sh $(ONLY)
 
 # The same with TIMES as many tries of every randomised test, and all cases where `make test` takes some of many.

@@ -52,3 +52,8 @@ pub mod control;
 pub mod admin;
 pub mod demo;
 pub mod cli;
+
+/// The tests use the daemon's allocator, which is faster as well.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -73,7 +73,7 @@ fetch_moto() {
         return
     fi
     echo "tests: fetching moto"
-    if /usr/bin/python3 -m venv --clear "$moto" && "$moto/bin/pip" install -q moto==5.2.7 flask flask-cors; then
+    if /usr/bin/python3 -m venv --clear "$moto" && "$moto/bin/pip" install -q --no-compile moto==5.2.7 flask flask-cors; then
         touch "$moto/complete"
     else
         echo "tests: moto could not be fetched; the tests that need it are skipped"

@@ -7,26 +7,33 @@
 set -eu
 cd "$(dirname "$0")/.."
 # Number of tests to run at once if they use real servers: they mostly wait for those to start, or for time to pass.
-waiting=6
+waiting=8
+# One seed for the whole run, so that a test which is run again gets the same cases.
+export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-$(od -An -N2 -tu2 /dev/urandom | tr -d ' ')}"
+echo "tests: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
+# Hundreds of data directories are written and removed: in memory, if there is room and programs may run from there.
+if [ -z "${TMPDIR:-}" ] && [ "$(findmnt -bnfo AVAIL /dev/shm || echo 0)" -gt 6000000000 ] &&
+    ! findmnt -no OPTIONS /dev/shm | grep -q noexec; then
+    export TMPDIR=/dev/shm
+fi
 
 if [ $# -gt 0 ]; then
     for area in "$@"; do
-        found=
+        selection=
         for program in clusters system integration; do
             if [ -e "tests/$program/$area.rs" ] || [ -d "tests/$program/$area" ]; then
-                found=yes
-                RUST_TEST_THREADS=$waiting cargo test --locked --test "$program" -- "$area::"
+                selection="$selection --test $program"
             fi
         done
         if [ -d "src/$area" ]; then
-            found=yes
-            cargo test --locked --lib -- "$area::"
+            selection="$selection --lib"
         fi
         if [ "$area" = cases ]; then
-            found=yes
             cargo test --locked --test cases
-        fi
-        if [ -z "$found" ]; then
+        elif [ -n "$selection" ]; then
+            # shellcheck disable=SC2086 # a list of words
+            RUST_TEST_THREADS=$waiting cargo test --locked $selection -- "$area::"
+        else
             echo "tests: there is no area \`$area\`. There are:" \
                 $(ls tests/clusters tests/system tests/integration src | sed 's/\.rs$//' | grep -v ':$' | grep -vx 'main\|lib' | sort -u) cases >&2
             exit 2
@@ -55,14 +62,14 @@ build() {
 run() {
     [ -n "$2" ] && CARGO_MANIFEST_DIR=$PWD "$2" >"$log/$1" 2>&1 || touch "$log/$1.failed"
 }
+cargo test --locked --no-run
 export RUST_TEST_THREADS=$waiting
-# Real clusters take minutes to elect, to notice and to heal. They begin as soon as they are built, and the compiler
-# gives way to them.
-program=$(build --test clusters)
-[ -n "$program" ]
-run clusters "$program" &
+# Each of these tests starts a whole cluster.
+(
+    export RUST_TEST_THREADS=4
+    run clusters "$(build --test clusters)"
+) &
 clusters=$!
-nice -n 19 cargo test --locked --no-run
 # What only computes fills the time in which all others wait.
 (
     renice -n 19 $(exec sh -c 'echo $PPID') >/dev/null

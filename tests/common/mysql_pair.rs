@@ -284,6 +284,10 @@ impl Server {
         let mut client = self.kind.program("mariadb", "mysql");
         client.args(["--no-defaults", "-uroot", "-Nse", sql, "--connect-timeout=5", "-S"]);
         client.arg(self.place.1.join("s"));
+        if matches!(self.kind, Kind::Mariadb) {
+            // Reading the system's certificates would take most of its time.
+            client.arg("--skip-ssl");
+        }
         client
     }
 

@@ -1,11 +1,12 @@
 //! Checks with a counting allocator that answering a query does not allocate.
 #![allow(unsafe_code, reason = "a global allocator is unsafe to implement; this one only counts")]
 
-use std::alloc::{GlobalAlloc, Layout, System};
+use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::sync::Arc;
 
 use crate::zoo;
+use mimalloc::MiMalloc;
 use pointsman::base::{Prefix, Timestamp};
 use pointsman::dns::{Asker, Counter, Transport, WorkerState, answer};
 use pointsman::sign::{Algorithm, Flags, SignatureTimes, SigningKey, ZoneKeys};
@@ -38,24 +39,24 @@ unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
         // SAFETY: the caller keeps the contract of `GlobalAlloc`, which is the same here.
-        unsafe { System.alloc(layout) }
+        unsafe { MiMalloc.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
         // SAFETY: as for `alloc`.
-        unsafe { System.alloc_zeroed(layout) }
+        unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size);
         // SAFETY: as for `alloc`.
-        unsafe { System.realloc(at, layout, size) }
+        unsafe { MiMalloc.realloc(at, layout, size) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
         // SAFETY: as for `alloc`.
-        unsafe { System.dealloc(at, layout) }
+        unsafe { MiMalloc.dealloc(at, layout) }
     }
 }
 
