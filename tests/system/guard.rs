@@ -3,11 +3,13 @@
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use pointsman::agent::{Agents, Guards, forget};
 use pointsman::config::HostPort;
 use pointsman::io::Clock;
-use pointsman::workflow::State;
+use pointsman::workflow::{Call, DatabaseOp, Retry, State};
 
 use crate::common::daemon::{BINARY, Daemon, complete};
 use crate::common::etcd::Etcd;
@@ -15,7 +17,8 @@ use crate::common::mysql_pair::{Kind, Server};
 use crate::common::net::Net;
 use crate::common::postgres::Postgres;
 use crate::common::systemd::Systemd;
-use crate::common::{Program, Scratch, until};
+use crate::common::{Program, Scratch, config, until};
+use crate::database::{PROMOTE, Pair, applied, call, in_recovery, log_of, not_applied};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Length of the guard's lease.
@@ -204,6 +207,35 @@ fn an_unreachable_mariadb_is_stopped_and_comes_back_read_only() {
     eu.until_up();
     eu.sql("SET GLOBAL read_only = OFF");
     until("the guard to stop it again", Duration::from_secs(10), || !writes(eu));
+}
+
+/// The keys of a guard whose lease lasts for as long as the test wants.
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
+    let Some((mut pair, etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
+    let text = format!(
+        "store: {{embedded: {{path: state}}, etcd: {{endpoints: ['{}']}}}}\nregions: {{east: {{}}}}\n",
+        etcd.url(0)
+    );
+    let store = config(&complete(&text)).store.etcd.clone().unwrap();
+    let [guard, lease] =
+        ["guard", "lease"].map(|key| format!("{}guards/petstore-db/east/{key}/server", store.prefix));
+    let install = || assert!(etcd.ctl(0, &["put", &guard, r#"{"lease": 1}"#]).0);
+    install();
+    assert!(etcd.ctl(0, &["put", &lease, "7"]).0);
+    let op = DatabaseOp { writer_log: Some(Box::new(log_of(&pair.east))), ..pair.writer("west") };
+    pair.east.wait_for(&pair.west);
+    pair.east.kill();
+    let agents = Agents::new(Default::default()).guarded(Guards::at(store.clone(), Arc::new(1.into())));
+
+    let short = Call { timeout: Duration::from_secs(9), ..call(PROMOTE, op.clone()) };
+    not_applied(agents.perform(&short).await, Retry::After(Duration::from_secs(1)), "its lease ends within");
+    assert!(in_recovery(&pair.west));
+    // A promotion may be waiting for the lease, so nobody but etcd ends it.
+    forget(&store, "petstore-db", "east").await.unwrap();
+    install();
+    assert_eq!(etcd.ctl(0, &["del", &lease]).1.trim(), "1");
+    applied(agents.perform(&call(PROMOTE, op)).await, "its guard has stopped it");
 }
 
 fn configure(daemon: &Daemon, net: &Net, etcd: &Etcd, cluster: &str, [eu, us]: [HostPort; 2]) {
