@@ -63,8 +63,10 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     scene.until_region(0, "no_quorum");
     assert_eq!(scene.verdict(), "degraded");
     scene.until_region(1, "degraded");
-    let words = scene.words();
-    assert!(words.contains("not in membership"), "{words}");
+    // Its failing requests may give the first reason, before the server has left the membership.
+    until("the reason to name the membership", common::scene::PATIENCE, || {
+        scene.words().contains("not in membership")
+    });
     scene.heal();
     scene.until("quorum");
     scene.until_region(0, "healthy");

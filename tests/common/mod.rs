@@ -42,7 +42,7 @@ use std::time::{Duration, Instant};
 
 use pointsman::base::SourceText;
 use pointsman::config::{Config, Environment};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// Parses a configuration; if it has mistakes the test fails and shows them.
 pub fn config(text: &str) -> Arc<Config> {
@@ -145,6 +145,16 @@ impl Program {
     pub fn signal(&self, signal: Signal) {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, signal).unwrap_or_else(|why| panic!("{}: {why}", self.name));
+        if signal == Signal::STOP {
+            // One thread gets the signal and stops the others, which go on serving until that one is scheduled.
+            let options = WaitIdOptions::STOPPED
+                | WaitIdOptions::EXITED
+                | WaitIdOptions::NOHANG
+                | WaitIdOptions::NOWAIT;
+            until("the program to stop", Duration::from_secs(30), || {
+                waitid(WaitId::Pid(pid), options).unwrap().is_some()
+            });
+        }
     }
 
     /// Kills the program, like `kill -9`, and waits until it is gone.

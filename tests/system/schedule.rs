@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 use crate::common;
 use crate::common::servers::Server;
-use crate::common::{now, ports};
+use crate::common::{now, ports, until_async};
 
 /// A configuration with one region whose reach layer has these checks.
 fn config(checks: &[String]) -> Arc<Config> {
@@ -187,11 +187,8 @@ async fn an_owner_that_does_not_listen_stops_no_probe() {
     // More checks than the report channel can hold.
     let checks: Vec<String> = (0..5000).map(|_| tcp(server.server.port(), "1s", "900ms")).collect();
     let (probes, mut reports) = Probes::start(&Net::new(), &config(&checks));
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    let before = server.times().len();
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    let after = server.times().len();
-    assert!(after > before + 2500, "probing goes on: {before}, then {after}");
+    // Checks that waited for room in the channel would fill it, and then probe once more each.
+    until_async("probing to go on", Duration::from_secs(60), async || server.times().len() > 12_000).await;
     // Once the receiver listens again, new results arrive at once.
     let mut last = BTreeMap::new();
     for _ in 0..8000 {
