@@ -10,7 +10,7 @@ demo:
 # `make test ONLY="patroni cluster"`. The compiler works while packages are installed.
 ONLY ?=
 test:
-	$(if $(ONLY),,cargo test --locked --no-run --quiet &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
+	$(if $(ONLY),,./tests/build.sh --quiet &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
 	./tests/run.sh $(ONLY)
 
 # The same with TIMES as many tries of every randomised test, and all cases where `make test` takes some of many.

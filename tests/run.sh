@@ -28,10 +28,12 @@ if [ $# -gt 0 ]; then
         if [ -d "src/$area" ]; then
             selection="$selection --lib"
         fi
+        # shellcheck disable=SC2086 # a list of words
         if [ "$area" = cases ]; then
+            tests/build.sh --test cases
             cargo test --locked --test cases
         elif [ -n "$selection" ]; then
-            # shellcheck disable=SC2086 # a list of words
+            tests/build.sh $selection
             RUST_TEST_THREADS=$waiting cargo test --locked $selection -- "$area::"
         else
             echo "tests: there is no area \`$area\`. There are:" \
@@ -55,14 +57,14 @@ trap end EXIT
 trap 'exit 130' INT TERM
 # build SELECTION: builds test programs, and prints the path of the first one.
 build() {
-    cargo test --locked --no-run --message-format json-render-diagnostics "$@" |
+    tests/build.sh --message-format json-render-diagnostics "$@" |
         sed -n '/"profile":{[^}]*"test":true}/s/.*"executable":"\([^"]*\)".*/\1/p' | head -n 1
 }
 # run NAME PROGRAM: runs it, with its output in a file of that name.
 run() {
     [ -n "$2" ] && CARGO_MANIFEST_DIR=$PWD "$2" >"$log/$1" 2>&1 || touch "$log/$1.failed"
 }
-cargo test --locked --no-run
+tests/build.sh
 export RUST_TEST_THREADS=$waiting
 # Each of these tests starts a whole cluster.
 (
