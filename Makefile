@@ -1,6 +1,6 @@
 # Everything a developer needs has a short name here; each is one command that also runs alone.
 
-.PHONY: demo fuzz simulate test test-long lint doc deny bench bench-peers package clean
+.PHONY: demo fuzz simulate test test-long lint doc deny bench bench-peers dist install package clean
 
 # The main job, in under a minute, with nothing else installed.
 demo:
@@ -66,6 +66,21 @@ bench-peers:
 	cargo bench --bench peers -- zone dynamic --share
 	cargo bench --bench peers -- zone dynamic --share --sockets 100
 	cargo bench --bench peers -- zone dynamic --flood
+
+# The program as people install it.
+dist:
+	cargo build --profile dist --locked --bin pointsman
+
+# Installs what `make dist` has built. Its symbols go to a file of their own, in which backtraces and gdb find them.
+BUILT = $(or $(CARGO_TARGET_DIR),target)/dist/pointsman
+SYMBOLS = $(DESTDIR)/usr/lib/debug/usr/bin/pointsman.debug
+install:
+	@test -x $(BUILT) || { echo "there is no $(BUILT): run make dist first" >&2; exit 1; }
+	install -d $(dir $(SYMBOLS)) $(DESTDIR)/usr/bin
+	objcopy --only-keep-debug $(BUILT) $(SYMBOLS)
+	objcopy --strip-all --add-gnu-debuglink=$(SYMBOLS) $(BUILT) $(DESTDIR)/usr/bin/pointsman.new
+	chmod 755 $(DESTDIR)/usr/bin/pointsman.new && chmod 644 $(SYMBOLS)
+	mv $(DESTDIR)/usr/bin/pointsman.new $(DESTDIR)/usr/bin/pointsman
 
 # Builds Debian packages into target/package. Needs `apt-get install debhelper`.
 package:
