@@ -412,7 +412,18 @@ async fn what_could_not_end_well_is_refused_before_anything_is_changed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn of_several_servers_in_a_region_one_is_promoted_and_all_are_made_readers() {
     let Some(kind) = Kind::mariadb() else { return };
-    let servers = Server::cluster(&kind, 3);
+    one_of_several_is_promoted(&kind).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: MySQL is not in Debian 12"]
+async fn one_of_several_servers_of_mysql_is_promoted_as_well() {
+    let Some(kind) = Kind::mysql() else { return };
+    one_of_several_is_promoted(&kind).await;
+}
+
+async fn one_of_several_is_promoted(kind: &Kind) {
+    let servers = Server::cluster(kind, 3);
     let in_two_regions = |mut op: DatabaseOp| {
         op.nodes[2].region = "west".to_owned();
         op

@@ -165,15 +165,28 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
 
 #[test]
 fn an_unreachable_mariadb_is_stopped_and_comes_back_read_only() {
+    let Some(kind) = Kind::mariadb() else { return };
+    is_stopped_and_comes_back_read_only(&kind);
+}
+
+#[test]
+#[ignore = "long: MySQL is not in Debian 12"]
+fn an_unreachable_mysql_is_stopped_as_well() {
+    let Some(kind) = Kind::mysql() else { return };
+    is_stopped_and_comes_back_read_only(&kind);
+}
+
+fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     let _alone = Systemd::turn();
-    let Some((net, kind)) = Net::start(3).zip(Kind::mariadb()) else { return };
+    let Some(net) = Net::start(3) else { return };
     let Some(etcd) = Etcd::start_on(&[net.host(SITE)]) else { return };
-    let [eu, us] = &mut Server::cluster_on(&kind, &[net.host(EU), net.host(US)])[..] else { panic!("two") };
-    let mut daemon = Daemon::prepare("guard-mariadb");
+    let [eu, us] = &mut Server::cluster_on(kind, &[net.host(EU), net.host(US)])[..] else { panic!("two") };
+    let mut daemon = Daemon::prepare("guard-mysql");
     let cluster = format!(
-        "mysql: {{across: {{eu: ['{}'], us: ['{}']}}, user: pointsman, password: {{file: points}}}}",
+        "mysql: {{across: {{eu: ['{}'], us: ['{}']}}, user: pointsman, password: {{file: points}}, tls: {{ca: '{}'}}}}",
         eu.address(),
-        us.address()
+        us.address(),
+        eu.ca().display()
     );
     configure(&daemon, &net, &etcd, &cluster, [eu.address(), us.address()]);
     // No agent runs there: with guards, the daemon has to do it.
