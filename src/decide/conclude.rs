@@ -28,6 +28,7 @@ impl Daemon {
         let mut effects = Effects::default();
         for (cluster, region) in std::mem::take(&mut self.promoted) {
             self.note_writer(&cluster, &region, now);
+            self.unasked.insert(cluster, now.mono);
         }
         self.take_over_new_names(now);
         self.flips(now);

@@ -154,6 +154,8 @@ pub struct Daemon {
     pub(super) watches: Vec<Watch>,
     /// Promotions since the last conclusion: cluster, and region of its new writer.
     pub(super) promoted: Vec<(String, String)>,
+    /// Clusters whose servers have not been asked since a promotion, each with the time of that promotion.
+    pub(super) unasked: BTreeMap<String, Mono>,
     /// Where the writer of each cluster was last seen, by the cluster's name.
     pub(super) writers: BTreeMap<String, Writer>,
     pub(super) engine: Engine,
@@ -242,6 +244,7 @@ impl Daemon {
         let mut daemon = Self {
             watches: Watch::all(&setup),
             promoted: Vec::new(),
+            unasked: BTreeMap::new(),
             positions,
             duties: config.regions.map(|_, _| Duty::Active),
             kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),
@@ -304,7 +307,7 @@ impl Daemon {
     /// Takes in one round of a group of voters.
     pub fn round(&mut self, round: Round, now: Now) {
         let config = Arc::clone(&self.setup.config);
-        let group = round.group;
+        let (group, began) = (round.group, now.mono - round.took);
         self.positions.round(&config, &round, now);
         // A blind site would take all nodes for silent.
         if self.senses.self_check.blind().is_none()
@@ -315,7 +318,7 @@ impl Daemon {
         let changes = self.senses.round(&config, &round, now);
         self.senses.groups[group].round = Some(round);
         self.changes(changes);
-        self.look_for_writer(config.groups[group].cluster, now);
+        self.look_for_writer(config.groups[group].cluster, began, now);
         if let Some(well) = self.senses.groups[group].take_well(&config.groups[group]) {
             self.outbox.put(format!("group/{}", config.groups.name(group)), &well);
         }

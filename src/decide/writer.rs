@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::daemon::Daemon;
-use crate::base::{ClusterId, GroupId, Now, RegionId, ServiceId, Timestamp};
+use crate::base::{ClusterId, GroupId, Mono, Now, RegionId, ServiceId, Timestamp};
 use crate::cluster::{DatabaseFacts, Facts, NodeView};
 use crate::workflow::Workflow;
 
@@ -44,8 +44,14 @@ impl Role {
 }
 
 impl Daemon {
-    /// Notes where the writer of a cluster is, if exactly one server writes.
-    pub(super) fn look_for_writer(&mut self, cluster: ClusterId, now: Now) {
+    /// Notes where the writer of a cluster is, if exactly one server writes. `began`: when its newest round began.
+    pub(super) fn look_for_writer(&mut self, cluster: ClusterId, began: Mono, now: Now) {
+        let name = &**self.setup.config.clusters.name(cluster);
+        // A round that began before a promotion may still show the old writer.
+        if self.unasked.get(name).is_some_and(|promoted| began < *promoted) {
+            return;
+        }
+        self.unasked.remove(name);
         let roles = self.roles(cluster);
         let mut writers = roles.into_iter().filter(|(_, role)| *role == Role::Writer);
         if let (Some((region, _)), None) = (writers.next(), writers.next()) {
@@ -143,12 +149,16 @@ impl Daemon {
     /// is known. `None` if it does, or if the cluster has no server there.
     pub(super) fn takes_no_writes(&self, cluster: ClusterId, region: RegionId) -> Option<String> {
         let config = &self.setup.config;
-        if let Some(group) = self.servers(cluster)
-            && self.senses.groups[group].round.is_none()
-            && config.groups[group].members.iter().any(|member| member.region == region)
-            && self.writer_of(cluster) != Some(region)
-        {
-            let (name, here) = (config.clusters.name(cluster), config.regions.name(region));
+        let (name, here) = (config.clusters.name(cluster), config.regions.name(region));
+        let group = self.servers(cluster)?;
+        config.groups[group].members.iter().find(|member| member.region == region)?;
+        if let Some(writer) = self.writer_of(cluster).filter(|_| self.unasked.contains_key(&**name)) {
+            let there = config.regions.name(writer);
+            return (writer != region).then(|| {
+                format!("`{name}` in {here} takes no writes: its writer has just moved to {there}")
+            });
+        }
+        if self.senses.groups[group].round.is_none() && self.writer_of(cluster) != Some(region) {
             return Some(format!(
                 "`{name}` in {here} may be a standby: no server has been asked yet since the daemon started"
             ));
@@ -162,7 +172,6 @@ impl Daemon {
             Role::Silent if writer.is_some() => "does not answer",
             Role::Silent => return None,
         };
-        let (name, here) = (config.clusters.name(cluster), config.regions.name(region));
         let writer = writer.map(|writer| format!("; its writer is in {}", config.regions.name(writer)));
         Some(format!("`{name}` in {here} {stands}{}", writer.unwrap_or_default()))
     }

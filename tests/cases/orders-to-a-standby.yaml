@@ -1,4 +1,4 @@
-about: Clients that write are sent to a standby by nobody, be it by a dial or because a promotion is left out; a workflow that promotes it is welcome.
+about: Clients that write are sent to a standby by nobody, be it by a dial, also before the first check after a promotion, or because a promotion is left out; a workflow that promotes it is welcome.
 config: pair/pointsman.yaml
 script:
   - {at: 0s, order: "dial ledger-api us-east=100"}
@@ -9,6 +9,7 @@ script:
   - {at: 50s, order: "skip move promote"}
   - {at: 60s, order: "approve move promote"}
   - {at: 61s, voters: {ledger-db: fw}}
+  - {at: 62s, order: "dial ledger-api eu-west=100"}
   - {at: 70s, order: "dial ledger-api eu-west=100"}
 until: 80s
 expect: |
@@ -44,6 +45,10 @@ expect: |
   1m1s20ms   answers  table 5: ledger-api = us-east for 5s (dialled by move-12-xth3/dial: a workflow's stage)
   1m1s25ms   answers  table 6: ledger-api = us-east for 10s (dialled by move-12-xth3/dial: a workflow's stage)
   1m1s30ms   over     move succeeded
+  1m2s       order    dial ledger-api eu-west=100
+  1m2s       refused  `ledger-db` in eu-west takes no writes: its writer has just moved to us-east
+                      to do it all the same:
+                        pointsman dial ledger-api eu-west=100 --even-if-standby --reason scenario
   1m10s      order    dial ledger-api eu-west=100
   1m10s      refused  `ledger-db` in eu-west is fenced; its writer is in us-east
                       to do it all the same:
