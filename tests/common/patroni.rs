@@ -75,7 +75,7 @@ bootstrap:
     ttl: 20
     loop_wait: 2
     retry_timeout: 4
-    postgresql: {{use_pg_rewind: true, parameters: {{max_connections: 40, shared_buffers: 16MB, fsync: \"off\"}}}}
+    postgresql: {{use_pg_rewind: true, parameters: {{max_connections: 40, shared_buffers: 16MB, fsync: \"off\", dynamic_shared_memory_type: mmap}}}}
 {follows}  initdb: [{{encoding: UTF8}}, data-checksums, no-sync, {{wal-segsize: \"1\"}}]
   pg_hba: [host all all 0.0.0.0/0 trust, host replication all 0.0.0.0/0 trust, local all all trust]
 postgresql:

@@ -145,7 +145,7 @@ impl Postgres {
             "port = {port}\nlisten_addresses = '{address}'\nunix_socket_directories = ''\n\
              fsync = off\nmax_connections = 40\nshared_buffers = 16MB\nwal_level = replica\nwal_log_hints = on\n\
              hot_standby = on\nmax_wal_senders = 8\nwal_keep_size = 256MB\nmax_prepared_transactions = 4\n\
-             wal_retrieve_retry_interval = 200ms\nlog_line_prefix = '%m [%p] %u %a '\n",
+             dynamic_shared_memory_type = mmap\nwal_retrieve_retry_interval = 200ms\nlog_line_prefix = '%m [%p] %u %a '\n",
         );
         for setting in settings {
             lines.push_str(setting);
