@@ -43,6 +43,9 @@ procps:sysctl
 knot:knotd
 nsd:nsd
 gdnsd:gdnsd
+pdns-server:pdns_server
+pdns-backend-sqlite3:/usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql
+sqlite3:sqlite3
 bind9:named
 zonemaster-cli:zonemaster-cli
 dnsviz:dnsviz

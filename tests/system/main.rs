@@ -43,6 +43,7 @@ mod operations;
 mod orders;
 mod package;
 mod page;
+mod primaries;
 mod prometheus_check;
 mod push;
 mod questions;

@@ -7,17 +7,13 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::base::{SecretRef, Token};
-use pointsman::config::TsigAlgorithm;
-use pointsman::io::Net;
 use pointsman::wire::RecordType;
-use pointsman::workflow::{Act, Call, ExecutionId, Op, UpdateKey, UpdateOp, ZoneHost};
 
 use crate::common::daemon::Daemon;
 use crate::common::unbound::Unbound;
-use crate::common::{Program, ports, until};
+use crate::common::until;
 use crate::dnssec::resolvers::{is_secure, resolve};
+use crate::primaries::Primary;
 use crate::transfer::world::{SECRET, configuration, fetch, tool, with_key, write_key};
 
 const ZONE: &str = "\
@@ -141,7 +137,7 @@ fn an_update_is_served_when_it_is_answered_and_outlives_restarts() {
 fn updates_mean_what_they_mean_to_bind() {
     let mut daemon = prepare("updates-beside-bind", EVERYTHING);
     daemon.start();
-    let Some(bind) = Bind::start(&daemon) else { return };
+    let Some(bind) = Primary::bind(ZONE) else { return };
     let same = |lines: &str| {
         for tcp in [false, true] {
             let Some(theirs) = nsupdate(bind.address, "a.test", tcp, lines) else { return };
@@ -177,88 +173,5 @@ fn updates_mean_what_they_mean_to_bind() {
         "update delete host.a.test",
     ] {
         same(lines);
-    }
-}
-
-/// A workflow gives a zone that BIND serves the records of another region, once, and a late call changes nothing.
-#[tokio::test]
-async fn a_stage_changes_records_on_another_server() {
-    let daemon = prepare("updates-elsewhere", EVERYTHING);
-    let Some(bind) = Bind::start(&daemon) else { return };
-    let op = |region: &str, secret: &str| {
-        let records = [
-            ("eu".to_owned(), vec!["www A 192.0.2.10".to_owned()]),
-            ("us".to_owned(), vec!["www 30 A 198.51.100.10".to_owned(), "www 30 A 198.51.100.11".to_owned()]),
-        ];
-        let secret = SecretRef::File(daemon.directory().join(secret));
-        let key = UpdateKey { name: "transfer-key.".into(), algorithm: TsigAlgorithm::Sha256, secret };
-        let (host, region) = (ZoneHost::Server { server: bind.address, key }, region.into());
-        Op::Update(UpdateOp { host, zone: "a.test.".into(), region, records: records.into(), ttl: 60 })
-    };
-    let perform = async |op: Op, act: Act, index: u64, stage: &str| {
-        let call = Call {
-            execution: ExecutionId("move-7-abcd".to_owned()),
-            stage: stage.to_owned(),
-            attempt: 1,
-            act,
-            token: Token { epoch: 3, index },
-            op,
-            timeout: Duration::from_secs(5),
-            began: None,
-            approved: false,
-            asked: String::new(),
-        };
-        let outcome = Agents::new(Net::new()).perform(&call).await;
-        let (kind, words) = outcome.words();
-        format!("{kind}: {words}")
-    };
-    std::fs::write(daemon.directory().join("secret"), SECRET).unwrap();
-    std::fs::write(daemon.directory().join("other"), "MTIzNDU2Nzg5MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTM=").unwrap();
-    let www = || {
-        let all = records(bind.address).into_iter().filter(|record| record.starts_with("www.a.test."));
-        all.filter(|record| record.contains(" A ") || record.contains("\tA\t")).count()
-    };
-    assert_eq!(Agents::new(Net::new()).ready(&op("us", "secret")).await, []);
-    let seen = perform(op("us", "secret"), Act::Observe, 9, "dns").await;
-    assert!(seen.starts_with("not_applied"), "{seen}");
-    assert_eq!(perform(op("eu", "secret"), Act::Apply, 10, "back").await.split(':').next(), Some("applied"));
-    assert_eq!(www(), 1);
-    for _ in 0..2 {
-        let done = perform(op("us", "secret"), Act::Apply, 12, "dns").await;
-        assert!(done.starts_with("applied: a.test. has the records of us"), "{done}");
-        assert_eq!(www(), 2);
-    }
-    assert!(perform(op("us", "secret"), Act::Observe, 12, "dns").await.starts_with("applied"));
-    let late = perform(op("eu", "secret"), Act::Apply, 11, "back").await;
-    assert!(late.starts_with("stale: a.test. was changed by a newer call, 3.12"), "{late}");
-    assert_eq!(www(), 2);
-    let refused = perform(op("us", "other"), Act::Apply, 13, "dns").await;
-    assert!(refused.starts_with("not_applied") && refused.contains("NOTAUTH"), "{refused}");
-}
-
-/// A BIND server with the same zone.
-pub(crate) struct Bind {
-    pub(crate) address: SocketAddr,
-    _program: Program,
-}
-
-impl Bind {
-    pub(crate) fn start(daemon: &Daemon) -> Option<Self> {
-        let mut command = tool("named", "bind9")?;
-        let home = daemon.directory().join("bind");
-        std::fs::create_dir_all(&home).unwrap();
-        std::fs::write(home.join("zone"), ZONE).unwrap();
-        let (port, home_text) = (ports::free_for_both(), home.display());
-        let text = format!(
-            "options {{ directory \"{home_text}\"; managed-keys-directory \"{home_text}\"; session-keyfile \"{home_text}/session.key\"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; pid-file none; recursion no; dnssec-validation no; }};\n\
-             controls {{ }};\nkey transfer-key {{ algorithm hmac-sha256; secret \"{SECRET}\"; }};\n\
-             zone a.test {{ type primary; file \"zone\"; allow-update {{ key transfer-key; }}; allow-transfer {{ any; }}; notify no; }};\n"
-        );
-        std::fs::write(home.join("named.conf"), text).unwrap();
-        command.args(["-f", "-c"]).arg(home.join("named.conf"));
-        let program = Program::start(&mut command, "named", &home.join("log"));
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        until("BIND to answer", Duration::from_secs(20), || fetch(address, "a.test", &[]).is_some());
-        Some(Self { address, _program: program })
     }
 }

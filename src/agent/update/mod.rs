@@ -61,12 +61,12 @@ struct Fence {
 }
 
 impl Fence {
-    /// Reads the text of the record; a text of another kind is older than every call.
-    fn read(text: &str) -> Self {
-        let (token, key) = text.split_once(' ').unwrap_or_default();
-        let (epoch, index) = token.split_once('.').unwrap_or_default();
-        let number = |text: &str| text.parse().unwrap_or_default();
-        Self { token: Token { epoch: number(epoch), index: number(index) }, key: key.to_owned() }
+    /// Reads the text of the record; `None` if it is no fence.
+    fn read(text: &str) -> Option<Self> {
+        let (token, key) = text.split_once(' ')?;
+        let (epoch, index) = token.split_once('.')?;
+        let token = Token { epoch: epoch.parse().ok()?, index: index.parse().ok()? };
+        Some(Self { token, key: key.to_owned() })
     }
 
     /// The text that a call sets.
@@ -76,13 +76,17 @@ impl Fence {
         text
     }
 
-    /// Ends a call that a newer one has overtaken.
+    /// Ends a call that a newer one has overtaken. All stages share the fence of a zone, so that those of one daemon
+    /// overtake each other whenever they run side by side: such a stage tries again, with a newer token.
     fn admit(&self, call: &Call, op: &UpdateOp) -> Step<()> {
-        if self.token > call.token {
-            let why = format!("{} was changed by a newer call, {} {}", op.zone, self.token, self.key);
-            return Err(Outcome::Stale { reason: why });
+        if self.token <= call.token {
+            return Ok(());
         }
-        Ok(())
+        let reason = format!("{} was changed by a newer call, {} {}", op.zone, self.token, self.key);
+        Err(match self.token.epoch == call.token.epoch {
+            true => not_applied(reason, Retry::Backoff),
+            false => Outcome::Stale { reason },
+        })
     }
 }
 

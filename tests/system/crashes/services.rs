@@ -15,8 +15,8 @@ use crate::common::moto::Moto;
 use crate::common::servers::Server;
 use crate::common::shop::Shop;
 use crate::common::{client, find, until};
+use crate::primaries::Primary;
 use crate::transfer::world::{SECRET, tool};
-use crate::updates::Bind;
 
 const RECORDS: &str = "records: {eu: [www A 192.0.2.10], us: [www A 192.0.2.11]}";
 
@@ -72,7 +72,7 @@ impl System for Hooks {
 
 /// `update` by RFC 2136.
 struct DynamicUpdate {
-    bind: Bind,
+    bind: Primary,
     moves: usize,
 }
 
@@ -80,7 +80,7 @@ impl System for DynamicUpdate {
     const POINTS: usize = 3;
 
     fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let bind = Bind::start(daemon)?;
+        let bind = Primary::bind(crate::primaries::ZONE)?;
         daemon.write("secret", SECRET);
         let server = proxy.before(&bind.address.to_string());
         let top = "keys: {transfer-key: {algorithm: hmac-sha256, secret: {file: secret}}}".to_owned();

@@ -101,7 +101,7 @@ async fn late_calls_and_refusals() {
     let again = perform(&mine("us"), Act::Apply, 14, "dns").await;
     assert!(again.starts_with("Applied") && again.contains("already"), "{again}");
     let late = perform(&mine("eu"), Act::Apply, 11, "back").await;
-    assert!(late.starts_with("Stale") && late.contains("changed by a newer call, 3.12"), "{late}");
+    assert!(late.contains("changed by a newer call, 3.12") && late.ends_with("retry: Backoff }"), "{late}");
     assert!(perform(&mine("us"), Act::Observe, 12, "dns").await.starts_with("Applied"));
     assert!(perform(&mine("eu"), Act::Observe, 12, "back").await.starts_with("NotApplied"));
     assert_eq!(ready(&mine("eu")).await, "");

@@ -118,7 +118,7 @@ async fn standing(api: &Api<'_>, op: &UpdateOp) -> Step<Option<Present>> {
 }
 
 fn read(standing: Option<&Present>) -> Fence {
-    standing.map(|set| Fence::read(set.value.trim_matches('"'))).unwrap_or_default()
+    standing.and_then(|set| Fence::read(set.value.trim_matches('"'))).unwrap_or_default()
 }
 
 /// The changes that a call makes, beginning with the fence.
