@@ -16,10 +16,16 @@ turns, alone = {}, threading.Lock()
 
 def act(call):
     """Does what the call says. Replace this by what you need; whatever it raises means: not known."""
-    done = subprocess.run(call["op"]["exec"]["argv"], timeout=call["timeout_seconds"])
-    if done.returncode == 0:
+    program = call["op"].get("exec")
+    if not program or not all("plain" in text for text in program["env"].values()):
+        return {"not_applied": {"reason": "this agent only runs programs, and reads no secrets", "retry": "never"}}
+    env = {"PATH": os.defpath} | {name: text["plain"] for name, text in program["env"].items()}
+    status = subprocess.run(program["argv"], env=env, timeout=call["timeout_seconds"]).returncode
+    if status == 0:
         return {"applied": {"detail": "done"}}
-    return {"not_applied": {"reason": f"exit status {done.returncode}", "retry": "backoff"}}
+    if status in (75, 78):
+        return {"not_applied": {"reason": f"exit status {status}", "retry": "backoff" if status == 75 else "never"}}
+    return {"unknown": {"reason": f"exit status {status}"}}  # It may have done a part, and must not run again.
 
 
 def remember(path, token, outcome):

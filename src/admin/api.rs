@@ -1,6 +1,7 @@
 //! The HTTP API: status, explanations, executions, metrics and health can be read, and targets and
 //! Alertmanager can send reports.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::Json;
@@ -79,6 +80,7 @@ pub(super) fn routes(handle: Handle, metrics: Metrics) -> Router {
         .route("/v1/alone", get(alone))
         .route("/v1/push/{name}", post(inbound::push))
         .route("/v1/alertmanager/{name}", post(inbound::alertmanager))
+        .route("/v1/workflows/{name}/obstacles", get(obstacles))
         .route("/v1/workflows/{name}/run", post(start::run))
         .with_state(Shared { handle, metrics })
 }
@@ -230,6 +232,22 @@ async fn alone(State(shared): State<Shared>) -> Result<Response, Problem> {
         true => "alone: this site cannot reach etcd, and promotes nobody\n".into_response(),
         false => problem(StatusCode::CONFLICT, "this site may promote a database server"),
     })
+}
+
+/// The query has `from`, may have `to`, and has `set.NAME` for each parameter.
+async fn obstacles(
+    State(shared): State<Shared>,
+    Path(workflow): Path<String>,
+    Query(query): Query<BTreeMap<String, String>>,
+) -> Result<impl IntoResponse, Problem> {
+    let found = shared.handle.look(move |daemon, running| {
+        let from = query.get("from").ok_or("name the region to leave: `?from=REGION`")?;
+        let set = query
+            .iter()
+            .filter_map(|(key, value)| Some((key.strip_prefix("set.")?.to_owned(), value.clone())));
+        daemon.obstacles(&workflow, (from, query.get("to").map(String::as_str)), &set.collect(), running.now)
+    });
+    within(found).await?.map(Json).map_err(Problem::NotFound)
 }
 
 async fn leave(

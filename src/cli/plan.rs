@@ -43,6 +43,7 @@ pub(super) fn run(
     let earlier: Vec<Option<Earlier>> =
         plan.all_stages().map(|stage| earlier(&executions, &workflow.name, &stage.name)).collect();
     let whole = whole(&plan, &earlier);
+    let obstacles = obstacles(common, &plan, parameters);
     if common.output == Output::Json {
         let json = |stages: &[PlannedStage], earlier: &[Option<Earlier>]| -> Vec<serde_json::Value> {
             let each = stages.iter().zip(earlier);
@@ -58,9 +59,19 @@ pub(super) fn run(
             "finally": json(&plan.finally, last),
             "median_seconds": whole.map(|whole| whole.as_secs_f64()),
             "timeout_seconds": plan.timeout.as_secs_f64(),
+            "obstacles": obstacles.ok(),
         }));
     } else {
         print(&text(&plan, &earlier, whole));
+        print(&match obstacles {
+            Ok(obstacles) if obstacles.is_empty() => {
+                "It could start now, and its agents are ready.\n".to_owned()
+            }
+            Ok(obstacles) => format!("\nIt could not be carried out now:\n  {}\n", obstacles.join("\n  ")),
+            Err(_) => {
+                "Whether it could start now, only a running daemon that knows it can tell.\n".to_owned()
+            }
+        });
     }
     Ok(())
 }
@@ -89,6 +100,19 @@ fn plan(config: &Config, workflow: &Workflow, from: &str, to: Option<&str>) -> R
     let wish = Wish { activate: to.map(region).transpose()?, deactivate: Some(region(from)?) };
     let ends = workflow.ends(config, wish, &|_| true).map_err(|why| why.to_string())?;
     workflow.plan(config, ends).map_err(|why| why.to_string())
+}
+
+/// What the daemon has against the move at present.
+fn obstacles(
+    common: &Common,
+    plan: &Plan,
+    parameters: &BTreeMap<String, String>,
+) -> Result<Vec<String>, Exit> {
+    let set: Vec<_> =
+        parameters.iter().map(|(name, value)| (format!("set.{name}"), value.as_str())).collect();
+    let mut query = vec![("from", plan.deactivate.as_str()), ("to", plan.activate.as_str())];
+    query.extend(set.iter().map(|(key, value)| (key.as_str(), *value)));
+    client::get(common, &format!("/v1/workflows/{}/obstacles", plan.workflow), &query)
 }
 
 /// What ran before, from the daemon or else from its journal. Without either, nothing is known of earlier runs.

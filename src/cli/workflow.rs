@@ -320,7 +320,7 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
             }
             let took = match (stage.began, stage.ended) {
                 (Some(began), Some(ended)) => ago(began, ended),
-                (Some(began), None) => format!("{} so far", ago(began, now)),
+                (Some(began), None) if view.ended.is_none() => format!("{} so far", ago(began, now)),
                 _ => "-".to_owned(),
             };
             vec![

@@ -11,7 +11,7 @@ use super::telemetry;
 use crate::agent::Agents;
 use crate::base::{Mono, show_span};
 use crate::io::Clock;
-use crate::workflow::{Act, Call, ExecutionId, Op, Outcome, Retry};
+use crate::workflow::{Act, Call, Outcome, Retry};
 
 /// Agent calls, each in a task of its own so that none waits for another.
 pub(super) struct Calls {
@@ -55,7 +55,7 @@ impl Calls {
             tokio::select! {
                 outcome = within(task_call.broken_off_after(), agents.perform(&task_call)) => outcome,
                 _ = called_off => {
-                    let reason = "the execution ended while this waited".to_owned();
+                    let reason = "the wait was broken off".to_owned();
                     Outcome::NotApplied { reason, retry: Retry::Never }
                 }
             }
@@ -63,12 +63,10 @@ impl Calls {
         self.under_way.insert(task.id(), UnderWay { call, began: Clock.mono(), goes_on: Some(goes_on) });
     }
 
-    /// Cancels waiting stages, which change nothing, of executions that are ending.
-    pub(super) fn call_off(&mut self, is_ending: impl Fn(&ExecutionId) -> bool) {
-        for UnderWay { call, goes_on, .. } in self.under_way.values_mut() {
-            if matches!(call.op.itself(), Op::Wait(_)) && is_ending(&call.execution) {
-                *goes_on = None;
-            }
+    /// Cancels the calls that nobody needs any more.
+    pub(super) fn call_off(&mut self, is_in_vain: impl Fn(&Call) -> bool) {
+        for under_way in self.under_way.values_mut().filter(|under_way| is_in_vain(&under_way.call)) {
+            under_way.goes_on = None;
         }
     }
 

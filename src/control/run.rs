@@ -629,7 +629,7 @@ impl Control {
         for call in effects.calls.into_iter().filter(|_| leads) {
             self.perform(call);
         }
-        self.calls.call_off(|execution| self.daemon.is_ending(execution));
+        self.calls.call_off(|call| self.daemon.waits_in_vain(call));
         if let Some(probes) = &self.probes {
             probes.look(effects.looks);
         }

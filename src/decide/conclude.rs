@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use super::daemon::{AUTOMATION, Aftermath, Daemon, Effects, ROUNDS_MAX};
 use super::event::Answer;
-use super::obey::DialRefused;
 use super::publisher::Decided;
 use super::sense::place_name;
 use super::sites::Sites;
 use super::traffic::Moved;
 use super::watch::Watch;
 use super::{Event, Outside, ServiceMemory, view};
-use crate::base::{Expiry, Index, Mono, Now, RegionId, ServiceId, listed};
+use crate::base::{Index, Mono, Now, RegionId, ServiceId};
 use crate::config::Mode;
-use crate::region::{Dial, Known, UNKNOWN};
-use crate::workflow::{Act, By, Call, DialOp, Gate, Op, Outcome, Retry, Step};
+use crate::region::{Known, UNKNOWN};
+use crate::workflow::{By, Gate, Op, Step};
 
 /// An event lists at most this many different answers of one service for other classes of clients.
 const ELSEWHERE_MAX: usize = 16;
@@ -104,7 +103,7 @@ impl Daemon {
                 self.engine_moved = true;
             }
             if flip.to.is_bad() {
-                self.stop_drills(&region, flip.to.word());
+                self.stop_drills(&region, &format!("turned {}", flip.to.word()));
             }
             self.events.push(Event::Flip {
                 region,
@@ -232,8 +231,8 @@ impl Daemon {
         }
     }
 
-    /// Lets the engine do what is due; returns whether it has dialled a service, so that traffic must be decided
-    /// again.
+    /// Lets the engine do what is due; returns whether it has dialled a service or ended a wait, so that all must be
+    /// decided again.
     fn drive_engine(&mut self, now: Now, effects: &mut Effects) -> bool {
         self.show_engine(now);
         let gate = self.gate();
@@ -258,46 +257,7 @@ impl Daemon {
                 },
             }
         }
-        again
-    }
-
-    /// Performs a dial call. No agent is needed, because the daemon serves the table itself.
-    fn perform_dial(&mut self, call: &Call, op: &DialOp, now: Now) -> Outcome {
-        if let Some(undone) = &op.undoes {
-            return self.undo_dial(call, op, undone, now);
-        }
-        let key = call.idempotency_key();
-        let applied =
-            |words: String| Outcome::Applied { detail: words, outputs: BTreeMap::new(), owed: None };
-        let services: Vec<&str> = op.services().collect();
-        let (services, are) = (listed(&services), if services.len() > 1 { "are" } else { "is" });
-        let dialled = |service: &str| {
-            let dial = self.setup.config.services.id(service).and_then(|id| self.traffic.dial(id));
-            dial.is_some_and(|dial| dial.by == key && dial.shares == op.shares)
-        };
-        if op.services().all(dialled) {
-            return applied(format!("{services} {are} dialled"));
-        }
-        match call.act {
-            Act::Observe => Outcome::NotApplied {
-                reason: format!("{services} {are} dialled otherwise"),
-                retry: Retry::Backoff,
-            },
-            Act::Apply => {
-                let dial = Dial {
-                    shares: op.shares.clone(),
-                    token: call.token,
-                    by: key,
-                    reason: "a workflow's stage".to_owned(),
-                    expires: op.lasts.map(|lasts| Expiry::from(now.wall + lasts)),
-                };
-                match self.dial(op, dial, now) {
-                    Ok(()) => applied(format!("{services} {are} dialled: {}", shares_words(&op.shares))),
-                    Err(DialRefused::Stale(reason)) => Outcome::Stale { reason },
-                    Err(DialRefused::Unfit(reason)) => Outcome::NotApplied { reason, retry: Retry::Backoff },
-                }
-            }
-        }
+        self.end_steps() || again
     }
 
     fn tell_answers(&mut self, moved: &Moved, now: Now) {

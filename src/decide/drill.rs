@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::daemon::Daemon;
 use super::{EvenIf, Event, OVERRIDE_SPAN_MAX, Order, What};
-use crate::base::{Now, RegionId, Timestamp, Token, listed};
+use crate::base::{Now, RegionId, ServiceId, Timestamp, Token, listed};
 use crate::config::{DRILL_PERCENT_MAX, SwitchedBy};
 use crate::region::Dial;
 use crate::workflow::{
@@ -47,23 +47,17 @@ impl Daemon {
             })
         });
         let mut due: Vec<_> = open.collect();
-        let oldest = now - 2 * OVERRIDE_SPAN_MAX;
-        // A workflow that has run since then, in earnest or back, leaves nothing to move back.
-        let mut later = BTreeSet::new();
-        for view in self.engine.settled().rev().take_while(|view| view.started > oldest) {
-            let is_last = later.insert(view.workflow.as_str()) && !self.engine.runs(&view.workflow);
-            let Some(Drill::There { until }) = view.drill.as_ref().filter(|_| is_last) else { continue };
+        for (view, until) in self.unreturned(now) {
             let whole = view.state == State::Succeeded;
-            let why = match self.is_over(&view.activate, *until, now) {
+            let why = match self.is_over(&view.activate, until, now) {
                 Some(why) => why,
                 None if !whole => format!("the drill has {}", view.state.words()),
                 None => continue,
             };
             let is_bad = self.is_bad(&view.activate);
-            let ended = view.ended.unwrap_or(*until);
-            let from = if whole && !is_bad { ended.max(*until) } else { ended };
-            let moved = view.moves.iter().any(|moved| moved.done.is_some());
-            if moved && is_due(from, BACK_EVERY[usize::from(is_bad)], after, now) {
+            let ended = view.ended.unwrap_or(until);
+            let from = if whole && !is_bad { ended.max(until) } else { ended };
+            if is_due(from, BACK_EVERY[usize::from(is_bad)], after, now) {
                 due.push(order(
                     &view.workflow,
                     why,
@@ -111,8 +105,8 @@ impl Daemon {
 
     /// After a whole drill, workflows may move by themselves again, in either direction.
     pub(super) fn forget_drills(&mut self, ended: &[ExecutionView], now: Now) {
-        for view in ended.iter().filter(|view| view.state == State::Succeeded) {
-            if let (Some(Drill::Back { .. }), Ok(region)) = (&view.drill, self.region(&view.deactivate)) {
+        for view in ended.iter().filter(|view| has_run_back(view)) {
+            if let Ok(region) = self.region(&view.deactivate) {
                 self.forget_leaving(region, now.wall);
             }
         }
@@ -128,11 +122,7 @@ impl Daemon {
                 "a drill takes 1 to {DRILL_PERCENT_MAX} percent of the clients, not {percent}"
             ));
         }
-        let dials = plan.stages.iter().filter_map(|stage| match &stage.op {
-            Op::Dial(dial) => Some(dial),
-            _ => None,
-        });
-        let services: BTreeSet<&str> = dials.flat_map(DialOp::services).collect();
+        let services = dialled(plan);
         let [first, rest @ ..] = &services.iter().copied().collect::<Vec<_>>()[..] else {
             return Err(format!("`{}` sends no clients anywhere: there is nothing to try", plan.workflow));
         };
@@ -146,7 +136,13 @@ impl Daemon {
             BTreeMap::from([(plan.deactivate.clone(), 100 - percent), (plan.activate.clone(), percent)]);
         let with = rest.iter().map(|service| (*service).to_owned()).collect();
         let dial = DialOp { with, lasts: Some(lasts), ..DialOp::of(first, shares) };
-        let wait = WaitOp { until: Until::Elapsed(lasts), holds: None, interval: GRACE, consecutive: 1 };
+        let wait = WaitOp {
+            until: Until::Elapsed(lasts),
+            holds: None,
+            interval: GRACE,
+            consecutive: 1,
+            step: false,
+        };
         let policy = |timeout: Duration| StagePolicy {
             timeout,
             attempt_timeout: timeout,
@@ -175,12 +171,17 @@ impl Daemon {
         let config = &self.setup.config;
         let id = config.services.id(name)?;
         if config.services[id].switched_by == SwitchedBy::Workflow {
-            return Some(format!(
-                "`{name}` moves with its database, which a drill leaves where it is: clients in {to} could not write"
-            ));
+            return Some(match self.clusters_of(id).is_empty() {
+                false => format!(
+                    "`{name}` moves with its database, which a drill leaves where it is: clients in {to} could not write"
+                ),
+                true => format!(
+                    "`{name}` has `switched_by: workflow`, so {to} may need the workflow's other stages to serve it: try it with `--whole`"
+                ),
+            });
         }
-        if let Some(dial) = self.traffic.dial(id) {
-            return Some(format!("`{name}` is dialled by {}: release it first", dial.by));
+        if let Some(why) = self.is_dialled_by_somebody(id) {
+            return Some(why);
         }
         let served = self.traffic.choice(id).map(|choice| choice.regions()).unwrap_or_default();
         if served != [from] {
@@ -194,33 +195,76 @@ impl Daemon {
         None
     }
 
-    /// Ends drills that try a region which has turned bad.
+    /// After a drill, the policy of a service that follows health decides again, so that a dial from before would be lost.
+    fn is_dialled_by_somebody(&self, service: ServiceId) -> Option<String> {
+        let services = &self.setup.config.services;
+        let dial =
+            self.traffic.dial(service).filter(|_| services[service].switched_by == SwitchedBy::Health)?;
+        Some(format!("`{}` is dialled by {}: release it first", services.name(service), dial.by))
+    }
+
+    /// Turns the plan of a move into that of a whole drill.
+    ///
+    /// # Errors
+    /// Why there can be none.
+    pub(super) fn whole_drill(&self, plan: Plan, until: Timestamp) -> Result<Plan, String> {
+        let services = dialled(&plan).into_iter().filter_map(|name| self.setup.config.services.id(name));
+        let refused: Vec<String> = services.filter_map(|id| self.is_dialled_by_somebody(id)).collect();
+        match refused.is_empty() {
+            true => Ok(Plan { drill: Some(Drill::There { until }), ..plan }),
+            false => Err(refused.join("\n")),
+        }
+    }
+
+    /// Ends the drills that try a region which gets no clients any more. `why` follows its name.
     pub(super) fn stop_drills(&mut self, region: &str, why: &str) {
         for id in self.engine.drills(DRILL, region) {
-            let by = By::itself(&format!("{region} turned {why}, so that the drill has failed"));
+            let by = By::itself(&format!("{region} {why}, so that the drill has failed"));
             // It may be over already.
             let _ = self.engine.order(Subject::Execution(id), Word::Cancel, by);
         }
     }
 
-    /// Lets the policy decide again where a drill has ended before its time.
+    /// Lets the policies decide again where a drill has ended before its time, or a whole one has run back.
     pub(super) fn release_drills(&mut self, ended: &[ExecutionView], now: Now) {
-        for drill in ended.iter().filter(|view| view.workflow.ends_with(DRILL)) {
-            let by = format!("{}/{SEND}", drill.id);
+        for drill in ended.iter().filter(|view| view.workflow.ends_with(DRILL) || has_run_back(view)) {
+            let execution = format!("{}/", drill.id);
             for moved in &drill.moves {
                 let Moved::Service(service) = &moved.what else { continue };
                 let Some(id) = self.setup.config.services.id(service) else { continue };
-                let Some(ours) = self.traffic.dial(id).filter(|dial| dial.by == by) else { continue };
+                let has_policy = self.setup.config.services[id].switched_by == SwitchedBy::Health;
+                let ours = self.traffic.dial(id).filter(|dial| has_policy && dial.by.starts_with(&execution));
+                let Some(ours) = ours else { continue };
+                let by = Some(ours.by.clone());
                 let token = Token { epoch: self.epoch, index: self.head + 1 };
                 let released = Dial { token, ..ours.released() };
                 let config = std::sync::Arc::clone(&self.setup.config);
                 if self.traffic.set_dial(&config, id, released, now.wall).is_ok() {
                     self.keep_service(id);
-                    let (by, reason) = (Some(by.clone()), "the drill is over".to_owned());
+                    let reason = "the drill is over".to_owned();
                     self.events.push(Event::DialReleased { service: service.clone(), by, reason });
                 }
             }
         }
+    }
+
+    /// The workflows that a whole drill has moved and that have not run since, each with the region that is tried and the
+    /// end of the drill.
+    pub(super) fn drilled(&self, now: Timestamp) -> BTreeMap<&str, (&str, Timestamp)> {
+        let each = self.unreturned(now).map(|(view, until)| (&*view.workflow, (&*view.activate, until)));
+        each.collect()
+    }
+
+    /// Executions that have moved something for a whole drill, each with its end. A workflow that has run since then, in
+    /// earnest or back, leaves nothing to move back.
+    fn unreturned(&self, now: Timestamp) -> impl Iterator<Item = (&ExecutionView, Timestamp)> {
+        let (oldest, mut later) = (now - 2 * OVERRIDE_SPAN_MAX, BTreeSet::new());
+        self.engine.settled().rev().take_while(move |view| view.started > oldest).filter_map(move |view| {
+            let is_last = later.insert(view.workflow.as_str());
+            let Some(Drill::There { until }) = view.drill else { return None };
+            let moved = view.moves.iter().any(|moved| moved.done.is_some());
+            (is_last && moved && !self.engine.runs(&view.workflow)).then_some((view, until))
+        })
     }
 
     /// When the last drill of each workflow has passed.
@@ -235,6 +279,19 @@ impl Daemon {
         });
         drills.collect()
     }
+}
+
+fn has_run_back(view: &ExecutionView) -> bool {
+    view.state == State::Succeeded && matches!(view.drill, Some(Drill::Back { .. }))
+}
+
+/// The services that a plan dials.
+fn dialled(plan: &Plan) -> BTreeSet<&str> {
+    let dials = plan.stages.iter().filter_map(|stage| match &stage.op {
+        Op::Dial(dial) => Some(dial),
+        _ => None,
+    });
+    dials.flat_map(DialOp::services).collect()
 }
 
 /// Whether one of the moments that follow each other from a first one on lies between two others.

@@ -131,6 +131,18 @@ impl Daemon {
         if config.services[service].switched_by == SwitchedBy::Health {
             return Vec::new();
         }
+        let mut objections = Vec::new();
+        for region in self.gaining(service, shares) {
+            objections.extend(self.unfit(region, Some(service), &BTreeSet::new(), now));
+            let standbys = self.clusters_of(service).into_iter();
+            objections.extend(standbys.filter_map(|cluster| self.standby(cluster, region)));
+        }
+        objections
+    }
+
+    /// The regions that would get more of a service's clients by these shares.
+    pub(super) fn gaining(&self, service: ServiceId, shares: &BTreeMap<String, u32>) -> Vec<RegionId> {
+        let config = &self.setup.config;
         let outcome = self.traffic.choice(service).and_then(|choice| choice.outcome(UNKNOWN));
         let before = outcome.map(|outcome| outcome.pick.shares()).unwrap_or_default();
         let whole: f64 = shares.values().map(|share| f64::from(*share)).sum();
@@ -140,14 +152,10 @@ impl Daemon {
         };
         let shares = shares.iter().filter_map(|(name, share)| Some((config.regions.id(name)?, *share)));
         let known = shares.filter(|(region, _)| config.services[service].regions.contains(region));
-        let gaining = known.filter(|(region, share)| *share > 0 && gains(*region, *share));
-        let mut objections = Vec::new();
-        for (region, _) in gaining {
-            objections.extend(self.unfit(region, Some(service), &BTreeSet::new(), now));
-            let standbys = self.clusters_of(service).into_iter();
-            objections.extend(standbys.filter_map(|cluster| self.standby(cluster, region)));
-        }
-        objections
+        known
+            .filter(|(region, share)| *share > 0 && gains(*region, *share))
+            .map(|(region, _)| region)
+            .collect()
     }
 
     /// The objections to a plan: it moves to a region that is not fit, it dials a service to a standby that it does

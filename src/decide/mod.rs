@@ -10,6 +10,7 @@ mod candidate;
 mod command;
 mod conclude;
 mod daemon;
+mod dials;
 mod drill;
 mod event;
 mod follow;

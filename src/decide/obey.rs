@@ -12,7 +12,7 @@ use super::{Event, OVERRIDE_SPAN_MAX, Order, What};
 use crate::base::{Expiry, Mono, Now, RegionId, ServiceId, Timestamp, Token, listed, show_span};
 use crate::config::SwitchedBy;
 use crate::region::{Dial, Override, OverrideKind};
-use crate::workflow::{By, Cause, DialOp, Drill, Plan, Wish, quoted};
+use crate::workflow::{By, Cause, DialOp, Plan, Wish, quoted};
 
 impl Daemon {
     /// Carries out an operator's order, or hands it to the workflow engine.
@@ -26,7 +26,9 @@ impl Daemon {
         if let Some(elsewhere) = self.hand_over(&order)? {
             return Ok(elsewhere);
         }
-        let mut done = self.carry_out_here(order.clone(), now)?;
+        let done = self.carry_out_here(order.clone(), now);
+        self.tell_refusal(&order, done.as_ref().err());
+        let mut done = done?;
         if let OrderResult::Done { words, ticket } = &mut done {
             let config = &self.setup.config;
             let apart = (self.sites.is_none() && config.sites.len() > 1).then(|| {
@@ -67,6 +69,9 @@ impl Daemon {
                 });
                 let said = format!("{region}: {word}");
                 self.traffic.set_override(id, word);
+                if kind == OverrideKind::Drain {
+                    self.stop_drills(&region, "was drained");
+                }
                 let stays = match kind {
                     OverrideKind::Drain => self.ways_out_words(&region, &order.reason, now),
                     OverrideKind::Force | OverrideKind::Hold => String::new(),
@@ -209,8 +214,7 @@ impl Daemon {
                 expiry(expires, now)?;
                 let earnest = self.plan(&workflow, activate.as_deref(), &deactivate, &BTreeMap::new())?;
                 if whole {
-                    let drill = Some(Drill::There { until: expires });
-                    return self.run(Plan { drill, ..earnest }, order, "", now);
+                    return self.run(self.whole_drill(earnest, expires)?, order, "", now);
                 }
                 let lasts = Duration::try_from(expires.duration_since(now.wall)).unwrap_or_default();
                 let plan = self.drill(&earnest, percent, lasts)?;

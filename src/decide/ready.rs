@@ -1,10 +1,13 @@
 //! Plans what each workflow would do if it started now, so that it can be tried whether that is possible, and keeps
 //! the results.
 
+use std::collections::BTreeMap;
+
 use super::Daemon;
+use super::guard::Stages;
 use crate::base::Now;
 use crate::config::WorkflowUse;
-use crate::workflow::{Plan, Readiness, State, Wish, Workflow};
+use crate::workflow::{Gate, Plan, Readiness, State, Wish, Workflow};
 
 /// What a workflow would do if it started now.
 #[derive(Clone, Debug)]
@@ -55,6 +58,33 @@ impl Daemon {
             Some(why) if plans.is_empty() => Err(why.to_string()),
             _ => Ok(plans.into_iter().flatten().collect()),
         }
+    }
+
+    /// What would keep an operator from running a workflow now, or stop it halfway. Changes nothing.
+    ///
+    /// # Errors
+    /// The workflow has no plan for this move.
+    pub fn obstacles(
+        &self,
+        workflow: &str,
+        (from, to): (&str, Option<&str>),
+        parameters: &BTreeMap<String, String>,
+        now: Now,
+    ) -> Result<Vec<String>, String> {
+        let plan = self.plan(workflow, to, from, parameters)?;
+        // Another site takes the order over.
+        let gate = match self.gate() {
+            Gate::Elsewhere(_) => Gate::Open,
+            gate => gate,
+        };
+        let refused = self.engine.admits(&plan, &gate).err().map(|refusal| refusal.to_string());
+        let objections =
+            self.against_plan(&Stages::of(&plan), now).into_iter().map(|objection| objection.why);
+        let tested = self.readiness().find(|readiness| readiness.workflow == workflow);
+        let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
+        let found = tested.iter().flat_map(|readiness| &readiness.findings).filter(|finding| finding.stops);
+        let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
+        Ok(refused.into_iter().chain(objections).chain(untested).chain(found).collect())
     }
 
     /// Keeps the results of trying whether workflows could be carried out.

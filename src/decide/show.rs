@@ -15,7 +15,7 @@ use crate::config::{Config, SwitchedBy};
 use crate::region::Duty;
 use crate::table::{Answers, Table};
 use crate::wire::Name;
-use crate::workflow::{ExecutionId, ExecutionView, ObligationView};
+use crate::workflow::{Call, ExecutionView, ObligationView};
 
 impl Daemon {
     /// The configuration with everything that it names.
@@ -112,9 +112,9 @@ impl Daemon {
         views
     }
 
-    /// Whether an execution is ending, so that no new stage begins in it.
-    pub fn is_ending(&self, execution: &ExecutionId) -> bool {
-        self.engine.is_ending(execution)
+    /// Whether a call is a wait that may be broken off.
+    pub fn waits_in_vain(&self, call: &Call) -> bool {
+        self.engine.waits_in_vain(call)
     }
 
     /// One execution, by its id or an unambiguous part of it.
@@ -145,7 +145,9 @@ impl Daemon {
         let pressing = ["blocked", "holding", "ran", "idle"];
         watches.sort_by_key(|(state, _)| pressing.iter().position(|word| word == state));
         let Some((state, _)) = watches.first().cloned() else {
-            return ("manual".to_owned(), "started by a person".to_owned());
+            let use_ = &self.setup.config.workflows[workflow];
+            let by_hand = use_.schedules.is_empty() && use_.token.is_none();
+            return ("manual".to_owned(), if by_hand { "started by a person" } else { "" }.to_owned());
         };
         let words: Vec<_> =
             watches.into_iter().map(|(_, words)| words).filter(|words| !words.is_empty()).collect();
@@ -197,6 +199,7 @@ impl Daemon {
                 region.duty_why = Some(format!("{word}; still there: {}", listed(&stays)));
             }
         }
+        let drilled = self.drilled(now.wall);
         view::Status {
             site: config.site.name.clone(),
             sites: self.site_views(),
@@ -221,13 +224,24 @@ impl Daemon {
                 .iter()
                 .enumerate()
                 .map(|(position, workflow)| {
-                    let (state, words) = self.trigger_words(position, now.mono);
+                    let (state, mut words) = self.trigger_words(position, now.mono);
+                    if let Some((region, until)) = drilled.get(&*workflow.name) {
+                        let other = if state == "manual" || words.is_empty() {
+                            String::new()
+                        } else {
+                            format!("; {words}")
+                        };
+                        words = format!(
+                            "a drill has moved everything to {region}, until {}{other}",
+                            moment(*until)
+                        );
+                    }
                     let use_ = &config.workflows[position];
                     let triggers = use_.when.iter().map(|trigger| {
                         let region = config.regions.name(trigger.region);
                         format!("{region} turns {} for {}", trigger.turns_words(), show_span(trigger.hold))
                     });
-                    let triggers: Vec<_> = triggers.collect();
+                    let triggers: Vec<_> = triggers.chain(Self::other_starts(use_, now.wall)).collect();
                     let trigger = (!triggers.is_empty()).then(|| triggers.join("; "));
                     view::WorkflowView { name: workflow.name.clone(), trigger, state, words }
                 })

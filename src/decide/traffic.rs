@@ -333,9 +333,16 @@ impl Traffic {
         out.map(|(region, _)| *region)
     }
 
-    /// Takes regions their place in a service: they get it back by the rules of failback.
-    pub fn put_out(&mut self, service: ServiceId, regions: impl Iterator<Item = RegionId>) {
-        for region in regions {
+    /// Gives a service back what a dial has changed beside its shares: the regions that had lost their place, and get it
+    /// back by the rules of failback; and when it had left regions.
+    pub fn restore(
+        &mut self,
+        service: ServiceId,
+        out: impl Iterator<Item = RegionId>,
+        left: BTreeMap<String, Timestamp>,
+    ) {
+        self.services[service].left = left;
+        for region in out {
             if let Some(member) = self.services[service].members.get_mut(&region) {
                 *member = Membership::restored_out();
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Event;
 use super::conclude::shares_words;
 use super::daemon::Daemon;
+use super::dials::applied;
 use super::trigger::target_objection;
 use crate::base::{Expiry, Health, Now, ServiceId, listed};
 use crate::config::SwitchedBy;
@@ -21,6 +22,12 @@ impl Daemon {
         let region = self.setup.config.regions.id(&plan.deactivate);
         let known = region.and_then(|region| self.senses.regions[region].known());
         plan.note_health(known.map_or(Health::Unknown, |known| known.health));
+        // No execution begins against an objection, unless an operator has overridden that.
+        for stage in &mut plan.stages {
+            if let Op::Dial(dial) = &mut stage.op {
+                dial.even_if_unfit = self.worsens(dial).is_some();
+            }
+        }
         for undo in &mut plan.rollback {
             let Op::Dial(dial) = &mut undo.stage.op else { continue };
             let names: Vec<String> = dial.services().map(str::to_owned).collect();
@@ -37,9 +44,10 @@ impl Daemon {
         let config = &self.setup.config;
         let id = config.services.id(service)?;
         let out = self.traffic.out_of(id).map(|region| config.regions.name(region).to_string()).collect();
+        let left = self.traffic.memory(config, id).left;
         if let Some(dial) = self.traffic.dial(id).filter(|dial| !dial.shares.is_empty()) {
             let expires = dial.expires.map(|expires| expires.at);
-            return Some(Dialled { shares: dial.shares.clone(), expires, out });
+            return Some(Dialled { shares: dial.shares.clone(), expires, out, left });
         }
         // Without a dial, a service that only workflows switch is where its policy began.
         let regions = self.traffic.choice(id).map(|choice| choice.regions()).unwrap_or_default();
@@ -49,7 +57,7 @@ impl Daemon {
             }
             _ => BTreeMap::new(),
         };
-        Some(Dialled { shares, expires: None, out })
+        Some(Dialled { shares, expires: None, out, left })
     }
 
     /// Gives services back what they had before a stage of the same execution dialled them. What somebody else has
@@ -65,8 +73,6 @@ impl Daemon {
         });
         let ours: Vec<(&str, ServiceId, Dial)> = dials.collect();
         let services: Vec<&str> = op.services().collect();
-        let applied =
-            |words: String| Outcome::Applied { detail: words, outputs: BTreeMap::new(), owed: None };
         if ours.is_empty() {
             return applied(format!("{} as before, or as somebody has dialled since", listed(&services)));
         }
@@ -83,7 +89,7 @@ impl Daemon {
         }
         let mut words = Vec::new();
         for (service, id, dial) in ours {
-            let Dialled { shares, expires, out } = before(service);
+            let Dialled { shares, expires, out, left } = before(service);
             words.push(match shares.is_empty() {
                 true => format!("the policy of {service} decides again"),
                 false => format!("{service} is dialled as before: {}", shares_words(&shares)),
@@ -98,9 +104,9 @@ impl Daemon {
             if let Err(newer) = self.traffic.set_dial(&config, id, dial, now.wall) {
                 return Outcome::Stale { reason: format!("{service} was dialled meanwhile by {}", newer.by) };
             }
-            // Clients that were sent to a region have given it its place back. That is undone too.
+            // Clients that were sent to a region have given it its place back, and their return would begin a cooldown.
             let out = out.iter().filter_map(|name| config.regions.id(name));
-            self.traffic.put_out(id, out);
+            self.traffic.restore(id, out, left);
             self.keep_service(id);
         }
         applied(words.join("; "))

@@ -360,7 +360,7 @@ pub struct ElsewhereView {
 pub struct WorkflowView {
     /// Name of the workflow.
     pub name: String,
-    /// The turns that start it; `None` if only operators do.
+    /// The flips, schedules and webhook that start it; `None` if only operators do.
     pub trigger: Option<String>,
     /// State of its most urgent trigger: `idle`, `holding`, `blocked` or `ran`; `manual` if it has none.
     pub state: String,

@@ -190,11 +190,17 @@ pub fn headline(view: &ExecutionView, seen: &Seen) -> String {
     if !databases.is_empty() {
         return databases.join(". ");
     }
-    let services = view.moves.iter().filter_map(|each| match &each.what {
-        Moved::Service(name) => Some(service(name, each, seen, view)),
-        Moved::Database(_) => None,
-    });
-    services.collect::<Vec<_>>().join(". ")
+    // A service that moves in steps has several moves: the last one that was made speaks for all, or else the last one.
+    let last =
+        |what: &Moved| view.moves.iter().filter(|each| each.what == *what).max_by_key(|each| each.done);
+    let mut lines: Vec<String> = Vec::new();
+    for each in &view.moves {
+        let (Moved::Service(name), Some(last)) = (&each.what, last(&each.what)) else { continue };
+        if std::ptr::eq(each, last) {
+            lines.push(service(name, each, seen, view));
+        }
+    }
+    lines.join(". ")
 }
 
 fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String {

@@ -168,6 +168,8 @@ fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
         _ if case.lost => Then::Look { after: Duration::ZERO },
         _ if case.looks + 1 < LOOKS_MIN => Then::Look { after },
         _ if redo => again(case, &format!("outcome unknown: {}", words(outcome)), Duration::ZERO, rng),
+        // An agent that does not know by now what became of it cannot find out.
+        _ if recovery(case.op.itself()) == Recovery::Ask => Then::Unresolved,
         // The alternative is to wake an operator: check for as long as there is time.
         _ if after < case.left => Then::Look { after },
         _ => Then::Unresolved,
@@ -270,6 +272,7 @@ mod tests {
     #[test]
     fn every_op_has_its_way_out_of_not_knowing() {
         let wait = WaitOp {
+            step: false,
             until: Until::Elapsed(Duration::ZERO),
             holds: None,
             interval: Duration::from_secs(1),

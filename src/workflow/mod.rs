@@ -34,7 +34,8 @@ pub use call::{Act, Call, ExecutionId, Outcome, Owed, Retry, Token};
 pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;
 pub use engine::{
-    Done, EXECUTIONS_MAX, Engine, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal, SETTLED_MAX, Step,
+    DialStep, Done, EXECUTIONS_MAX, Engine, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal,
+    SETTLED_MAX, Step, WaitId,
 };
 pub use fence::{Fence, Memory};
 pub use file::parse;

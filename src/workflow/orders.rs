@@ -177,6 +177,25 @@ impl Stage {
         }
     }
 
+    /// Refuses an order by which one person would decide what takes several.
+    pub fn takes_others(&self, what: Word, by: &By) -> Result<(), String> {
+        let name = &self.plan.name;
+        match what {
+            Word::Approve if self.approvers.iter().any(|approver| approver.person() == by.person()) => {
+                Err(format!("{} has approved `{name}` already: somebody else has to", by.who))
+            }
+            Word::Skip if self.takes_several() => {
+                Err(format!("`{name}` takes the approval of several persons, so that one cannot skip it"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether it is an approval by more than one person.
+    pub fn takes_several(&self) -> bool {
+        matches!(&self.plan.op, Op::Approval(approval) if approval.persons > 1)
+    }
+
     /// Notes an approval, and returns whether more persons have to approve.
     fn needs_more(&mut self, by: &By) -> bool {
         let Op::Approval(approval) = &self.plan.op else { return false };

@@ -51,12 +51,13 @@ impl Execution {
         }
     }
 
-    /// Refuses an approval if the question has settled itself. This depends on observations, so it is checked before
-    /// the order goes to the journal.
-    pub fn still_asks(&self, of: &Subject, what: Word) -> Result<(), String> {
+    /// Refuses an approval if the question has settled itself, and what one person may not decide. This is checked before
+    /// an operator's order goes to the journal, and never afterwards.
+    pub fn still_asks(&self, Order { of, what, by }: &Order) -> Result<(), String> {
         let Subject::Stage { stage: name, .. } = of else { return Ok(()) };
-        let stage = self.position(name).map(|position| &self.stages[position]);
-        match stage.and_then(|stage| stage.settled_itself.as_ref()).filter(|_| what == Word::Approve) {
+        let Some(stage) = self.position(name).map(|position| &self.stages[position]) else { return Ok(()) };
+        stage.takes_others(*what, by)?;
+        match stage.settled_itself.as_ref().filter(|_| *what == Word::Approve) {
             None => Ok(()),
             Some(why) => Err(format!(
                 "{why}, so there is nothing to approve any more; this goes on without: {}",

@@ -279,9 +279,10 @@ impl Stage {
     }
 
     /// The record that gives up a stage which waits for an operator although `on_failure` is
-    /// `continue`. An earlier version let such stages wait.
+    /// `continue`. An earlier version let such stages wait. An approval waits until its time is up, and for
+    /// good once it is declined.
     pub fn give_up(&self, of: Subject) -> Option<Record> {
-        if self.plan.policy.on_failure != OnFailure::Continue {
+        if self.plan.policy.on_failure != OnFailure::Continue || matches!(self.plan.op, Op::Approval(_)) {
             return None;
         }
         match &self.phase {

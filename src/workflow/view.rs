@@ -275,6 +275,7 @@ impl Execution {
         let stages = self.stages.iter().filter(|stage| stage.waits_for_operator() && self.concerns(stage));
         let stages = stages.map(|stage| {
             let mut choices: Vec<Word> = stage.choices().to_vec();
+            choices.retain(|word| *word != Word::Skip || !stage.takes_several());
             let mut what = format!("{}: {}", stage.state(), stage.words);
             if let Some(why) = &stage.settled_itself {
                 // There is nothing left to approve: the first choice is to check again.

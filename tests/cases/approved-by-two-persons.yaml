@@ -23,7 +23,7 @@ expect: |
   2m5ms      reply    move-14-xth3
   2m5ms      tell     on-call: move-14-xth3 (from eu-west to us-east) waits for a word: ask is asking: Give up eu-west? Approved by alice; 1 more must approve
   2m10s      order    approve move
-  2m10s5ms   reply    move-14-xth3
+  2m10s      refused  alice has approved `ask` already: somebody else has to
   2m30s      world    the process is killed and started again
   2m30s      trigger  move holding: eu-west turned; it starts in 10s
   2m30s      answers  table 1001: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)

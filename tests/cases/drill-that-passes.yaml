@@ -8,7 +8,7 @@ until: 10m
 expect: |
   0s         answers  table 1: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover); ledger = eu-west for 10s (not dialled yet: the policy's first choice)
   1m         order    drill ledger eu-west 1 5m
-  1m         refused  `ledger` moves with its database, which a drill leaves where it is: clients in us-east could not write
+  1m         refused  `ledger` has `switched_by: workflow`, so us-east may need the workflow's other stages to serve it: try it with `--whole`
   2m         order    drill move eu-west 1 5m
   2m5ms      reply    move-drill-5-xth3
   2m10ms     answers  table 2: cart = eu-west 99 + us-east 1 for 10s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage); checkout = eu-west 99 + us-east 1 for 10s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage)

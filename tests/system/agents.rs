@@ -509,7 +509,7 @@ async fn capacity_observes() {
 // ── wait ──
 
 fn wait(until: Until, consecutive: u32) -> Op {
-    Op::Wait(WaitOp { until, holds: None, interval: Duration::from_millis(50), consecutive })
+    Op::Wait(WaitOp { until, holds: None, interval: Duration::from_millis(50), consecutive, step: false })
 }
 
 #[tokio::test]
@@ -543,7 +543,7 @@ async fn wait_waits() {
     let stays = |until: Until| {
         let (holds, interval) = (Some(Box::new(until)), Duration::from_millis(50));
         let time = Until::Elapsed(Duration::from_millis(300));
-        Op::Wait(WaitOp { until: time, holds, interval, consecutive: 3 })
+        Op::Wait(WaitOp { until: time, holds, interval, consecutive: 3, step: false })
     };
     let good = Until::Http { url: server.url("/healthz"), status: vec![(200, 200)] };
     is_applied(&apply(stays(good)).await, "answers 200");

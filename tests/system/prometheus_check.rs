@@ -108,7 +108,7 @@ async fn an_old_sample_is_none() {
     // A stage can wait for a query, as an alert does.
     let wait = async |query: &str| {
         let until = Until::Prometheus { url: format!("http://127.0.0.1:{port}"), query: query.to_owned() };
-        let op = Op::Wait(WaitOp { until, holds: None, interval: TIMEOUT, consecutive: 1 });
+        let op = Op::Wait(WaitOp { until, holds: None, interval: TIMEOUT, consecutive: 1, step: false });
         let call = Call {
             execution: ExecutionId("move-7-abcd".to_owned()),
             stage: "watch".to_owned(),

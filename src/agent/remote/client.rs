@@ -65,6 +65,7 @@ pub(in crate::agent) async fn ready(
         // An agent of one's own need not know this question.
         Ok(answer) if answer.status.as_u16() == 404 => Vec::new(),
         Ok(answer) => stops(unexpected(&answer, 1).words().1),
+        Err(Outcome::Unreachable { reason } | Outcome::Unknown { reason }) => vec![Finding::stops(reason)],
         Err(outcome) => stops(outcome.words().1),
     }
 }

@@ -12,7 +12,7 @@ use super::wire::Order;
 use crate::agent::Agents;
 use crate::base::{Timestamp, Token};
 use crate::io::{Clock, Net};
-use crate::workflow::{Act, Call, Finding, Op, Outcome, Retry};
+use crate::workflow::{Act, Call, Finding, Op, Outcome, Recovery, Retry, recovery};
 
 /// An agent that carries out what daemons tell it.
 #[derive(Debug)]
@@ -128,7 +128,15 @@ impl Worker {
         now: Option<Timestamp>,
     ) -> io::Result<(Option<Entry>, Next)> {
         let known = self.ledger.read(&call.idempotency_key())?;
-        let next = next(known.as_ref(), (call.token, call.act), under_way, now);
+        let next = match (next(known.as_ref(), (call.token, call.act), under_way, now), &known) {
+            // With no way to look, the operator who is asked needs to know how the call ended.
+            (Next::Look, Some(Entry { state: State::Ended(outcome), .. }))
+                if recovery(&call.op) == Recovery::Ask =>
+            {
+                Next::Answer(outcome.clone())
+            }
+            (next, _) => next,
+        };
         Ok((known, next))
     }
 

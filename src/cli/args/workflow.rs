@@ -36,8 +36,8 @@ pub enum WorkflowCommand {
         /// The workflow; by default all.
         workflow: Option<String>,
     },
-    /// Shows what a workflow would do, stage by stage, and how long that took before. Changes nothing, and needs no
-    /// daemon.
+    /// Shows what a workflow would do, stage by stage, and how long that took before. Changes nothing. If a daemon
+    /// runs, also shows what would keep it from being carried out now.
     Plan {
         /// The workflow.
         workflow: String,

@@ -18,6 +18,7 @@ mod fold;
 mod look;
 mod see;
 mod terms;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -32,6 +33,7 @@ use crate::base::{Mono, Timestamp};
 
 use terms::clipped;
 pub use terms::{Done, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal, Step};
+pub use waits::{DialStep, WaitId};
 
 /// Most executions that may be open at once.
 pub const EXECUTIONS_MAX: usize = 20_000;
@@ -195,10 +197,7 @@ impl Engine {
             let (workflow, region) = (plan.workflow, region.clone());
             return Err(Refusal::AlreadyRan { workflow, region, generation: ran });
         }
-        if let Some(why) = self.disarmed.as_ref().filter(|_| plan.clusters().next().is_some()) {
-            return Err(Refusal::Closed(why.clone()));
-        }
-        if let Err(refusal) = self.free(&plan) {
+        if let Err(refusal) = self.admits(&plan, gate) {
             if let (Refusal::Busy { .. }, Cause::Flip { region, .. }) = (&refusal, &cause) {
                 self.wants_way(&plan, region);
             }
@@ -213,6 +212,18 @@ impl Engine {
         self.starting += 1;
         let tag = (0..4).map(|_| char::from(TAG_LETTERS[rng.usize(..TAG_LETTERS.len())])).collect();
         Ok(self.ask(Record::Started(Box::new(Started { cause, plan, tag }))))
+    }
+
+    /// Whether an execution of a plan could start now.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn admits(&self, plan: &Plan, gate: &Gate) -> Result<(), Refusal> {
+        let disarmed = || self.disarmed.clone().filter(|_| plan.clusters().next().is_some());
+        match self.closed(gate).or_else(disarmed) {
+            Some(why) => Err(Refusal::Closed(why)),
+            None => self.free(plan),
+        }
     }
 
     /// Takes an operator's order. It takes effect once its record is durable.
@@ -304,7 +315,7 @@ impl Engine {
                 match self.executions.get(&number).filter(|execution| execution.id == *id) {
                     Some(execution) => execution
                         .may(&order.of, order.what)
-                        .and_then(|()| execution.still_asks(&order.of, order.what))
+                        .and_then(|()| execution.still_asks(order))
                         .map_err(Refusal::Unfit),
                     None => Err(match self.settled.get(&number).filter(|view| view.id == *id) {
                         Some(view) => Refusal::Over(view.end_words()),

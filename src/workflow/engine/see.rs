@@ -85,12 +85,6 @@ impl Engine {
         execution.filter(|execution| execution.id == *id).map(|execution| &execution.plan)
     }
 
-    /// Whether an execution is ending or over, so that nothing new begins in it.
-    pub fn is_ending(&self, id: &ExecutionId) -> bool {
-        let execution = id.number().and_then(|number| self.executions.get(&number));
-        execution.is_none_or(|execution| execution.ending.is_some())
-    }
-
     /// Whether an execution of a workflow is not over.
     pub fn runs(&self, workflow: &str) -> bool {
         self.claims.contains_key(&format!("workflow `{workflow}`"))

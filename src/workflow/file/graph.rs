@@ -56,7 +56,9 @@ impl Parser<'_> {
         let mut failed: Vec<Vec<usize>> = Vec::with_capacity(drafts.len());
         for draft in &drafts {
             let at = |name: &str| main.iter().position(|known| known == name);
-            failed.push(draft.failed.iter().filter_map(|name| at(&name.value)).collect());
+            // A stage has also failed if its result could not be verified.
+            let both = |name: &str| [at(name), at(&format!("{name}.verify"))];
+            failed.push(draft.failed.iter().flat_map(|name| both(&name.value)).flatten().collect());
             for name in draft.failed.iter().filter(|name| at(&name.value).is_none()) {
                 let near = nearest(&name.value, main.iter().map(String::as_str));
                 let help = near.map(|near| format!("did you mean `{near}`?"));

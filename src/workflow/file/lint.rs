@@ -36,11 +36,24 @@ pub(super) fn lint(
     order(workflow, hints, config, mistakes);
     sorted(stages, mistakes);
     undone(workflow, mistakes);
+    drills(workflow, use_, config, mistakes);
     for (stage, hints) in workflow.stages.iter().chain(&workflow.finally).zip(hints) {
         unobservable(stage, mistakes);
         too_long(stage, hints, mistakes);
         failures(stage, mistakes);
         hints.nodes.iter().for_each(|node| credentials(None, node, mistakes));
+    }
+}
+
+/// A scheduled drill that would be refused each time.
+fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mut Mistakes) {
+    let for_a_share = use_.schedules.iter().filter_map(|scheduled| scheduled.drill).any(|drill| !drill.whole);
+    let mut services = workflow.services().into_iter().filter(|_| for_a_share);
+    if let Some(service) = services.find(|id| config.services[*id].switched_by == SwitchedBy::Workflow) {
+        let name = config.services.name(service);
+        mistakes
+            .warn(&use_.place, format!("its drill never starts: `{name}` has `switched_by: workflow`"))
+            .help("only a service that follows health is tried with a share of its clients; write `whole: true`");
     }
 }
 
@@ -369,7 +382,8 @@ fn unobservable(stage: &Stage, mistakes: &mut Mistakes) {
 fn too_long(stage: &Stage, hints: &Hints, mistakes: &mut Mistakes) {
     // A wait is one long attempt by default, and a default is not the author's mistake.
     let waits = matches!(&stage.spec, Spec::Fixed(Op::Wait(_))) && !hints.written.attempt_timeout;
-    if !hints.written.limits || waits {
+    // An approval asks once.
+    if !hints.written.limits || waits || matches!(&stage.spec, Spec::Fixed(Op::Approval(_))) {
         return;
     }
     let (policy, retry) = (&stage.policy, &stage.policy.retry);

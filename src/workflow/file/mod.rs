@@ -242,9 +242,11 @@ impl Parser<'_> {
             self.mistakes.error(&stages.place, format!("{} stages; at most {STAGES_MAX}", listed.len()));
             return Vec::new();
         }
-        let mut drafts = Vec::new();
+        let mut drafts: Vec<Draft> = Vec::new();
         for (key, node) in listed {
-            drafts.extend(self.stage(key, node, form, defaults, last).into_iter().flatten());
+            let above = drafts.iter().rfind(|draft| draft.wave.is_none() && !draft.verifies);
+            let above = above.map(|draft| draft.name.clone());
+            drafts.extend(self.stage((key, node), above, form, defaults, last).into_iter().flatten());
         }
         drafts
     }
@@ -265,10 +267,11 @@ impl Parser<'_> {
         }
     }
 
+    /// `above`: the last stage before this one that belongs to no wave.
     fn stage(
         &mut self,
-        key: Option<&Key>,
-        node: &Node,
+        (key, node): (Option<&Key>, &Node),
+        above: Option<Placed<String>>,
         form: Form,
         defaults: &shape::Defaults,
         last: bool,
@@ -353,9 +356,9 @@ impl Parser<'_> {
             }
         });
         let nodes = stage.spec.into_iter().chain(stage.rollback.and_then(|undo| undo.spec)).collect();
-        // The stages of a wave do not wait for the one before them in the file.
+        // The stages of a wave do not wait for each other.
         let wave = stage.wave.map(|wave| wave.value);
-        let needs = stage.needs.or(wave.map(|_| Vec::new()));
+        let needs = stage.needs.or(wave.map(|_| Vec::from_iter(above)));
         let (description, failed) = (stage.description, stage.when.failed);
         let (runs_on, verifies) = (stage.runs_on.map(|name| name.value), false);
         let mut draft = Draft {

@@ -409,18 +409,29 @@ impl Reader<'_> {
             self.mistakes
                 .error(&written.place, format!("{consecutive} is not between 1 and {CONSECUTIVE_MAX}"));
         }
-        Some(Spec::Fixed(Op::Wait(WaitOp { until, holds, interval, consecutive })))
+        Some(Spec::Fixed(Op::Wait(WaitOp { until, holds, interval, consecutive, step: false })))
+    }
+
+    /// The URL that a wait asks. One with `${…}` is checked when that is filled in.
+    fn awaited(&mut self, url: &Placed<String>) -> Option<String> {
+        match template::fault(&url.value) {
+            None if url.value.contains("${") => return Some(url.value.clone()),
+            None => {}
+            // Released files with that must still load.
+            Some(fault) => drop(self.mistakes.warn(&url.place, fault).help("it is sent as it stands")),
+        }
+        Some(self.value(url, parse_url)?.to_string())
     }
 
     fn until(&mut self, until: shape::Until) -> Option<Until> {
         Some(match until {
             shape::Until::Http(http) => {
                 let status = self.statuses(http.status.as_deref());
-                Until::Http { url: self.value(&http.url, parse_url)?.to_string(), status }
+                Until::Http { url: self.awaited(&http.url)?, status }
             }
             shape::Until::Tcp(tcp) => Until::Tcp { address: self.value(&tcp.address, parse_host_port)? },
             shape::Until::Prometheus(prometheus) => {
-                let url = self.value(&prometheus.url, parse_url)?.to_string();
+                let url = self.awaited(&prometheus.url)?;
                 Until::Prometheus { url, query: prometheus.query.value }
             }
         })

@@ -3,8 +3,8 @@
 //! ```text
 //!  steps: {percent: [5, 50], wait: …}    ──►    dial.5 ─► dial.5.wait ─► dial.50 ─► dial.50.wait ─► dial
 //! ```
-//! A region that is lost is left at once: the steps are skipped unless it still serves. If a wait fails, the clients go
-//! back, unless the file says otherwise.
+//! A region that is lost is left at once: the steps are skipped unless it still serves, and their waits end if it is lost
+//! later (`decide::dials`). If a step fails, the clients go back, unless the file says otherwise.
 
 use super::policy::Limits;
 use super::shape::{self, Agent};
@@ -13,7 +13,7 @@ use super::{Draft, Form, Parser, Written};
 use crate::base::Health;
 use crate::config::read::{Placed, read};
 use crate::config::yaml::Node;
-use crate::workflow::{OnFailure, Shares, Spec};
+use crate::workflow::{OnFailure, Op, Shares, Spec, StagePolicy};
 
 const STEPS_MAX: usize = 20;
 
@@ -41,7 +41,10 @@ impl Reader<'_> {
                 .error(&percent.place, "these are no steps")
                 .help(format!("1 to 99 percent, each more than the one before, as in `[5, 25]`; at most {STEPS_MAX}. The last step, to 100, comes by itself"));
         }
-        let wait = self.spec(Agent::Wait, Some(&steps.wait), &steps.wait.place)?;
+        let mut wait = self.spec(Agent::Wait, Some(&steps.wait), &steps.wait.place)?;
+        if let Spec::Fixed(Op::Wait(wait)) = &mut wait {
+            wait.step = true;
+        }
         Some(Steps { percent: steps.percent.value, wait, node: steps.wait })
     }
 }
@@ -94,7 +97,7 @@ impl Parser<'_> {
                 verifies: false,
             };
             let part = Spec::Dial { services: services.clone(), shares: Shares::Part(side, percent.value) };
-            drafts.push(draft(name(""), dial.policy, part, Vec::new()));
+            drafts.push(draft(name(""), StagePolicy { on_failure, ..dial.policy }, part, Vec::new()));
             drafts.push(draft(name(".wait"), waits, steps.wait.clone(), vec![steps.node.clone()]));
         }
         if let Some(first) = drafts.first_mut() {

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use crate::workflow::{CapacityOp, Op, Provider, Text};
+use crate::workflow::{CapacityOp, Op, Provider, Text, Until};
 
 /// What may stand between `${` and `}`.
 pub(crate) const WORDS: [&str; 5] = ["activate", "deactivate", "execution", "stage", "workflow"];
@@ -73,7 +73,16 @@ pub(crate) fn each_text(op: &mut Op, visit: &mut dyn FnMut(&mut String)) {
         Op::Update(update) => visit(&mut update.region),
         Op::Notify(notify) => visit(&mut notify.message),
         Op::Remote(remote) => each_text(&mut remote.op, visit),
-        Op::Bootstrap(_) | Op::Database(_) | Op::Dial(_) | Op::Wait(_) => {}
+        Op::Wait(wait) => {
+            for until in std::iter::once(&mut wait.until).chain(wait.holds.as_deref_mut()) {
+                match until {
+                    Until::Http { url, .. } => visit(url),
+                    Until::Prometheus { url, query } => [url, query].into_iter().for_each(&mut *visit),
+                    Until::Elapsed(_) | Until::Tcp { .. } => {}
+                }
+            }
+        }
+        Op::Bootstrap(_) | Op::Database(_) | Op::Dial(_) => {}
     }
 }
 

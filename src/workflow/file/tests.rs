@@ -209,14 +209,17 @@ fn a_version_1_translation_of_the_article_plans_the_same() {
 }
 
 #[test]
-fn a_wave_waits_for_all_of_the_wave_before() {
+fn a_wave_waits_for_all_of_the_wave_before_and_for_the_stage_above() {
     let stages = [
         "wave: 1",
         "wave: 1, verify: {for: 1s}",
         "wave: 5",
         "wave: 5, needs: [s2]",
         "wave: 1",
-        "description: last",
+        "description: between",
+        "wave: 7",
+        "wave: 7",
+        "wave: 7, needs: []",
     ];
     let stage = |(n, keys)| format!("  - {{name: s{n}, agent: wait, spec: {{for: 1s}}, {keys}}}\n");
     let workflow =
@@ -235,7 +238,10 @@ fn a_wave_waits_for_all_of_the_wave_before() {
             "s2: s0 s1 s1.verify s4",
             "s3: s0 s1 s1.verify s2 s4",
             "s4: ",
-            "s5: s2 s3 s4"
+            "s5: s2 s3 s4",
+            "s6: s2 s3 s5",
+            "s7: s2 s3 s5",
+            "s8: s2 s3",
         ]
     );
 }

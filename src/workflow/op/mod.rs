@@ -191,6 +191,9 @@ pub struct DialOp {
     /// Undoes another dial, and then sets no `shares` of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoes: Option<Box<UndoneDial>>,
+    /// An operator has started the execution although a region that gets clients is not fit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub even_if_unfit: bool,
 }
 
 /// A dial that is undone.
@@ -213,12 +216,16 @@ pub struct Dialled {
     /// Regions that had lost their place in the service, and waited for failback.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub out: Vec<String>,
+    /// Regions that it had been dialled away from, and when.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub left: BTreeMap<String, Timestamp>,
 }
 
 impl DialOp {
     /// Sets the shares of one service alone.
     pub fn of(service: &str, shares: BTreeMap<String, u32>) -> Self {
-        Self { service: service.to_owned(), with: Vec::new(), shares, lasts: None, undoes: None }
+        let service = service.to_owned();
+        Self { service, with: Vec::new(), shares, lasts: None, undoes: None, even_if_unfit: false }
     }
 
     /// The names of all services.
@@ -399,6 +406,9 @@ pub struct WaitOp {
     pub interval: Duration,
     /// The condition must hold in this many checks in a row; what must stay so has failed after as many.
     pub consecutive: u32,
+    /// It follows a step of a dial, which is the stage before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub step: bool,
 }
 
 /// What to wait for.
