@@ -268,6 +268,10 @@ pub struct DatabaseFacts {
     pub streaming: bool,
     /// The `name` of the server that it replicates from, where the system has such names.
     pub source: Option<String>,
+    /// The host and port that it replicates from, where the system has no such names.
+    pub sender: Option<(String, u16)>,
+    /// Standby: its replay is paused or delayed on purpose, and a promotion would wait for that.
+    pub replays_late: bool,
     /// What keeps it from its work, in words; `None` if nothing is known to.
     pub trouble: Option<String>,
     /// Standby: the end of the sender's log, as the sender last reported it.

@@ -23,12 +23,16 @@ pub(super) async fn look_after(handle: Handle) {
         let Ok(due) = handle.look(move |daemon, _| daemon.due_by_schedule(seen, now)).await else { return };
         seen = seen.max(now);
         for (workflow, order) in due {
+            let reason = order.reason.clone();
             match handle.order(order).await {
                 Ok(Ok(said)) => {
-                    info!(event = "schedule.started", workflow, "{workflow}, by its schedule: {said}")
+                    info!(event = "schedule.started", workflow, "{workflow} starts, because {reason}: {said}")
                 }
                 Ok(Err(why)) => {
-                    warn!(event = "schedule.refused", workflow, "{workflow} was due by its schedule: {why}");
+                    warn!(
+                        event = "schedule.refused",
+                        workflow, "{workflow} was due, because {reason}: {why}"
+                    );
                 }
                 Err(_) => return,
             }

@@ -253,7 +253,13 @@ impl Daemon {
                         self.outcome(&call, outcome);
                         again = true;
                     }
-                    _ => effects.calls.push(*call),
+                    _ => {
+                        let mut call = *call;
+                        if let Op::Database(op) = call.op.itself_mut() {
+                            self.positions.inform(op);
+                        }
+                        effects.calls.push(call);
+                    }
                 },
             }
         }

@@ -31,7 +31,7 @@
 //! - Step 3, by a caller that only wants the table, such as `pointsman query`. What happened then waits for the next
 //!   aftermath; until then nothing is written, and no stage of a workflow begins.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -61,8 +61,7 @@ use crate::table::{Signed, Table};
 use crate::update::Updates;
 use crate::wire::Name;
 use crate::workflow::{
-    Call, DatabaseRole, Engine, ExecutionId, ExecutionView, Heard, Op, Outcome, Readiness, Receipt, Refusal,
-    Replayed,
+    Call, DatabaseRole, Engine, ExecutionView, Heard, Op, Outcome, Readiness, Receipt, Refusal, Replayed,
 };
 
 /// The state that an earlier process left in the store.
@@ -160,8 +159,8 @@ pub struct Daemon {
     /// Where the writer of each cluster was last seen, by the cluster's name.
     pub(super) writers: BTreeMap<String, Writer>,
     pub(super) engine: Engine,
-    /// Whole drills whose way back was refused, as the channels were told.
-    pub(super) refused_ways_back: BTreeSet<ExecutionId>,
+    /// For each workflow, the last order of the clock whose refusal the channels were told of.
+    pub(super) refusals_told: BTreeMap<String, String>,
     /// The other sites; `None` if this one decides alone.
     pub(super) sites: Option<Sites>,
     pub(super) epoch: u64,
@@ -248,7 +247,7 @@ impl Daemon {
             watches: Watch::all(&setup),
             promoted: Vec::new(),
             unasked: BTreeMap::new(),
-            refused_ways_back: BTreeSet::new(),
+            refusals_told: BTreeMap::new(),
             positions,
             duties: config.regions.map(|_, _| Duty::Active),
             kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),

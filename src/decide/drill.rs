@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::daemon::Daemon;
+use super::schedule::is_due;
 use super::{EvenIf, Event, OVERRIDE_SPAN_MAX, Order, What};
 use crate::base::{Now, RegionId, ServiceId, Timestamp, Token, listed};
 use crate::config::{DRILL_PERCENT_MAX, SwitchedBy};
@@ -292,27 +293,4 @@ fn dialled(plan: &Plan) -> BTreeSet<&str> {
         _ => None,
     });
     dials.flat_map(DialOp::services).collect()
-}
-
-/// Whether one of the moments that follow each other from a first one on lies between two others.
-fn is_due(first: Timestamp, every: Duration, after: Timestamp, now: Timestamp) -> bool {
-    let passed = |at: Timestamp| {
-        let span = Duration::try_from(at.duration_since(first)).ok()?;
-        Some(span.as_millis() / every.as_millis())
-    };
-    passed(now).is_some() && passed(now) != passed(after)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_way_back_that_was_refused_is_due_again_after_a_while() {
-        let at = |seconds: i64| Timestamp::from_second(seconds).unwrap();
-        let due = |after, now| is_due(at(100), Duration::from_secs(60), at(after), at(now));
-        let seconds: Vec<i64> = (0..300).filter(|second| due(second - 1, *second)).collect();
-        assert_eq!(seconds, [100, 160, 220, 280]);
-        assert!(due(90, 170) && !due(101, 159));
-    }
 }

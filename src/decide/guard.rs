@@ -87,13 +87,13 @@ impl Daemon {
                 }
             }
         }
-        match refused.is_empty() {
-            true => Ok(noted),
-            false => Err(format!(
-                "{}\nto do it all the same:\n  {}",
-                refused.join("\n"),
-                command(&allowed, reason, now.wall)
-            )),
+        match (refused.join("\n"), allowed == *what) {
+            (refused, _) if refused.is_empty() => Ok(noted),
+            // The way back of a drill takes no flags.
+            (refused, true) => Err(refused),
+            (refused, false) => {
+                Err(format!("{refused}\nto do it all the same:\n  {}", command(&allowed, reason, now.wall)))
+            }
         }
     }
 

@@ -30,6 +30,7 @@ mod sense;
 mod setup;
 mod sites;
 mod show;
+mod switchover;
 mod traffic;
 mod trigger;
 mod undo;

@@ -10,7 +10,7 @@ use super::journal::Outbox;
 use crate::base::{Mono, Now};
 use crate::cluster::{Round, WriterLog};
 use crate::config::Config;
-use crate::workflow::Plan;
+use crate::workflow::{DatabaseOp, Plan};
 
 /// The shortest time between two writes of one changed position.
 const KEPT_EVERY: Duration = Duration::from_secs(10);
@@ -63,11 +63,19 @@ impl Positions {
         }
     }
 
-    /// Adds the known positions to a plan, which keeps them as they are now.
+    /// Adds the known positions to a plan, for a site that takes it over and knows less.
     pub fn informed(&self, mut plan: Plan) -> Plan {
-        for database in plan.databases_mut() {
-            database.writer_log = self.0.get(&database.cluster).map(|known| Box::new(known.log.clone()));
-        }
+        plan.databases_mut().for_each(|database| self.inform(database));
         plan
+    }
+
+    /// Tells an operation how far the writer has got, which may be much further than when its execution began.
+    pub fn inform(&self, op: &mut DatabaseOp) {
+        let Some(Known { log, .. }) = self.0.get(&op.cluster) else { return };
+        let progress = |log: &WriterLog| (log.timeline, log.last().position, log.last().at);
+        let knows_more = |known: &WriterLog| known.system == log.system && progress(known) > progress(log);
+        if !op.writer_log.as_deref().is_some_and(knows_more) {
+            op.writer_log = Some(Box::new(log.clone()));
+        }
     }
 }

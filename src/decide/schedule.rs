@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::daemon::Daemon;
 use super::show::moment;
+use super::switchover::PATRONI;
 use super::{EvenIf, Order, What};
 use crate::base::Timestamp;
 use crate::config::{Mode, Scheduled, WorkflowUse};
@@ -15,7 +16,7 @@ const LATE_MAX: Duration = Duration::from_secs(300);
 const SCHEDULE: &str = "schedule";
 
 impl Daemon {
-    /// The orders that schedules and the ends of drills give between two moments, each with the name of its workflow.
+    /// The orders that schedules, the ends of drills and moved writers give between two moments, each with the name of its workflow.
     pub fn due_by_schedule(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
         let config = &self.setup.config;
         if config.mode != Mode::Act || !self.decides() {
@@ -34,27 +35,37 @@ impl Daemon {
             }
         }
         due.extend(self.drills_to_end(after, now));
+        due.extend(self.writers_to_follow(after, now));
         due
     }
 
-    /// Tells the channels why an order of the clock was refused: nobody waits for its answer. The way back of a drill is
-    /// ordered again and again, and told of once.
+    /// Tells the channels why an order of the clock was refused: nobody waits for its answer. An order that is given again
+    /// and again is told of once.
     pub(super) fn tell_refusal(&mut self, order: &Order, why: Option<&String>) {
-        let (workflow, message) = match (&order.what, why) {
-            (What::EndDrill { execution, workflow, .. }, Some(why)) => {
-                if !self.refused_ways_back.insert(execution.clone()) {
-                    return;
-                }
-                (workflow, format!("{workflow} does not run back after its drill, and is tried again: {why}"))
+        let Some(why) = why else { return };
+        let (workflow, what, once) = match (&order.what, order.owner.as_str()) {
+            (What::EndDrill { execution, workflow, .. }, _) => {
+                (workflow, "does not run back after its drill, and is tried again", Some(&execution.0))
             }
-            (What::Run { workflow, .. } | What::Drill { workflow, .. }, Some(why))
-                if order.owner == SCHEDULE =>
-            {
-                (workflow, format!("{workflow} was due by its schedule, and did not start: {why}"))
+            (What::Run { workflow, .. }, PATRONI) => (
+                workflow,
+                "does not send clients after their writer, and is tried again",
+                Some(&order.reason),
+            ),
+            (What::Run { workflow, .. } | What::Drill { workflow, .. }, SCHEDULE) => {
+                (workflow, "was due by its schedule, and did not start", None)
             }
             _ => return,
         };
-        self.notices.tell(&format!("{workflow}-schedule"), "refused", &message);
+        if once.is_none_or(|about| {
+            self.refusals_told.insert(workflow.clone(), about.clone()).as_ref() != Some(about)
+        }) {
+            self.notices.tell(
+                &format!("{workflow}-schedule"),
+                "refused",
+                &format!("{workflow} {what}: {why}"),
+            );
+        }
     }
 
     /// What starts a workflow beside flips and operators, for people.
@@ -81,5 +92,28 @@ impl Daemon {
                 What::Run { workflow, activate, deactivate, parameters, even_if }
             }
         }
+    }
+}
+
+/// Whether one of the moments that follow each other from a first one on lies between two others.
+pub(super) fn is_due(first: Timestamp, every: Duration, after: Timestamp, now: Timestamp) -> bool {
+    let passed = |at: Timestamp| {
+        let span = Duration::try_from(at.duration_since(first)).ok()?;
+        Some(span.as_millis() / every.as_millis())
+    };
+    passed(now).is_some() && passed(now) != passed(after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_way_back_that_was_refused_is_due_again_after_a_while() {
+        let at = |seconds: i64| Timestamp::from_second(seconds).unwrap();
+        let due = |after, now| is_due(at(100), Duration::from_secs(60), at(after), at(now));
+        let seconds: Vec<i64> = (0..300).filter(|second| due(second - 1, *second)).collect();
+        assert_eq!(seconds, [100, 160, 220, 280]);
+        assert!(due(90, 170) && !due(101, 159));
     }
 }

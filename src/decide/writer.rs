@@ -82,6 +82,11 @@ impl Daemon {
         config.regions.id(&self.writers.get(&**config.clusters.name(cluster))?.region)
     }
 
+    /// When the writer of a cluster has left a region; `None` if it is there, or never was.
+    pub(super) fn writer_left(&self, cluster: ClusterId, region: &str) -> Option<Timestamp> {
+        self.writers.get(&**self.setup.config.clusters.name(cluster))?.left.get(region).copied()
+    }
+
     /// The things that a workflow moves and that are in a region, as text: services with clients there, and writers.
     /// `None`: the workflow moves nothing whose place is known, so it always has something to do.
     pub(super) fn still_in(&self, workflow: &Workflow, region: RegionId) -> Option<Vec<String>> {

@@ -1,9 +1,10 @@
-about: A stage that needs two persons goes on when another one has approved than the first, also over a restart.
+about: A stage that needs two persons goes on when another one has approved than the first, also over a restart. One alone cannot skip it.
 config: approval/pointsman.yaml
 script:
   - {at: 1m, checks: {eu-west/reach/tcp: "fail: connection refused"}, voters: {ledger-db: "-s"}}
   - {at: 2m, order: "approve move"}
   - {at: 130s, order: "approve move"}
+  - {at: 140s, order: "skip move ask"}
   - {at: 150s, restart: true}
   - {at: 3m, order: "approve move", by: bob}
 until: 200s
@@ -24,6 +25,8 @@ expect: |
   2m5ms      tell     on-call: move-14-xth3 (from eu-west to us-east) waits for a word: ask is asking: Give up eu-west? Approved by alice; 1 more must approve
   2m10s      order    approve move
   2m10s      refused  alice has approved `ask` already: somebody else has to
+  2m20s      order    skip move ask
+  2m20s      refused  `ask` takes the approval of several persons, so that one cannot skip it
   2m30s      world    the process is killed and started again
   2m30s      trigger  move holding: eu-west turned; it starts in 10s
   2m30s      answers  table 1001: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)

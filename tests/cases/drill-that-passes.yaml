@@ -1,4 +1,4 @@
-about: A drill sends one percent elsewhere, runs none of the workflow's programs, and ends by itself. What moves with its database cannot be tried.
+about: A drill sends one percent elsewhere, runs none of the workflow's programs, and ends by itself. What only workflows switch cannot be tried so.
 config: drill/pointsman.yaml
 script:
   - {at: 1m, order: "drill ledger eu-west 1 5m"}

@@ -19,13 +19,9 @@ expect: |
   3m5s       answers  table 6: cart = us-east for 10s (policy failover); checkout = us-east for 10s (policy failover)
   6m         clock    pointsman workflow run ledger --from us-east --to eu-west --reason 'the time of the drill is over'
   6m         refused  eu-west is not fit to take over: unreachable (eu-west/reach/tcp: connection refused)
-                      to do it all the same:
-                        pointsman workflow run ledger --from us-east --to eu-west --reason 'the time of the drill is over'
   6m         tell     on-call: ledger does not run back after its drill, and is tried again: eu-west is not fit to take over: unreachable (eu-west/reach/tcp: connection refused)
   7m         clock    pointsman workflow run ledger --from us-east --to eu-west --reason 'the time of the drill is over'
   7m         refused  eu-west is not fit to take over: unreachable (eu-west/reach/tcp: connection refused)
-                      to do it all the same:
-                        pointsman workflow run ledger --from us-east --to eu-west --reason 'the time of the drill is over'
   7m10s      world    eu-west/reach/tcp finds pass
   7m20s      flip     eu-west unreachable -> healthy (generation 2): every layer passes
   7m20s      duty     eu-west active -> held

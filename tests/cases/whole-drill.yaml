@@ -1,12 +1,15 @@
-about: A whole drill moves the writer and its clients, and moves them back when its time is over; automation is as before then.
+about: What moves with its database cannot be tried with a share of its clients. A whole drill moves the writer and its clients, and moves them back when its time is over; automation is as before then.
 config: pair/pointsman.yaml
 script:
+  - {at: 30s, order: "drill move eu-west 1 5m"}
   - {at: 1m, order: "drill move eu-west whole 30m"}
   - {at: 1m10s, voters: {ledger-db: "sw"}}
   - {at: 31m10s, voters: {ledger-db: "ws"}}
 until: 35m
 expect: |
   0s         answers  table 1: ledger-api = eu-west for 10s (not dialled yet: the policy's first choice)
+  30s        order    drill move eu-west 1 5m
+  30s        refused  `ledger-api` moves with its database, which a drill leaves where it is: clients in us-east could not write
   1m         order    drill move eu-west whole 30m
   1m5ms      answers  table 2: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m5ms      reply    move-8-xth3

@@ -249,7 +249,9 @@ async fn break_off_until_done(op: &DatabaseOp) -> usize {
         let call = Call { attempt, ..call(PROMOTE, op.clone()) };
         let agents = Agents::new(Net::new());
         let performing = agents.perform(&call);
-        if let Ok(outcome) = tokio::time::timeout(Duration::from_millis(15) * attempt, performing).await {
+        // A fast machine takes no more than 70 ms for all of it.
+        let limit = Duration::from_millis(5) * (attempt + 2 * attempt.saturating_sub(6));
+        if let Ok(outcome) = tokio::time::timeout(limit, performing).await {
             match outcome {
                 Outcome::Applied { .. } => return attempt as usize,
                 Outcome::NotApplied { .. } | Outcome::Unknown { .. }
@@ -444,4 +446,20 @@ async fn one_of_several_is_promoted(kind: &Kind) {
     not_applied(observe(DEMOTE, demote.clone()).await, Retry::Backoff, "is not fenced");
     applied(apply(DEMOTE, demote).await, "is fenced");
     assert_eq!(writable(), [false; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spare_that_follows_nobody_is_not_taken_for_the_lost_writer() {
+    let Some(kind) = Kind::mariadb() else { return };
+    let mut servers = Server::cluster(&kind, 3);
+    let mut promote = writer(&servers, "west");
+    promote.nodes[2].region = "east".to_owned();
+    servers[0].wait_for(&servers[2]);
+    servers[2].sql("STOP SLAVE; RESET SLAVE ALL");
+    servers[0].sql("CREATE DATABASE since");
+    servers[0].wait_for(&servers[1]);
+    servers[0].kill();
+    let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached to be fenced");
+    applied(perform(approved(call(PROMOTE, promote), &question)).await, "west was promoted");
+    assert!(servers[1].accepts_writes() && !servers[2].accepts_writes());
 }

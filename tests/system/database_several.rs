@@ -3,23 +3,60 @@
 
 use std::time::Duration;
 
+use pointsman::agent::Agents;
+use pointsman::io::Net;
 use pointsman::workflow::DatabaseRole::{Reader, Writer};
-use pointsman::workflow::{Op, Outcome, Retry, State};
+use pointsman::workflow::{Call, DatabaseOp, ExecutionId, Op, Outcome, Retry, State};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::postgres::Postgres;
 use crate::common::until;
 use crate::database::{
-    DEMOTE, PROMOTE, applied, apply, approved, asks, call, in_recovery, logins, not_applied, notes, observe,
-    op, perform, unasked,
+    DEMOTE, PROMOTE, applied, apply, approved, asks, call, in_recovery, log_of, logins, not_applied, notes,
+    observe, op, perform, unasked,
 };
 
 const PATIENCE: Duration = Duration::from_secs(40);
+const PROMOTION: &str = "promote: {agent: database, spec: {cluster: db, role: writer}}";
 
 fn set(server: &Postgres, name: &str, value: &str) {
     server.sql(&format!("ALTER SYSTEM SET {name} = '{value}'"));
     server.sql("SELECT pg_reload_conf()");
     until("the setting to hold", PATIENCE, || server.sql(&format!("SHOW {name}")) == value);
+}
+
+fn cut_off(standby: &Postgres) {
+    set(standby, "primary_conninfo", "");
+    until("it to fall behind", PATIENCE, || standby.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "0");
+}
+
+/// A daemon that may move the writer from `east` to `west` by the workflow `move`.
+fn watch(east: &Postgres, [w1, w2]: [&Postgres; 2], workflow: &str, when: &str) -> Daemon {
+    let [at_east, at_w1, at_w2] = [east, w1, w2].map(|server| format!("{} user=pointsman", server.place()));
+    let text = format!(
+        "\
+mode: act
+defaults: {{check: {{interval: 1s, timeout: 900ms, fall: 1, rise: 1}}}}
+clusters:
+  db:
+    postgres:
+      across: {{west: [{at_w1}, {at_w2}], east: [{at_east}]}}
+      password: {{file: points}}
+      time_to_truth: 1s
+      unreachable_writer: promote
+regions: {{east: {{layers: {{quorum: [db]}}}}, west: {{layers: {{quorum: [db]}}}}}}
+workflows: [{{file: move.yaml{when}}}]
+"
+    );
+    let mut daemon = Daemon::prepare("several");
+    daemon.write("pointsman.yaml", &complete(&text));
+    daemon.write("points", "points");
+    daemon.write("move.yaml", workflow);
+    daemon.start();
+    until("roles to be armed", PATIENCE, || {
+        daemon.health("east") == "healthy" && daemon.metric("pointsman_roles_armed") == Some(1.0)
+    });
+    daemon
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,6 +73,10 @@ async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
     assert_eq!(logins(&e1), "app pointsman web");
 
     w2.start();
+    set(&w1, "synchronous_standby_names", "e1");
+    until("w2 to follow", PATIENCE, || w1.sql("SELECT count(*) FROM pg_stat_replication") == "1");
+    not_applied(apply(PROMOTE, promote.clone()).await, Retry::Backoff, "only w2 follows");
+    set(&w1, "synchronous_standby_names", "w2");
     e1.sql("INSERT INTO orders (note) VALUES ('last')");
     e1.wait_for(&w2);
     let done = applied(apply(PROMOTE, promote.clone()).await, "synchronous_commit = on comes back");
@@ -78,36 +119,103 @@ async fn a_lost_server_beside_the_new_writer_is_asked_about_and_never_owed_a_fen
 fn the_daemon_promotes_the_standby_with_most_of_the_log() {
     let Some(mut east) = Postgres::primary("east") else { return };
     let (w1, w2) = (east.standby("w1"), east.standby("w2"));
-    set(&w1, "primary_conninfo", "");
-    until("w1 to fall behind", PATIENCE, || w1.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "0");
+    cut_off(&w1);
     east.sql("INSERT INTO orders (note) VALUES ('last')");
     east.wait_for(&w2);
-    let [at_east, at_w1, at_w2] =
-        [&east, &w1, &w2].map(|server| format!("{} user=pointsman", server.place()));
-    let text = format!(
-        "\
-mode: act
-defaults: {{check: {{interval: 1s, timeout: 900ms, fall: 1, rise: 1}}}}
-clusters:
-  db:
-    postgres:
-      across: {{west: [{at_w1}, {at_w2}], east: [{at_east}]}}
-      password: {{file: points}}
-      time_to_truth: 1s
-      unreachable_writer: promote
-regions: {{east: {{layers: {{quorum: [db]}}}}, west: {{layers: {{quorum: [db]}}}}}}
-workflows: [{{file: move.yaml, when: {{region: east, turns: [no_quorum, unreachable], for: 1s}}}}]
-"
-    );
-    let mut daemon = Daemon::prepare("several");
-    daemon.write("pointsman.yaml", &complete(&text));
-    daemon.write("points", "points");
-    daemon.write("move.yaml", "stages: {promote: {agent: database, spec: {cluster: db, role: writer}}}");
-    daemon.start();
-    until("roles to be armed", PATIENCE, || {
-        daemon.health("east") == "healthy" && daemon.metric("pointsman_roles_armed") == Some(1.0)
-    });
+    let when = ", when: {region: east, turns: [no_quorum, unreachable], for: 1s}";
+    let daemon = watch(&east, [&w1, &w2], &format!("stages: {{{PROMOTION}}}"), when);
     east.kill();
     until("the move", PATIENCE, || daemon.executions().iter().any(|view| view.state == State::Succeeded));
     assert!(in_recovery(&w1) && !in_recovery(&w2) && notes(&w2).contains("last"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns() {
+    let Some(mut e1) = Postgres::primary("e1") else { return };
+    let (mut e2, west) = (e1.standby("e2"), e1.standby("west"));
+    let promote = op(&[("east", &e1), ("east", &e2), ("west", &west)], Writer, "west");
+    e1.wait_for(&west);
+    let promote = DatabaseOp { writer_log: Some(Box::new(log_of(&e1))), ..promote };
+    cut_off(&west);
+    e1.sql("INSERT INTO orders (note) VALUES ('last')");
+    e1.wait_for(&e2);
+    e2.shut_down();
+    e1.kill();
+    let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached");
+
+    e2.start();
+    let question =
+        asks(perform(approved(call(PROMOTE, promote.clone()), &question)).await, "more of the log");
+    assert!(in_recovery(&west) && !question.contains("at least 0 bytes"), "{question}");
+    applied(perform(approved(call(PROMOTE, promote), &question)).await, "must be rewound");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_server_takes_over_once_the_candidate_is_lost_behind_the_fence() {
+    let Some(east) = Postgres::primary("east") else { return };
+    let (mut w1, w2) = (east.standby("w1"), east.standby("w2"));
+    let nodes = [("east", &east), ("west", &w2), ("west", &w1)];
+    let (demote, promote) = (op(&nodes, Reader, "east"), op(&nodes, Writer, "west"));
+    east.sql("INSERT INTO orders (note) VALUES ('last')");
+    let execution = ExecutionId("petstore-failover-0".to_owned());
+    applied(perform(Call { execution, ..call(DEMOTE, demote) }).await, "east is fenced");
+    w1.kill();
+    let question = asks(apply(PROMOTE, promote.clone()).await, "will never be fenced");
+    let done = applied(perform(approved(call(PROMOTE, promote), &question)).await, "west was promoted");
+    assert!(done.owed.is_none() && notes(&w2).contains("last"));
+    assert_eq!([&east, &w2].map(logins), ["pointsman", "app pointsman web"]);
+}
+
+/// Patroni does the same when a server of the region that was left fails.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
+    let Some(mut east) = Postgres::primary("east") else { return };
+    let west = east.standby("west");
+    east.wait_for(&west);
+    let op = |role, region| op(&[("east", &east), ("west", &west)], role, region);
+    let (back, demote) = (op(Writer, "east"), op(Reader, "east"));
+    applied(apply(PROMOTE, op(Writer, "west")).await, "west was promoted");
+    west.sql("INSERT INTO orders (note) VALUES ('since')");
+
+    let execution = ExecutionId("petstore-failover-2".to_owned());
+    for _timeline in [2, 3] {
+        east.shut_down();
+        std::fs::write(east.data().join("standby.signal"), "").unwrap();
+        east.start();
+        east.sql("SELECT pg_promote()");
+        let refused = perform(Call { execution: execution.clone(), ..call(PROMOTE, back.clone()) }).await;
+        not_applied(refused, Retry::Never, "west was made the writer, and east has not followed it");
+        applied(apply(DEMOTE, demote.clone()).await, "the promotion of west has left it behind");
+        let found = Agents::new(Net::new()).ready(&Op::Database(back.clone())).await;
+        assert!(found.iter().any(|found| found.what.starts_with("east is no standby")), "{found:?}");
+        assert_eq!([&east, &west].map(logins), ["pointsman", "app pointsman web"]);
+    }
+}
+
+#[test]
+fn what_the_writer_wrote_during_an_execution_counts_as_lost() {
+    let Some(mut east) = Postgres::primary("east") else { return };
+    let w1 = east.standby("w1");
+    let w2 = w1.standby("w2");
+    let sure = "sure: {agent: approval, spec: {question: Go}}";
+    let daemon = watch(&east, [&w1, &w2], &format!("version: 1\nstages: {{{sure}, {PROMOTION}}}"), "");
+    assert!(daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "test"]).succeeded());
+
+    cut_off(&w1);
+    east.sql("INSERT INTO orders (note) SELECT n::text FROM generate_series(1, 50000) AS n");
+    // The second standby still streams, from the first one.
+    until("the daemon to see the lag", PATIENCE, || {
+        let group = daemon.status().groups.remove(0);
+        group.reason.contains("no standby follows")
+            && group.evidence.and_then(|seen| seen.lag_max) > Some(2 << 20)
+    });
+    east.kill();
+    until("the approval", PATIENCE, || {
+        daemon.cli(&["workflow", "approve", "move", "sure", "--even-if-unfit", "--reason", "go"]).succeeded()
+    });
+    until("a question about the loss", PATIENCE, || {
+        assert!(in_recovery(&w1) && in_recovery(&w2));
+        let decisions = daemon.executions().remove(0).decisions;
+        decisions.iter().any(|decision| decision.what.contains("more than may be lost without asking"))
+    });
 }

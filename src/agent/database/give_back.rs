@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::node::newest_primary;
 use super::record::Notes;
 use super::scene::Scene;
 use super::takeover::give_logins;
@@ -57,9 +58,7 @@ async fn try_it(task: &Task, progress: &Progress, scene: &mut Scene) -> Result<S
     let [(region, _)] = progress.begun.nodes.as_slice() else {
         return Err("more than one of them is no standby".to_owned());
     };
-    let newest = scene.primaries.iter().map(|node| node.facts.timeline).max();
-    let writer =
-        scene.primaries.iter().find(|node| node.region() == region && Some(node.facts.timeline) == newest);
+    let writer = newest_primary(&scene.primaries).filter(|writer| writer.region() == region);
     let writer = writer.ok_or_else(|| format!("{region} was left behind by a promotion"))?;
     writer.lock(task).await.map_err(|outcome| outcome.words().1.to_owned())?;
     let roles = give_logins(writer, task, None, Notes::default()).await;

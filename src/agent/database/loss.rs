@@ -34,10 +34,12 @@ impl Loss {
     /// compared with the target's.
     pub(super) fn of(task: &Task, scene: &Scene) -> Option<Self> {
         let (target, now) = (&scene.target.facts, Clock.now().wall);
-        let frozen = task.op.writer_log.as_deref().cloned();
-        let mut log = frozen.filter(|log| log.system == target.system && log.timeline == target.timeline);
+        let known = task.op.writer_log.as_deref().cloned();
+        let mut log = known.filter(|log| log.system == target.system && log.timeline == target.timeline);
         let standbys = scene.standbys.iter().chain([&scene.target]);
-        for facts in standbys.map(|node| &node.facts).filter(|facts| facts.timeline == target.timeline) {
+        let standbys: Vec<&Node> = standbys.filter(|node| node.facts.timeline == target.timeline).collect();
+        // What one standby hears from another is no news of the writer.
+        for facts in standbys.iter().filter(|node| !scene.cascades(node)).map(|node| &node.facts) {
             let Some(receiver) = &facts.receiver else { continue };
             let Some((told, ago)) = receiver.told.zip(receiver.heard_ago) else { continue };
             let at = now.saturating_sub(ago).unwrap_or(now);
@@ -47,7 +49,12 @@ impl Loss {
                 None => log = Some(WriterLog::new(target.system, target.timeline, mark)),
             }
         }
-        Some(Self::since(&log?, target.received.into()))
+        let mut log = log?;
+        // The writer has got as far as any standby; when, nobody knows.
+        for node in standbys {
+            log.note(LogMark { position: node.facts.received.into(), at: log.last().at });
+        }
+        Some(Self::since(&log, target.received.into()))
     }
 
     /// What a standby that has the log up to `received` lacks of it.

@@ -48,6 +48,7 @@ mod risk;
 mod scene;
 mod sessions;
 mod switchover;
+mod synchronous;
 mod takeover;
 mod words;
 mod writer;

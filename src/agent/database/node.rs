@@ -1,5 +1,6 @@
 //! One database node: a session there, and what the node reports about itself.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use super::Task;
 pub(super) use super::opening::Missing;
 use super::opening::{NotOpen, Opened, open_each};
 use super::patroni::{self, Leaders};
-use super::record::{self, Record};
+use super::record::{self, Record, Stage};
+use crate::base::Token;
 use crate::io::postgres::{Login, Session, SqlFailure};
 use crate::io::{Clock, Contact, Deadline, Failure};
 use crate::workflow::DatabaseNode;
@@ -159,12 +161,35 @@ impl Node {
         (&known.host, known.port) == (&place.0, place.1) || self.facts.address == *place
     }
 
+    /// Token of the last promotion in its history; the lowest one if there was none. `None`: an earlier version has
+    /// fenced it, and not noted that.
+    pub(super) fn promoted(&self) -> Option<Token> {
+        let Some(record) = &self.record else { return Some(Token::default()) };
+        record.notes.promoted.or((record.stage == Stage::Writer).then_some(record.token))
+    }
+
+    /// Which of two nodes has the later promotion in its history, as far as their records tell.
+    pub(super) fn by_promotion(&self, other: &Self) -> Ordering {
+        self.promoted().zip(other.promoted()).map_or(Ordering::Equal, |(own, other)| own.cmp(&other))
+    }
+
+    /// Which of two nodes has the newer history. Timelines alone cannot tell: Patroni begins a new one at each failover,
+    /// also in a region that a promotion has left behind.
+    pub(super) fn by_history(&self, other: &Self) -> Ordering {
+        self.by_promotion(other).then(self.facts.timeline.cmp(&other.facts.timeline))
+    }
+
     /// Reads the node's facts again.
     pub(super) async fn refresh(&mut self, deadline: Deadline) -> Result<&Facts, SqlFailure> {
         let facts = look(&self.session, &self.spec, deadline).await?;
         self.facts = Facts { timeline: facts.timeline.max(self.received_timeline), ..facts };
         Ok(&self.facts)
     }
+}
+
+/// The primary with the newest history.
+pub(super) fn newest_primary(nodes: &[Node]) -> Option<&Node> {
+    nodes.iter().filter(|node| !node.facts.in_recovery).max_by(|one, other| one.by_history(other))
 }
 
 async fn log_in(

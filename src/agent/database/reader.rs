@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::fence::{Fence, fence};
-use super::node::{Missing, Node, open_all};
+use super::node::{Missing, Node, newest_primary, open_all};
 use super::record::{Stage, not_stale};
 use super::words::Progress;
 use super::{Task, loss, mysql, not_applied, out_of_reach, writer};
@@ -37,13 +37,12 @@ async fn run(task: &Arc<Task>, progress: &mut Progress) -> Step<Outcome> {
     for node in nodes.iter().filter(|node| node.region() == task.op.region) {
         not_stale(node.record.as_ref(), node.region(), task)?;
     }
-    let writer = nodes.iter().filter(|node| !node.facts.in_recovery).max_by_key(|node| node.facts.timeline);
-    let newest = writer.map(|node| node.facts.timeline);
+    let writer = newest_primary(&nodes);
 
     let (mut words, mut outputs) = (Vec::new(), BTreeMap::new());
     for node in &nodes {
         let own = node.region() == task.op.region;
-        let left_behind = newest.is_some_and(|newest| node.facts.timeline < newest);
+        let passed_by = writer.filter(|writer| writer.by_history(node).is_gt());
         if node.facts.in_recovery {
             if own {
                 words.push(reader_already(task, node));
@@ -53,13 +52,13 @@ async fn run(task: &Arc<Task>, progress: &mut Progress) -> Step<Outcome> {
                 "{} has followed the writer that took over from it, and was promoted again since: what was owed is settled",
                 node.region()
             ));
-        } else if own || left_behind {
+        } else if own || passed_by.is_some() {
             // A node in another region that a promotion has left behind is no writer any more: it
             // is fenced as soon as it is found.
             node.lock(task).await?;
             let fence = fence(node, task, &mut progress.begun).await?;
-            words.push(fenced(&fence, left_behind, newest, writer.filter(|_| task.op.patroni.is_some())));
-            if left_behind && let Some(writer) = writer {
+            words.push(fenced(task, &fence, passed_by));
+            if let Some(writer) = passed_by {
                 match loss::exactly(node, writer, task).await {
                     Ok(None) => {}
                     Ok(Some((lost, figures))) => {
@@ -92,29 +91,24 @@ fn reader_already(task: &Task, node: &Node) -> String {
     }
 }
 
-/// `patroni_follows`: the writer that the region's Patroni has to be told to follow.
-fn fenced(fence: &Fence, left_behind: bool, newest: Option<u32>, patroni_follows: Option<&Node>) -> String {
+/// `passed_by`: the writer whose promotion has left the fenced node behind.
+fn fenced(task: &Task, fence: &Fence, passed_by: Option<&Node>) -> String {
     let Fence { region, lsn, timeline, words, .. } = fence;
-    let rest = match (left_behind, newest) {
-        (true, Some(newest)) if patroni_follows.is_some() => format!(
-            "it is on timeline {timeline} and the writer on {newest}: to let it follow, with the loss of what it alone has: {}",
-            follow(patroni_follows)
-        ),
-        (true, Some(newest)) => format!(
-            "it is on timeline {timeline} and the writer on {newest}: it must be rewound (pg_rewind) before it can follow"
-        ),
-        _ => "no other node that answers is a writer".to_owned(),
-    };
-    format!("{region} is fenced at {lsn} ({words}); {rest}")
-}
-
-/// The command that makes a region under Patroni follow the writer.
-fn follow(writer: Option<&Node>) -> String {
-    let address = writer.map(|writer| &writer.spec.target.address);
-    let set = address.map_or_else(String::new, |address| {
-        format!(" --set standby_cluster.host={} --set standby_cluster.port={}", address.host, address.port)
+    let rest = passed_by.map_or("no other node that answers is a writer".to_owned(), |writer| {
+        let (newest, address) = (writer.facts.timeline, &writer.spec.target.address);
+        let behind = match *timeline < newest {
+            true => format!("it is on timeline {timeline} and the writer on {newest}"),
+            false => format!("the promotion of {} has left it behind", writer.region()),
+        };
+        match task.op.patroni {
+            Some(_) => format!(
+                "{behind}: to let it follow, with the loss of what it alone has: patronictl edit-config --set standby_cluster.host={} --set standby_cluster.port={}",
+                address.host, address.port
+            ),
+            None => format!("{behind}: it must be rewound (pg_rewind) before it can follow"),
+        }
     });
-    format!("patronictl edit-config{set}")
+    format!("{region} is fenced at {lsn} ({words}); {rest}")
 }
 
 /// Whether the node holds the record of the promotion that owed it a fence, and is on a later
@@ -137,8 +131,7 @@ fn still_owed(task: &Task, nodes: &[Node], missing: &[Missing]) -> Option<Box<Ow
         })
     });
     // A fence in the writer's region would shut applications out of the writer.
-    let writer =
-        nodes.iter().filter(|node| !node.facts.in_recovery).max_by_key(|node| node.facts.timeline)?;
+    let writer = newest_primary(nodes)?;
     let next = missing
         .iter()
         .find(|missing| ![&task.op.region, &writer.spec.region].contains(&&missing.spec.region))?;

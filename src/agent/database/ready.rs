@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::node::{Missing, Node, open_all};
+use super::node::{Missing, Node, newest_primary, open_all};
 use super::record::quoted;
 use super::takeover::paused;
 use super::words::bytes_between;
@@ -32,7 +32,7 @@ pub(in crate::agent) async fn ready(
     }
     let (nodes, missing) = open_all(&task, op.nodes.clone()).await;
     let mut findings: Vec<Finding> = missing.iter().map(away).collect();
-    let writer = nodes.iter().filter(|node| !node.facts.in_recovery).max_by_key(|node| node.facts.timeline);
+    let writer = newest_primary(&nodes);
     for node in &nodes {
         let trouble = guards.trouble(&op.cluster, node.region(), !node.facts.in_recovery).await;
         findings.extend(trouble.map(Finding::stops));

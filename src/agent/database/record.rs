@@ -77,6 +77,9 @@ pub(super) struct Notes {
     /// Writer: the position at which it took over past an old writer that could not be fenced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub took_over: Option<TookOver>,
+    /// Token of the last promotion in the node's history. Unlike other notes, every later record repeats it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promoted: Option<Token>,
     /// Ids of the transactions that wrote this record.
     #[serde(skip_serializing)]
     pub own: Vec<i64>,
@@ -268,7 +271,8 @@ pub(super) async fn write(node: &Node, task: &Task, entry: &Entry<'_>) -> Step<(
     let Task { call, op, .. } = task;
     let params: (i64, i64) = (call.token.epoch.cast_signed(), call.token.index.cast_signed());
     let (key, now) = (call.idempotency_key(), Clock.now().wall.to_string());
-    let notes = Notes { of: whose(&key).to_owned(), ..entry.notes.clone() };
+    let promoted = entry.notes.promoted.or(node.promoted());
+    let notes = Notes { of: whose(&key).to_owned(), promoted, ..entry.notes.clone() };
     let notes = serde_json::to_string(&notes).expect("notes are texts and numbers");
     let rows = node
         .session

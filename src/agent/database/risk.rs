@@ -43,6 +43,8 @@ pub(super) trait Situation {
     fn missing(&self) -> &[Missing];
     /// The fence record of a server that does not answer, if the new writer has replayed it.
     fn fenced_before(&self) -> Option<&Record>;
+    /// Whether the server that the new writer has followed answers, even if it takes no writes any more.
+    fn old_writer_answers(&self) -> bool;
     /// The standby that has most of the log, if that is more than the new writer has, and how much more.
     fn ahead(&self) -> Option<(&DatabaseNode, u64)>;
     /// What would be lost; `None` if that is unknown.
@@ -55,14 +57,15 @@ pub(super) trait Situation {
 pub(super) const UNKNOWN_LOSS: &str = "How much would be lost nobody can say";
 /// Part of the question's text if more would be lost than is allowed without asking.
 pub(super) const GREAT_LOSS: &str = "That is more than may be lost without asking";
+/// Part of the question's text if another standby has more of the log.
+pub(super) const AHEAD: &str = "more of the log than";
 
 /// Decides whether the promotion may continue: because the writer answers, because the configuration accepts the risk,
 /// or because an operator has approved it.
 pub(super) async fn weigh(task: &Task, scene: &mut Scene) -> Step<Risk> {
-    let timeline = scene.target.facts.timeline;
     let left_behind =
         |node: &Node| node.record.as_ref().is_some_and(|record| fenced_by_another(record, task));
-    if scene.primaries.iter().any(|node| node.facts.timeline == timeline && !left_behind(node)) {
+    if scene.current().is_some_and(|writer| !left_behind(&scene.primaries[writer])) {
         // The writer is known and answers; the missing nodes are its standbys.
         return Ok(Risk::none());
     }
@@ -74,7 +77,9 @@ pub(super) async fn of_unseen(task: &Task, scene: &mut impl Situation) -> Step<R
     never_denied(scene.missing())?;
     let until = before_promotion(task);
     let suspects = task.in_other_regions(scene.missing());
-    if let ([], [Missing { spec, failure }, ..]) = (suspects.as_slice(), scene.missing()) {
+    if let ([], [Missing { spec, failure }, ..]) = (suspects.as_slice(), scene.missing())
+        && !scene.old_writer_answers()
+    {
         let why = format!(
             "{} may be the writer and does not answer ({}), and the role moves only between regions: move it to another region, or take that server out of the configuration if it is gone for good",
             task.op.name_of(spec),
@@ -151,9 +156,9 @@ pub(super) struct Doubts {
 
 impl Doubts {
     fn about(task: &Task, scene: &impl Situation, heard: &Heard, guarded: bool) -> Self {
-        // If all nodes answer, nothing is lost. The same holds if the fence was replayed, whatever else the old writer
-        // has logged since.
-        let whole = scene.missing().is_empty();
+        // If all nodes of the other regions answer, nothing is lost. The same holds if the fence was replayed, whatever
+        // else the old writer has logged since.
+        let whole = task.in_other_regions(scene.missing()).is_empty();
         let loss = if whole { None } else { scene.loss(task) };
         let fenced = scene.fenced_before().is_some();
         let time = if fenced { Duration::MAX } else { task.op.maximum_lag.time };
@@ -182,6 +187,7 @@ impl Doubts {
         let told = |words: &str| was_told(task, words);
         (!self.lives || told(LIVES))
             && (!self.never_ends || told(CONNECTED))
+            && (self.ahead.is_none() || told(AHEAD))
             && (!self.loses || told(UNKNOWN_LOSS) || told(GREAT_LOSS))
     }
 }

@@ -47,18 +47,23 @@ impl Scene {
         let (standbys, primaries) = nodes.into_iter().partition::<Vec<_>, _>(|node| node.facts.in_recovery);
         let scene = Self { target, primaries, standbys, missing };
         scene.no_split()?;
-        for writer in scene.primaries.iter().filter(|node| node.facts.timeline == scene.target.facts.timeline)
-        {
-            task.not_within_region(&writer.spec)?;
+        if let Some(writer) = scene.current() {
+            task.not_within_region(&scene.primaries[writer].spec)?;
         }
         Ok(scene)
+    }
+
+    /// The position in `primaries` of the node whose log the target needs: the writer, or the one that was it until it
+    /// was fenced. `None` if it does not answer. Any other primary has diverged.
+    pub(super) fn current(&self) -> Option<usize> {
+        self.primaries.iter().position(|node| node.by_history(&self.target).is_eq())
     }
 
     /// Refuses two primaries on the same timeline: which one is right cannot be decided here.
     fn no_split(&self) -> Step<()> {
         let timeline = self.target.facts.timeline;
         let all = std::iter::once(&self.target).chain(&self.primaries);
-        let rivals = all.filter(|node| !node.facts.in_recovery && node.facts.timeline == timeline);
+        let rivals = all.filter(|node| !node.facts.in_recovery && node.by_history(&self.target).is_eq());
         let rivals: Vec<&str> = rivals.map(Node::region).collect();
         if rivals.len() < 2 {
             return Ok(());
@@ -70,14 +75,15 @@ impl Scene {
         Err(not_applied(why, Retry::Never))
     }
 
+    /// Whether a standby gets its log from another standby that answers.
+    pub(super) fn cascades(&self, standby: &Node) -> bool {
+        let sender = standby.facts.receiver.as_ref().and_then(|receiver| receiver.sender.as_ref());
+        sender.is_some_and(|sender| self.standbys.iter().chain([&self.target]).any(|node| node.is_at(sender)))
+    }
+
     /// Standbys that get their log neither from the target nor from another standby, and so will not follow the target.
     pub(super) fn left_over(&self) -> impl Iterator<Item = &Node> {
-        self.standbys.iter().filter(|standby| {
-            let sender = standby.facts.receiver.as_ref().and_then(|receiver| receiver.sender.as_ref());
-            !sender.is_some_and(|sender| {
-                self.standbys.iter().chain([&self.target]).any(|node| node.is_at(sender))
-            })
-        })
+        self.standbys.iter().filter(|standby| !self.cascades(standby))
     }
 
     /// Whether the target can be promoted, as far as that can be checked in advance.
@@ -135,6 +141,10 @@ impl Situation for Scene {
         fenced_before(self.target.record.as_ref(), &self.missing)
     }
 
+    fn old_writer_answers(&self) -> bool {
+        self.current().is_some()
+    }
+
     fn ahead(&self) -> Option<(&DatabaseNode, u64)> {
         let received = self.target.facts.received;
         let ahead = self.standbys.iter().filter(|node| node.facts.received > received);
@@ -181,10 +191,16 @@ fn one_history(target: &Node, others: &[Node]) -> Step<()> {
             );
             return Err(not_applied(why, Retry::Never));
         }
-        if node.facts.timeline > target.facts.timeline {
+        let (own, theirs) = (target.facts.timeline, node.facts.timeline);
+        // A standby may just not have replayed the record of a promotion yet.
+        let is_newer = if node.facts.in_recovery { theirs > own } else { node.by_history(target).is_gt() };
+        if is_newer {
+            let behind = match theirs > own {
+                true => format!("{new} is on the older timeline {own}, {other} on {theirs}"),
+                false => format!("{other} was made the writer, and {new} has not followed it"),
+            };
             let why = format!(
-                "{new} is on the older timeline {}, {other} on {}: what {new} has was left behind by a promotion; rewind it first (pg_rewind)",
-                target.facts.timeline, node.facts.timeline
+                "{behind}: what {new} has was left behind by a promotion; rewind it first (pg_rewind)"
             );
             // A standby may still follow to the newer timeline by itself; a primary never does.
             let retry = if target.facts.in_recovery { Retry::Backoff } else { Retry::Never };

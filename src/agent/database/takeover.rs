@@ -157,6 +157,7 @@ pub(super) async fn take_over(
     notes: Notes,
 ) -> Step<TakenOver> {
     let region = target.region();
+    let promoted = notes.promoted;
     let roles = give_logins(target, task, owed, notes).await?;
     let cannot = |why: String| {
         let why = format!("{region} is the writer, but applications cannot write: {why}");
@@ -168,7 +169,7 @@ pub(super) async fn take_over(
         words.push_str(&format!("; a write as `{role}` succeeds"));
     }
     // Record for later checks that a commit was proven.
-    let notes = Notes { written: true, ..Notes::default() };
+    let notes = Notes { written: true, promoted, ..Notes::default() };
     let timeline = target.facts.timeline;
     record::write(target, task, &Entry { stage: Stage::Writer, region, timeline, owed, notes }).await?;
     Ok(TakenOver { roles, words })

@@ -8,7 +8,7 @@ use super::fence::Begun;
 use super::node::{Facts, Missing, Node};
 use super::receivers::{Connected, Heard};
 use super::record::{Record, Stage, quoted, shut_out};
-use super::risk::{Doubts, GREAT_LOSS, Situation, UNKNOWN_LOSS};
+use super::risk::{AHEAD, Doubts, GREAT_LOSS, Situation, UNKNOWN_LOSS};
 use super::{Task, stopped};
 use crate::agent::Step;
 use crate::base::{Timestamp, show_span};
@@ -70,7 +70,7 @@ pub(super) fn question(task: &Task, scene: &impl Situation, heard: &Heard, doubt
     words.push(scene.standing());
     if let Some((ahead, more)) = &doubts.ahead {
         words.push(format!(
-            "{ahead} has received {} more of the log than {new}: promoting {new} loses them.",
+            "{ahead} has received {} {AHEAD} {new}: promoting {new} loses them.",
             amount(*more, task.op.unit())
         ));
     }

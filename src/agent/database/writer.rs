@@ -67,7 +67,8 @@ async fn take(task: &Arc<Task>, progress: &mut Progress, scene: &mut Scene) -> S
     let risk = risk::weigh(task, scene).await?;
 
     // Before anything is taken from the old writer: make sure that the target can catch up.
-    let writer = scene.primaries.iter().find(|node| node.facts.timeline == scene.target.facts.timeline);
+    let current = scene.current();
+    let writer = current.map(|writer| &scene.primaries[writer]);
     match writer.map(|writer| (writer.region().to_owned(), writer.facts.received)) {
         Some((writer, position)) => {
             let caught_up = catch_up(task, scene, &writer, position).await;
@@ -80,10 +81,8 @@ async fn take(task: &Arc<Task>, progress: &mut Progress, scene: &mut Scene) -> S
     }
 
     let fences = fence_all(task, progress, &scene.primaries).await?;
-    // Only the current writer's log matters to the target; an older primary has diverged.
-    let behind = fences.iter().find(|fence| fence.timeline == scene.target.facts.timeline);
-    if let Some(fence) = behind {
-        replay(&mut scene.target, task, fence.lsn, before_promotion(task)).await?;
+    if let Some(writer) = current {
+        replay(&mut scene.target, task, fences[writer].lsn, before_promotion(task)).await?;
     }
     last_look(task, scene, &fences, &risk).await?;
 
@@ -96,7 +95,7 @@ async fn take(task: &Arc<Task>, progress: &mut Progress, scene: &mut Scene) -> S
     progress.promoted = true;
     let owed = owed_to(&risk.suspects);
     let took_over = owed.as_ref().map(|_| TookOver { position: promoted_at.into(), snapshot });
-    let notes = Notes { loss: risk.loss, took_over, ..Notes::default() };
+    let notes = Notes { loss: risk.loss, took_over, promoted: Some(task.call.token), ..Notes::default() };
     let taken = take_over(&scene.target, task, owed.as_deref(), notes).await?;
     Ok(done(task, scene, &fences, &taken, Some(promoted_at), &risk, "was promoted"))
 }
@@ -188,7 +187,10 @@ async fn already(task: &Arc<Task>, progress: &mut Progress, scene: &Scene) -> St
     let fences = fence_all(task, progress, &scene.primaries).await?;
     let suspects = task.in_other_regions(&scene.missing);
     let owed = owed_to(&suspects);
-    let taken = take_over(&scene.target, task, owed.as_deref(), Notes::default()).await?;
+    let is_recorded = |record: &Record| record.stage == Stage::Writer && record.region == task.op.region;
+    let promoted = (!scene.target.record.as_ref().is_some_and(is_recorded)).then_some(task.call.token);
+    let taken =
+        take_over(&scene.target, task, owed.as_deref(), Notes { promoted, ..Notes::default() }).await?;
     let words = if ours.is_some() { "was promoted by an earlier attempt" } else { "was the writer already" };
     let loss = ours.and_then(|record| record.notes.loss);
     let risk = Risk { suspects, loss, approved: task.call.approved, guarded: Vec::new() };
@@ -237,7 +239,12 @@ fn done(
         detail.push_str(&format!("; the writer is {writer}"));
         for standby in scene.left_over() {
             let name = task.op.name_of(&standby.spec);
-            detail.push_str(&format!("; {name} follows it once its primary_conninfo names that server"));
+            detail.push_str(&match promoted_at.is_some_and(|position| standby.facts.received > position) {
+                true => format!(
+                    "; {name} has more of the old log, and must be rewound (pg_rewind) before it can follow"
+                ),
+                false => format!("; {name} follows it once its primary_conninfo names that server"),
+            });
         }
     }
     let owed = suspects.first().map(|suspect| Box::new(owed(&task.op, &suspect.spec.region)));

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Task;
 use super::node::Node;
+use super::{Task, synchronous};
 use crate::io::Deadline;
 use crate::io::postgres::{Session, SqlFailure};
 
@@ -129,15 +129,24 @@ pub(super) async fn write(node: &Node, task: &Task, session: &Session) -> Result
 /// Why commits of applications would hang if a standby were promoted now; `None` if they would not.
 pub(super) async fn would_hang(node: &Node, task: &Task) -> Result<Option<String>, SqlFailure> {
     let settings = Settings::of(node, task).await?;
-    let followed = node.session.row("SELECT EXISTS (SELECT FROM pg_stat_replication)", &[], task.statement());
     // A standby may come to follow it: Patroni sees to that, and one in a third region may name several hosts.
     let regions: BTreeSet<&str> = task.op.nodes.iter().map(|node| node.region.as_str()).collect();
     let may_be_followed = regions.len() > 2 || (task.op.patroni.is_some() && task.op.nodes.len() > 2);
-    if may_be_followed || !settings.wait() || followed.await?.get(0) {
+    if may_be_followed || !settings.wait() {
         return Ok(None);
     }
+    const FOLLOWERS: &str = "SELECT ARRAY(SELECT coalesce(application_name, '') FROM pg_stat_replication)";
+    let followers: Vec<String> = node.session.row(FOLLOWERS, &[], task.statement()).await?.get(0);
+    if synchronous::is_met(&settings.standbys, &followers) {
+        return Ok(None);
+    }
+    let followers = match followers.as_slice() {
+        [] => "nobody follows".to_owned(),
+        [one] => format!("only {one} follows"),
+        several => format!("only {} follow", several.join(", ")),
+    };
     Ok(Some(format!(
-        "once {region} is the writer its commits wait for ever: synchronous_standby_names is '{}' there, and nobody follows {region}; on {region}, before it takes over: ALTER SYSTEM SET synchronous_standby_names = ''; SELECT pg_reload_conf();",
+        "once {region} is the writer its commits wait for ever: synchronous_standby_names is '{}' there, and {followers} {region}; on {region}, before it takes over: ALTER SYSTEM SET synchronous_standby_names = ''; SELECT pg_reload_conf();",
         settings.standbys.replace('\'', "''"),
         region = task.op.name_of(&node.spec)
     )))

@@ -8,8 +8,8 @@
 //! * A standby that streams on a later timeline than the writer's follows another writer, which is out of
 //!   sight; the one that we see is then the old writer. (An earlier timeline proves nothing: without
 //!   `pg_monitor` the newest known timeline of a standby is that of its last checkpoint.)
-//! * MySQL's standbys name the server that they replicate from. One that replicates from a server that answers,
-//!   and is neither the writer nor a standby, does not follow.
+//! * Standbys name the server that they replicate from. One that replicates from a server that answers, and is
+//!   neither the writer nor a standby that follows, does not follow.
 //! * A writer whose commits wait for missing synchronous standbys accepts no writes: lost, once it has waited
 //!   for the time to truth.
 
@@ -26,6 +26,7 @@ use super::case::Case;
 use super::past::Past;
 use super::{DatabaseFacts, Evidence, Facts, Judgement, NodeView, Standing};
 use crate::base::RegionId;
+use crate::config::{DatabaseTarget, Endpoint};
 
 type Server<'a> = (usize, &'a DatabaseFacts);
 
@@ -43,7 +44,12 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<u
         .filter(|(_, facts)| writer.is_none_or(|(_, writer)| follows(case, facts, writer)))
         .count();
     let ahead = writer.and_then(|(_, writer)| {
-        streaming().find(|(_, facts)| facts.system == writer.system && facts.timeline > writer.timeline)
+        // Patroni begins new timelines in a region that is fenced, too.
+        let is_fenced =
+            |timeline| answered.iter().any(|(_, facts)| facts.fenced && facts.timeline == timeline);
+        streaming().find(|(_, facts)| {
+            facts.system == writer.system && facts.timeline > writer.timeline && !is_fenced(facts.timeline)
+        })
     });
     let end = writer.map(|(_, facts)| facts.received);
 
@@ -118,18 +124,28 @@ fn waiting((verdict, reason): (Standing, String), evidence: Evidence) -> Judgeme
     Judgement { verdict, reason, evidence: Evidence { margin: -1, ..evidence }, regions: BTreeMap::new() }
 }
 
-/// Whether a standby streams, and may do so from this writer.
+/// Whether a standby streams, and may do so from this writer: directly, or by way of other standbys.
 fn follows(case: &Case<'_>, standby: &DatabaseFacts, writer: &DatabaseFacts) -> bool {
-    let elsewhere = |view: &NodeView| match view {
-        NodeView::Answered(Facts::Database(facts)) => {
-            standby.source.as_ref() == Some(&facts.name) && !facts.standby && facts.name != writer.name
-        }
-        _ => false,
-    };
-    standby.streaming
-        && standby.system == writer.system
+    // A chain that is longer than the group is a circle.
+    let chain = std::iter::successors(Some(standby), |facts| sender(case, facts).filter(|_| facts.standby));
+    let mut chain = chain.take(case.group.members.len() + 1);
+    standby.system == writer.system
         && standby.timeline <= writer.timeline
-        && !case.round.views.iter().any(elsewhere)
+        && chain.all(|facts| if facts.standby { facts.streaming } else { std::ptr::eq(facts, writer) })
+}
+
+/// The server that a standby replicates from, if that is known and answers.
+fn sender<'a>(case: &'a Case<'_>, standby: &DatabaseFacts) -> Option<&'a DatabaseFacts> {
+    case.group.members.iter().zip(&case.round.views).find_map(|(member, view)| {
+        let NodeView::Answered(Facts::Database(facts)) = view else { return None };
+        let is_it = match (&member.endpoint, &standby.sender) {
+            (Endpoint::Postgres(DatabaseTarget { address, .. }), Some((host, port))) => {
+                (&address.host, address.port) == (host, *port)
+            }
+            _ => standby.source.as_ref() == Some(&facts.name),
+        };
+        is_it.then_some(facts)
+    })
 }
 
 /// Whether a server stopped being the writer without a promotion elsewhere: as MySQL does when it restarts, if it is

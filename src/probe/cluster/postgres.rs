@@ -44,6 +44,11 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
        (SELECT (latest_end_lsn - '0/0'::pg_lsn)::text FROM pg_stat_wal_receiver) AS writer_end,
        (SELECT extract(epoch FROM clock_timestamp() - last_msg_receipt_time)::float8 FROM pg_stat_wal_receiver)
            AS writer_end_ago,
+       (SELECT sender_host FROM pg_stat_wal_receiver) AS sender_host,
+       (SELECT sender_port FROM pg_stat_wal_receiver) AS sender_port,
+       CASE WHEN pg_is_in_recovery()
+            THEN pg_is_wal_replay_paused() OR current_setting('recovery_min_apply_delay') <> '0'
+            ELSE false END AS replays_late,
        NOT pg_is_in_recovery()
            AND current_setting('synchronous_standby_names') <> ''
            AND current_setting('synchronous_commit') NOT IN ('off', 'local')
@@ -153,6 +158,9 @@ fn facts(row: &Row, fenced: Option<bool>) -> Option<DatabaseFacts> {
         received: position("received")?,
         replayed: position("replayed")?,
         streaming: get(row, "streaming")?,
+        sender: get(row, "sender_host")
+            .zip(get::<i32>(row, "sender_port").and_then(|port| port.try_into().ok())),
+        replays_late: get(row, "replays_late").unwrap_or_default(),
         writer_end: position("writer_end").zip(get::<f64>(row, "writer_end_ago")).map(|(position, ago)| {
             LogEnd { position, ago: Duration::try_from_secs_f64(ago).unwrap_or_default() }
         }),

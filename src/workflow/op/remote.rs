@@ -34,7 +34,8 @@ impl Op {
         }
     }
 
-    pub(in crate::workflow) fn itself_mut(&mut self) -> &mut Self {
+    /// The same, to be changed.
+    pub fn itself_mut(&mut self) -> &mut Self {
         match self {
             Self::Remote(remote) => remote.op.itself_mut(),
             op => op,

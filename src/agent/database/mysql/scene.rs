@@ -89,9 +89,20 @@ impl Scene {
     /// until it was fenced or restarted. `None` if it does not answer, or if the target itself was promoted last.
     pub(super) fn current(&self) -> Option<usize> {
         let newest = |node: &Node| (node.timeline(), node.role() == ServerRole::Writer);
-        let (n, node) = self.writers.iter().enumerate().max_by_key(|(_, node)| newest(node))?;
+        let writers = self.writers.iter().enumerate().filter(|(_, node)| !self.is_spare(node));
+        let (n, node) = writers.max_by_key(|(_, node)| newest(node))?;
         let promoted_since = self.target.timeline() > node.timeline() || self.was_promoted();
         (!promoted_since).then_some(n)
+    }
+
+    /// Whether a server that follows nobody is a former replica, and the writer is among the missing ones: it has only a
+    /// part of what the target has.
+    fn is_spare(&self, node: &Node) -> bool {
+        let (own, target) = (&node.state.executed, &self.target.state);
+        !self.missing.is_empty()
+            && node.role() == ServerRole::Idle
+            && own.lacks(&target.executed) > 0
+            && target.received.lacks(own) == 0
     }
 
     /// Whether the last promotion was that of the target, even if it accepts no writes now.
@@ -233,6 +244,10 @@ impl Situation for Scene {
 
     fn fenced_before(&self) -> Option<&Record> {
         fenced_before(self.target.record.as_ref(), &self.missing)
+    }
+
+    fn old_writer_answers(&self) -> bool {
+        self.current().is_some()
     }
 
     fn ahead(&self) -> Option<(&DatabaseNode, u64)> {
