@@ -191,6 +191,8 @@ impl Postgres {
 
     /// Rewinds a stopped former primary so that it follows another one.
     pub fn rewind_to_follow(&mut self, primary: &Self) {
+        // Before that, the primary's control file may still name the old timeline.
+        primary.sql("CHECKPOINT");
         let mut rewind = command(&self.binaries.join("pg_rewind"));
         rewind
             .arg("-D")
@@ -198,6 +200,10 @@ impl Postgres {
             .args(["-R", "--no-sync", "--source-server"])
             .arg(primary.superuser());
         self.host.run(|| run(&mut rewind, &self.scratch.path().join("rewind.log")));
+        // It may need more of the log before it answers, which the superuser may not stream.
+        let source = format!("primary_conninfo = '{} user=repl'\n", primary.place());
+        let settings = self.data.join("postgresql.auto.conf");
+        std::fs::write(&settings, std::fs::read_to_string(&settings).unwrap() + &source).unwrap();
         self.configure(&[]);
     }
 

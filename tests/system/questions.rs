@@ -234,9 +234,6 @@ async fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_for_good() {
     // The old writer follows the new one. All state is lost; moving the writer back takes one more command.
     world.fra.rewind_to_follow(&world.ams);
     world.fra.start();
-    let source = format!("host=127.0.0.1 port={} user=repl", world.ams.port);
-    world.fra.sql(&format!("ALTER SYSTEM SET primary_conninfo = '{source}'"));
-    world.fra.sql("SELECT pg_reload_conf()");
     world.shops[0].set_healthy(true);
     world.wait_for_health("fra", "healthy");
     world.daemon.kill();
