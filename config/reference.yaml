@@ -958,6 +958,8 @@ workflows:                      # default: none
   - file: workflows/petstore-failover.yaml   # no `when`: `pointsman workflow run` starts it, and besides:
     webhook:                    # other programs: POST /v1/workflows/petstore-failover/run (docs/workflows.md)
       token: {credential: start-failover}    # required; a secret, which they show as a bearer token
+  - file: workflows/catalogue-away.yaml
+    parameters: {service: storefront}
     schedule:                   # the clock, in mode `act`; one or a list. All of this must hold
       from: eu-west             # required; the region to leave
       to: us-east               # the region to move to; default: as above

@@ -16,8 +16,8 @@
 # regions, clusters and services   by their name in the configuration, or by one of its `aliases`
 # secrets     {file: PATH} (from this file's directory), {env: NAME} or {credential: NAME}, in `headers`,
 #             `env` and `route53`. What looks like a credential anywhere else is refused: specs are journaled
-# ${…}        in URLs, headers, bodies, arguments, `env`, messages, and what a capacity hook gets (not in
-#             `wait`): ${activate} and ${deactivate} the two regions, ${execution}, ${stage}, ${workflow}.
+# ${…}        in URLs, headers, bodies, arguments, `env`, messages, queries, and what a capacity hook
+#             gets: ${activate} and ${deactivate} the two regions, ${execution}, ${stage}, ${workflow}.
 #             Parameters may stand anywhere in a stage
 
 version: 1                      # of this format, always 1; left out: the short form above
@@ -108,7 +108,8 @@ stages:
     # other 4xx, 501 and 505: never again; no answer, other 2xx and 5xx: unknown, looked at with `observe`.
     agent: http
     wave: 1                     # stages of one wave run side by side, once the wave before is settled, and
-                                # their `needs`; the stage below them waits for all of them; default: none
+                                # their `needs`, by default the last stage above that has no wave; the stage
+                                # below them waits for all of them; default: none
     spec:
       url: "https://jobs.example.com/${deactivate}/stop"        # required; http or https
       method: POST              # GET, HEAD, PUT, POST, PATCH or DELETE; default: POST
@@ -236,7 +237,7 @@ stages:
   complain:
     agent: notify
     needs: [demote]
-    when: {failed: [prescale, stop-jobs]}    # one of these stages has failed, and the rest went on
+    when: {failed: [prescale, stop-jobs]}    # one of these, or its `verify`, has failed, and the rest went on
     spec: {channel: on-call, message: "${execution}: there may be too little room in ${activate}"}
 
 finally:                        # stages that run when all others are over, also after a failure or `cancel`.

@@ -25,6 +25,13 @@ impl Agent {
         Self(child)
     }
 
+    fn example(directory: &Path, address: SocketAddr) -> Self {
+        let mut python = Command::new("/usr/bin/python3");
+        python.arg(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("config/agent.py"));
+        python.arg(address.port().to_string()).args(["token", "python"].map(|name| directory.join(name)));
+        Self::start(python, address)
+    }
+
     fn shipped(directory: &Path, address: SocketAddr) -> Self {
         let mut command = binary();
         let (token, state) = (directory.join("token"), directory.join("agent"));
@@ -68,17 +75,7 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
     let shipped = address();
     let _shipped = Agent::shipped(&directory, shipped);
     let example = address();
-    let mut python = Command::new("/usr/bin/python3");
-    python
-        .arg(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("config/agent.py"))
-        .arg(example.port().to_string());
-    let _example = Agent::start(
-        {
-            python.arg(&token).arg(directory.join("python"));
-            python
-        },
-        example,
-    );
+    let _example = Agent::example(&directory, example);
     for address in [shipped, example] {
         // Twice: what an agent remembers of an earlier test must not matter.
         for _ in 0..2 {
@@ -150,31 +147,9 @@ fn who_listens_for_others_needs_a_certificate() {
 /// before it can tell; the program runs once.
 #[test]
 fn a_stage_is_carried_out_once_although_its_agent_is_killed() {
-    let regions = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let [west, east] = regions.each_ref().map(|region| region.local_addr().unwrap());
     let agent = address();
-    let mut daemon = Daemon::prepare("agent-killed");
+    let (mut daemon, _regions) = with_agent("agent-killed", agent);
     let directory = daemon.directory().to_owned();
-    let text = complete(&format!(
-        "\
-mode: act
-dns: {{open_after: 1s}}
-defaults: {{check: {{interval: 300ms, timeout: 250ms, fall: 1, rise: 1}}}}
-regions:
-  west: {{layers: {{reach: [{{tcp: {{address: \"{west}\"}}}}]}}}}
-  east: {{layers: {{reach: [{{tcp: {{address: \"{east}\"}}}}]}}}}
-services:
-  cart:
-    names: [cart.gtm.example.com]
-    policy: {{failover: [west, east]}}
-    answers: {{west: 192.0.2.1, east: 192.0.2.2}}
-agents:
-  in-west: {{url: \"http://{agent}\", token: {{file: token}}}}
-workflows: [{{file: move.yaml}}]
-"
-    ));
-    daemon.write("pointsman.yaml", &text);
-    daemon.write("token", "hunter2\n");
     // `observe` tells what became of the program if the agent no longer can.
     daemon.write(
         "move.yaml",
@@ -200,18 +175,69 @@ stages:
     );
     script(&directory.join("is-frozen"), &format!("grep -q ended {place}/done"));
     let running = Agent::shipped(&directory, agent);
-    daemon.start();
-    until("both regions to be healthy", PATIENCE, || {
-        ["west", "east"].iter().all(|region| daemon.health(region) == "healthy")
-    });
-    let said = daemon.cli(&["workflow", "run", "move", "--from", "west", "--reason", "work"]);
-    assert_eq!(said.code, Some(0), "{}", said.err);
+    begin(&mut daemon);
     until("the program to run", PATIENCE, || directory.join("done").exists());
     drop(running);
     let _again = Agent::shipped(&directory, agent);
     until("the execution to be over", PATIENCE, || daemon.executions()[0].state.is_over());
     assert_eq!(std::fs::read_to_string(directory.join("done")).unwrap(), "began\nended\n", "once means once");
     assert_eq!(daemon.executions()[0].state, State::Succeeded);
+}
+
+#[test]
+fn a_program_that_fails_runs_once_and_an_operator_is_asked() {
+    for start in [Agent::shipped, Agent::example] {
+        let agent = address();
+        let (mut daemon, _regions) = with_agent("agent-fails", agent);
+        let (program, done) = (daemon.directory().join("freeze"), daemon.directory().join("done"));
+        script(&program, &format!("echo $WORD >> {}; exit 3", done.display()));
+        let spec = format!("{{command: [{}], env: {{WORD: ran}}}}", program.display());
+        let stage = format!("{{agent: exec, runs_on: in-west, retry: {{max_interval: 1s}}, spec: {spec}}}");
+        daemon.write("move.yaml", &format!("version: 1\nstages: {{freeze: {stage}}}"));
+        let _agent = start(daemon.directory(), agent);
+        begin(&mut daemon);
+        until("an operator to be asked", PATIENCE, || !daemon.executions()[0].decisions.is_empty());
+        let asked = daemon.executions().remove(0).decisions.remove(0).what;
+        assert!(asked.starts_with("unresolved") && asked.ends_with(" 3"), "{asked}");
+        assert_eq!(std::fs::read_to_string(done).unwrap(), "ran\n");
+    }
+}
+
+/// A daemon with the agent `in-west` and a workflow `move` that is yet to be written, and its two regions.
+fn with_agent(name: &str, agent: SocketAddr) -> (Daemon, [TcpListener; 2]) {
+    let regions = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [west, east] = regions.each_ref().map(|region| region.local_addr().unwrap());
+    let daemon = Daemon::prepare(name);
+    let text = complete(&format!(
+        "\
+mode: act
+dns: {{open_after: 1s}}
+defaults: {{check: {{interval: 300ms, timeout: 250ms, fall: 1, rise: 1}}}}
+regions:
+  west: {{layers: {{reach: [{{tcp: {{address: \"{west}\"}}}}]}}}}
+  east: {{layers: {{reach: [{{tcp: {{address: \"{east}\"}}}}]}}}}
+services:
+  cart:
+    names: [cart.gtm.example.com]
+    policy: {{failover: [west, east]}}
+    answers: {{west: 192.0.2.1, east: 192.0.2.2}}
+agents:
+  in-west: {{url: \"http://{agent}\", token: {{file: token}}}}
+workflows: [{{file: move.yaml}}]
+"
+    ));
+    daemon.write("pointsman.yaml", &text);
+    daemon.write("token", "hunter2\n");
+    (daemon, regions)
+}
+
+fn begin(daemon: &mut Daemon) {
+    daemon.start();
+    until("both regions to be healthy", PATIENCE, || {
+        ["west", "east"].iter().all(|region| daemon.health(region) == "healthy")
+    });
+    let said = daemon.cli(&["workflow", "run", "move", "--from", "west", "--reason", "work"]);
+    assert_eq!(said.code, Some(0), "{}", said.err);
 }
 
 fn script(path: &Path, text: &str) {

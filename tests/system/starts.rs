@@ -122,4 +122,55 @@ fn the_clock_starts_a_drill() {
     assert_eq!((drill.workflow.as_str(), by.who.as_str()), ("move-drill", "schedule"));
     assert!(!site.daemon.directory().join("nobody").exists(), "a drill runs no program");
     assert_eq!(site.daemon.event("schedule.started")["workflow"], "move");
+    let said = site.daemon.cli(&["workflow", "list"]);
+    assert!(said.out.contains("a drill ") && said.out.contains("(next: 2030-01-08T09:00:00Z)"), "{said}");
+}
+
+#[test]
+fn a_plan_says_what_is_in_the_way_and_changes_nothing() {
+    let site = Site::start("start-plan", "", binary());
+    let plan = || site.daemon.cli(&["workflow", "plan", "move", "--from", "west"]).out;
+    until("the agents to be tested", PATIENCE, || plan().contains("It could start now"));
+    for order in [&["automation", "off"][..], &["region", "drain", "east"]] {
+        assert!(site.daemon.cli(&[order, &["--expires", "1h", "--reason", "work"]].concat()).succeeded());
+    }
+    let said = plan();
+    let (_, obstacles) = said.split_once("It could not be carried out now").expect(&said);
+    assert!(obstacles.contains("automation") && obstacles.contains("east is not fit to take over"), "{said}");
+    assert!(site.daemon.executions().is_empty() && !site.daemon.directory().join("nobody").exists());
+}
+
+#[test]
+fn a_verification_that_fails_counts_for_its_stage_and_the_last_wait_lasts() {
+    let site = Site::start("start-verify", "", binary());
+    let (http, directory) = (site.http, site.daemon.directory().display());
+    let text = format!(
+        r#"
+version: 1
+stages:
+  one:
+    agent: wait
+    timeout: 3s
+    on_failure: continue
+    spec: {{until: {{http: {{url: "http://{http}/v1/leave/${{activate}}"}}}}}}
+    verify: {{until: {{http: {{url: "http://{http}/v1/leave/${{stage}}"}}}}}}
+  complain:
+    agent: exec
+    when: {{failed: [one]}}
+    on_failure: abort
+    spec: {{command: [/bin/sh, -c, "touch {directory}/complained; exit 78"], idempotent: true}}
+finally:
+  settle: {{agent: wait, spec: {{for: 300ms}}}}
+"#
+    );
+    site.daemon.write("move.yaml", &text);
+    for command in [&["reload"][..], &["workflow", "run", "move", "--from", "west", "--reason", "test"]] {
+        let said = site.daemon.cli(command);
+        assert!(said.succeeded(), "{said}");
+    }
+    until("the execution to be over", PATIENCE, || site.daemon.executions()[0].state.is_over());
+    let stages = site.daemon.executions().remove(0).stages;
+    let states: Vec<&str> = stages.iter().map(|stage| stage.state.as_str()).collect();
+    assert_eq!(states, ["applied", "failed", "failed", "applied"], "{stages:#?}");
+    assert!(site.daemon.directory().join("complained").exists());
 }
