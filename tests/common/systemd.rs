@@ -60,7 +60,8 @@ impl Systemd {
 
 impl Drop for Systemd {
     fn drop(&mut self) {
-        // Ends all services before the manager is killed.
+        // Ends all services before the manager is killed, also one that is slow to stop.
+        let _ = self.ctl(&["kill", "--signal=KILL", "pointsman-*"]);
         let _ = self.ctl(&["exit"]);
         std::thread::sleep(Duration::from_millis(500));
     }
