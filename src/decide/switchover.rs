@@ -50,7 +50,7 @@ impl Daemon {
     ) -> Option<Order> {
         let config = &self.setup.config;
         let (from, to) = (config.regions.name(trigger.region), config.regions.name(self.writer_of(cluster)?));
-        let moved = self.writer_left(cluster, from)?;
+        let moved = self.writer_moved(cluster).filter(|_| from != to)?;
         // Whoever has dialled clients away from the writer since then has meant it.
         let stranded = workflow.services().into_iter().any(|service| {
             self.traffic.is_dialled_to(config, service, trigger.region)

@@ -18,6 +18,9 @@ pub(super) struct Writer {
     /// Regions that had the writer before, and when it was first seen elsewhere.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     left: BTreeMap<String, Timestamp>,
+    /// When it came from another region. Unlike `left`, this outlasts the end of a cooldown by an order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    moved: Option<Timestamp>,
 }
 
 /// Prefix of the state keys; the cluster's name follows.
@@ -71,7 +74,7 @@ impl Daemon {
         let mut left = known.map(|known| known.left.clone()).unwrap_or_default();
         left.extend(known.map(|known| (known.region.clone(), now.wall)));
         left.remove(region);
-        let writer = Writer { region: region.to_owned(), left };
+        let writer = Writer { region: region.to_owned(), left, moved: known.map(|_| now.wall) };
         self.outbox.put(format!("{KEY}{cluster}"), &writer);
         self.writers.insert(cluster.to_owned(), writer);
     }
@@ -82,9 +85,9 @@ impl Daemon {
         config.regions.id(&self.writers.get(&**config.clusters.name(cluster))?.region)
     }
 
-    /// When the writer of a cluster has left a region; `None` if it is there, or never was.
-    pub(super) fn writer_left(&self, cluster: ClusterId, region: &str) -> Option<Timestamp> {
-        self.writers.get(&**self.setup.config.clusters.name(cluster))?.left.get(region).copied()
+    /// When the writer of a cluster has come to its region; `None` if it was never seen elsewhere.
+    pub(super) fn writer_moved(&self, cluster: ClusterId) -> Option<Timestamp> {
+        self.writers.get(&**self.setup.config.clusters.name(cluster))?.moved
     }
 
     /// The things that a workflow moves and that are in a region, as text: services with clients there, and writers.

@@ -3,6 +3,7 @@ config: patroni/spans.yaml
 script:
   - {at: 1m, voters: {ledger-db: "xxxss"}}
   - {at: 80s, voters: {ledger-db: "xxxws"}}
+  - {at: 85s, order: "release eu-west"}
   - {at: 2m, voters: {ledger-db: "sssws"}}
   - {at: 3m, order: "dial ledger-api eu-west=100 --even-if-standby"}
 until: 5m
@@ -12,14 +13,16 @@ expect: |
   1m15s      answers  table 3: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s      world    ledger-db is xxxws
   1m20s      answers  table 4: ledger-api = eu-west for 10s (not dialled yet: the policy's first choice)
+  1m25s      order    release eu-west
+  1m25s      reply    eu-west is released; workflows may move back to it by themselves
   1m25s      flip     eu-west healthy -> degraded (generation 1): eu-west/quorum/ledger-db: connection refused; the writer goes on
   1m30s      clock    pointsman workflow run move --from eu-west --to us-east --reason 'the writer of ledger-db has moved to us-east at 1970-01-01T00:01:20Z'
   1m30s5ms   answers  table 5: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m30s5ms   reply    move-16-xth3
+  1m30s5ms   reply    move-17-xth3
   1m30s10ms  call     promote (database), attempt 1
   1m31s10ms  outcome  promote: applied, done
-  1m31s20ms  answers  table 6: ledger-api = us-east for 5s (dialled by move-16-xth3/dial: a workflow's stage)
-  1m31s25ms  answers  table 7: ledger-api = us-east for 10s (dialled by move-16-xth3/dial: a workflow's stage)
+  1m31s20ms  answers  table 6: ledger-api = us-east for 5s (dialled by move-17-xth3/dial: a workflow's stage)
+  1m31s25ms  answers  table 7: ledger-api = us-east for 10s (dialled by move-17-xth3/dial: a workflow's stage)
   1m31s30ms  over     move succeeded
   2m         world    ledger-db is sssws
   2m10s      flip     eu-west degraded -> healthy (generation 2): every layer passes

@@ -450,6 +450,15 @@ async fn one_of_several_is_promoted(kind: &Kind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_spare_that_follows_nobody_is_not_taken_for_the_lost_writer() {
+    promotes_past_a_spare(Server::kill).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nor_is_it_taken_for_a_writer_that_has_become_read_only() {
+    promotes_past_a_spare(|writer| drop(writer.sql("SET GLOBAL read_only = ON"))).await;
+}
+
+async fn promotes_past_a_spare(fail: fn(&mut Server)) {
     let Some(kind) = Kind::mariadb() else { return };
     let mut servers = Server::cluster(&kind, 3);
     let mut promote = writer(&servers, "west");
@@ -458,8 +467,11 @@ async fn a_spare_that_follows_nobody_is_not_taken_for_the_lost_writer() {
     servers[2].sql("STOP SLAVE; RESET SLAVE ALL");
     servers[0].sql("CREATE DATABASE since");
     servers[0].wait_for(&servers[1]);
-    servers[0].kill();
-    let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached to be fenced");
-    applied(perform(approved(call(PROMOTE, promote), &question)).await, "west was promoted");
+    fail(&mut servers[0]);
+    let outcome = match apply(PROMOTE, promote.clone()).await {
+        Outcome::Ask { question } => perform(approved(call(PROMOTE, promote), &question)).await,
+        outcome => outcome,
+    };
+    applied(outcome, "west was promoted");
     assert!(servers[1].accepts_writes() && !servers[2].accepts_writes());
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use pointsman::agent::Agents;
+use pointsman::cluster::WriterLog;
 use pointsman::io::Net;
 use pointsman::workflow::DatabaseRole::{Reader, Writer};
 use pointsman::workflow::{Call, DatabaseOp, ExecutionId, Op, Outcome, Retry, State};
@@ -12,8 +13,8 @@ use crate::common::daemon::{Daemon, complete};
 use crate::common::postgres::Postgres;
 use crate::common::until;
 use crate::database::{
-    DEMOTE, PROMOTE, applied, apply, approved, asks, call, in_recovery, log_of, logins, not_applied, notes,
-    observe, op, perform, unasked,
+    DEMOTE, PROMOTE, Pair, applied, apply, approved, asks, call, in_recovery, log_of, logins, not_applied,
+    notes, nothing_changed, observe, op, perform, unasked,
 };
 
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -160,6 +161,11 @@ async fn another_server_takes_over_once_the_candidate_is_lost_behind_the_fence()
     let execution = ExecutionId("petstore-failover-0".to_owned());
     applied(perform(Call { execution, ..call(DEMOTE, demote) }).await, "east is fenced");
     w1.kill();
+    // Had it been seen to write, on a newer timeline, there would be nothing to ask.
+    let log = log_of(&east);
+    let writer_log = Some(Box::new(WriterLog::new(log.system, log.timeline + 1, log.last())));
+    let refused = apply(PROMOTE, DatabaseOp { writer_log, ..promote.clone() }).await;
+    not_applied(refused, Retry::Backoff, "may be the writer and does not answer");
     let question = asks(apply(PROMOTE, promote.clone()).await, "will never be fenced");
     let done = applied(perform(approved(call(PROMOTE, promote), &question)).await, "west was promoted");
     assert!(done.owed.is_none() && notes(&w2).contains("last"));
@@ -185,11 +191,43 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
         east.sql("SELECT pg_promote()");
         let refused = perform(Call { execution: execution.clone(), ..call(PROMOTE, back.clone()) }).await;
         not_applied(refused, Retry::Never, "west was made the writer, and east has not followed it");
-        applied(apply(DEMOTE, demote.clone()).await, "the promotion of west has left it behind");
+        applied(apply(DEMOTE, demote.clone()).await, "because pg_rewind may corrupt them");
         let found = Agents::new(Net::new()).ready(&Op::Database(back.clone())).await;
         assert!(found.iter().any(|found| found.what.starts_with("east is no standby")), "{found:?}");
         assert_eq!([&east, &west].map(logins), ["pointsman", "app pointsman web"]);
     }
+
+    // The same with records as an earlier version wrote them.
+    for server in [&east, &west] {
+        server.sql("UPDATE pointsman.fence SET notes = notes - 'promoted'");
+    }
+    let later = |stage, op: &DatabaseOp| Call { execution: execution.clone(), ..call(stage, op.clone()) };
+    not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "east has not followed it");
+
+    // An operator who has let applications in at east by hand decides by fencing the other one.
+    east.sql("ALTER ROLE app LOGIN; ALTER ROLE web LOGIN");
+    not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "only a person can judge");
+    let fence_west = DatabaseOp { region: "west".to_owned(), ..demote };
+    applied(perform(later(DEMOTE, &fence_west)).await, "west is fenced");
+    applied(perform(later(PROMOTE, &back)).await, "east was the writer already");
+    assert_eq!([&east, &west].map(logins), ["app pointsman web", "pointsman"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_role_is_not_taken_from_a_writer_that_nobody_follows() {
+    let Some(pair) = Pair::start() else { return };
+    let Pair { east, west } = &pair;
+    cut_off(west);
+    east.sql("INSERT INTO orders (note) VALUES ('last')");
+    let log = west.data().join("pg_wal");
+    std::fs::write(log.join("000000070000000000000004"), "").unwrap();
+    // A file that pg_rewind has left over changes nothing.
+    let short = || Call { timeout: Duration::from_secs(3), ..call(PROMOTE, pair.writer("west")) };
+    not_applied(perform(short()).await, Retry::Backoff, "has not caught up");
+    // As if the writer had been restored from a backup.
+    std::fs::write(log.join("00000007.history"), "").unwrap();
+    not_applied(perform(short()).await, Retry::Backoff, "west does not follow it (timeline 7)");
+    nothing_changed(&pair);
 }
 
 #[test]

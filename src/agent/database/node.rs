@@ -37,6 +37,8 @@ pub(super) struct Node {
     received_timeline: u32,
     /// The fence record on this node, as of when the session was opened.
     pub record: Option<Record>,
+    /// Primary: a fence kept applications out when the session was opened.
+    pub fenced: bool,
 }
 
 /// What a node reports about itself.
@@ -140,7 +142,12 @@ impl Node {
         };
         facts.timeline = facts.timeline.max(received_timeline);
         let record = record::read(&session, &task.op.cluster, contact.deadline()).await?;
-        Ok(Self { spec: spec.clone(), session, facts, received_timeline, record })
+        let mut node = Self { spec: spec.clone(), session, facts, received_timeline, record, fenced: false };
+        if !node.facts.in_recovery && node.record.as_ref().is_some_and(|record| record.stage != Stage::Writer)
+        {
+            node.fenced = !record::shut_out(&node, task).await?.is_empty();
+        }
+        Ok(node)
     }
 
     /// Opens one more session at the same server, without settings of its own.
@@ -170,7 +177,11 @@ impl Node {
 
     /// Which of two nodes has the later promotion in its history, as far as their records tell.
     pub(super) fn by_promotion(&self, other: &Self) -> Ordering {
-        self.promoted().zip(other.promoted()).map_or(Ordering::Equal, |(own, other)| own.cmp(&other))
+        match (self.promoted(), other.promoted()) {
+            // A standby that lags has an older record than its own primary.
+            (None, _) | (_, None) if self.facts.in_recovery || other.facts.in_recovery => Ordering::Equal,
+            (own, other) => own.unwrap_or_default().cmp(&other.unwrap_or_default()),
+        }
     }
 
     /// Which of two nodes has the newer history. Timelines alone cannot tell: Patroni begins a new one at each failover,
@@ -241,10 +252,12 @@ impl Opened for Node {
 }
 
 /// A standby without a connection reports the timeline of its last checkpoint, which may be older than that of the log
-/// it has received since. The names of the log files show the newer one; only members of pg_monitor may list them.
+/// it has received since. The names of the log files show the newer one; only members of pg_monitor may list them. A file
+/// that `pg_rewind` has left over belongs to a timeline without a history.
 async fn received_timeline(session: &Session, deadline: Deadline) -> Result<u32, SqlFailure> {
     const NEWEST: &str = "
-        SELECT max(('x' || left(name, 8))::bit(32)::bigint) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'";
+        SELECT max(('x' || left(name, 8))::bit(32)::bigint) FROM pg_ls_waldir()
+         WHERE name ~ '^[0-9A-F]{24}$' AND left(name, 8) || '.history' IN (SELECT name FROM pg_ls_waldir())";
     match session.row(NEWEST, &[], deadline).await {
         Err(error) if error.is(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(0),
         row => Ok(row?.get::<_, Option<i64>>(0).and_then(|timeline| timeline.try_into().ok()).unwrap_or(0)),

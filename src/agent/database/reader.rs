@@ -52,9 +52,9 @@ async fn run(task: &Arc<Task>, progress: &mut Progress) -> Step<Outcome> {
                 "{} has followed the writer that took over from it, and was promoted again since: what was owed is settled",
                 node.region()
             ));
-        } else if own || passed_by.is_some() {
+        } else if own || passed_by.is_some_and(|writer| writer.facts.timeline > node.facts.timeline) {
             // A node in another region that a promotion has left behind is no writer any more: it
-            // is fenced as soon as it is found.
+            // is fenced as soon as it is found, unless its timeline says otherwise.
             node.lock(task).await?;
             let fence = fence(node, task, &mut progress.begun).await?;
             words.push(fenced(task, &fence, passed_by));
@@ -96,10 +96,15 @@ fn fenced(task: &Task, fence: &Fence, passed_by: Option<&Node>) -> String {
     let Fence { region, lsn, timeline, words, .. } = fence;
     let rest = passed_by.map_or("no other node that answers is a writer".to_owned(), |writer| {
         let (newest, address) = (writer.facts.timeline, &writer.spec.target.address);
-        let behind = match *timeline < newest {
-            true => format!("it is on timeline {timeline} and the writer on {newest}"),
-            false => format!("the promotion of {} has left it behind", writer.region()),
-        };
+        let promoted = writer.record.as_ref().filter(|record| record.stage == Stage::Writer);
+        // Two timelines with the same number may also begin at the same position, and then pass for one.
+        if *timeline >= promoted.map_or(newest, |record| record.timeline) {
+            return format!(
+                "the promotion of {} has left it behind, and it has begun a timeline of its own since: set up all its servers anew as copies of the writer ({address}), because pg_rewind may corrupt them",
+                writer.region()
+            );
+        }
+        let behind = format!("it is on timeline {timeline} and the writer on {newest}");
         match task.op.patroni {
             Some(_) => format!(
                 "{behind}: to let it follow, with the loss of what it alone has: patronictl edit-config --set standby_cluster.host={} --set standby_cluster.port={}",

@@ -45,6 +45,8 @@ pub(super) trait Situation {
     fn fenced_before(&self) -> Option<&Record>;
     /// Whether the server that the new writer has followed answers, even if it takes no writes any more.
     fn old_writer_answers(&self) -> bool;
+    /// The timeline of the server that is to take over.
+    fn timeline(&self) -> u32;
     /// The standby that has most of the log, if that is more than the new writer has, and how much more.
     fn ahead(&self) -> Option<(&DatabaseNode, u64)>;
     /// What would be lost; `None` if that is unknown.
@@ -77,8 +79,9 @@ pub(super) async fn of_unseen(task: &Task, scene: &mut impl Situation) -> Step<R
     never_denied(scene.missing())?;
     let until = before_promotion(task);
     let suspects = task.in_other_regions(scene.missing());
+    let was_promoted_since = task.op.writer_log.as_ref().is_some_and(|log| log.timeline > scene.timeline());
     if let ([], [Missing { spec, failure }, ..]) = (suspects.as_slice(), scene.missing())
-        && !scene.old_writer_answers()
+        && (was_promoted_since || !scene.old_writer_answers())
     {
         let why = format!(
             "{} may be the writer and does not answer ({}), and the role moves only between regions: move it to another region, or take that server out of the configuration if it is gone for good",

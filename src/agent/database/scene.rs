@@ -47,6 +47,7 @@ impl Scene {
         let (standbys, primaries) = nodes.into_iter().partition::<Vec<_>, _>(|node| node.facts.in_recovery);
         let scene = Self { target, primaries, standbys, missing };
         scene.no_split()?;
+        scene.no_stranger(task)?;
         if let Some(writer) = scene.current() {
             task.not_within_region(&scene.primaries[writer].spec)?;
         }
@@ -73,6 +74,27 @@ impl Scene {
             "{regions} are primaries on the same timeline {timeline}: a split brain, which only a person can judge"
         );
         Err(not_applied(why, Retry::Never))
+    }
+
+    /// Refuses to take the role from a primary that takes writes if the target has none of them, whatever timelines and
+    /// records say: they mislead after a restore from a backup, for instance.
+    fn no_stranger(&self, task: &Task) -> Step<()> {
+        let Some(writer) = self.primaries.iter().find(|node| !node.fenced) else { return Ok(()) };
+        let (target, record) = (&self.target, self.target.record.as_ref());
+        let is_apart = match target.facts.in_recovery {
+            // The primary that it follows may be one of the missing nodes.
+            true => self.current().is_none() && self.missing.is_empty(),
+            false => target.fenced && record.is_some_and(|record| fenced_by_another(record, task)),
+        };
+        if !is_apart {
+            return Ok(());
+        }
+        let (new, old) = (task.op.name_of(&target.spec), task.op.name_of(&writer.spec));
+        let why = format!(
+            "{old} takes writes (timeline {}), and {new} does not follow it (timeline {}), so that they would be lost: make {new} a copy of {old} first, or fence {old} by a stage with `role: reader` if they may be",
+            writer.facts.timeline, target.facts.timeline
+        );
+        Err(not_applied(why, Retry::Backoff))
     }
 
     /// Whether a standby gets its log from another standby that answers.
@@ -145,6 +167,10 @@ impl Situation for Scene {
         self.current().is_some()
     }
 
+    fn timeline(&self) -> u32 {
+        self.target.facts.timeline
+    }
+
     fn ahead(&self) -> Option<(&DatabaseNode, u64)> {
         let received = self.target.facts.received;
         let ahead = self.standbys.iter().filter(|node| node.facts.received > received);
@@ -194,14 +220,20 @@ fn one_history(target: &Node, others: &[Node]) -> Step<()> {
         let (own, theirs) = (target.facts.timeline, node.facts.timeline);
         // A standby may just not have replayed the record of a promotion yet.
         let is_newer = if node.facts.in_recovery { theirs > own } else { node.by_history(target).is_gt() };
-        if is_newer {
-            let behind = match theirs > own {
-                true => format!("{new} is on the older timeline {own}, {other} on {theirs}"),
-                false => format!("{other} was made the writer, and {new} has not followed it"),
+        // Somebody has promoted the target by hand, which no record tells, and the other one is out of the way.
+        let has_taken_over = !target.facts.in_recovery && !target.fenced && node.fenced && own > theirs;
+        if is_newer && !has_taken_over {
+            let why = match theirs > own {
+                true => format!(
+                    "{new} is on the older timeline {own}, {other} on {theirs}: what {new} has was left behind by a promotion; rewind it first (pg_rewind)"
+                ),
+                false if target.facts.in_recovery || target.fenced || node.fenced => format!(
+                    "{other} was made the writer, and {new} has not followed it: make {new} a copy of {other} first"
+                ),
+                false => format!(
+                    "{other} was made the writer, and {new} has not followed it and takes writes too: a split brain, which only a person can judge; a stage with `role: reader` fences one of them"
+                ),
             };
-            let why = format!(
-                "{behind}: what {new} has was left behind by a promotion; rewind it first (pg_rewind)"
-            );
             // A standby may still follow to the newer timeline by itself; a primary never does.
             let retry = if target.facts.in_recovery { Retry::Backoff } else { Retry::Never };
             return Err(not_applied(why, retry));

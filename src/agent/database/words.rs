@@ -65,7 +65,9 @@ pub(super) fn question(task: &Task, scene: &impl Situation, heard: &Heard, doubt
     }
     for own in suspects.iter().filter(|suspect| suspect.spec.region == new) {
         let name = task.op.name_of(&own.spec);
-        words.push(format!("{name} will never be fenced: make sure that it is a standby, or stays down."));
+        words.push(format!(
+            "{name} will never be fenced: make sure that it is a standby, or stays down. If it was promoted, all that was written there is lost."
+        ));
     }
     words.push(scene.standing());
     if let Some((ahead, more)) = &doubts.ahead {

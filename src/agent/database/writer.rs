@@ -188,7 +188,9 @@ async fn already(task: &Arc<Task>, progress: &mut Progress, scene: &Scene) -> St
     let suspects = task.in_other_regions(&scene.missing);
     let owed = owed_to(&suspects);
     let is_recorded = |record: &Record| record.stage == Stage::Writer && record.region == task.op.region;
-    let promoted = (!scene.target.record.as_ref().is_some_and(is_recorded)).then_some(task.call.token);
+    let is_newest = scene.primaries.iter().all(|node| node.by_promotion(&scene.target).is_le());
+    let promoted =
+        (!(is_newest && scene.target.record.as_ref().is_some_and(is_recorded))).then_some(task.call.token);
     let taken =
         take_over(&scene.target, task, owed.as_deref(), Notes { promoted, ..Notes::default() }).await?;
     let words = if ours.is_some() { "was promoted by an earlier attempt" } else { "was the writer already" };

@@ -88,7 +88,11 @@ impl Scene {
     /// The position in `writers` of the server whose transactions the target needs: the writer, or the one that was it
     /// until it was fenced or restarted. `None` if it does not answer, or if the target itself was promoted last.
     pub(super) fn current(&self) -> Option<usize> {
-        let newest = |node: &Node| (node.timeline(), node.role() == ServerRole::Writer);
+        let is_source =
+            |node: &Node| self.target.state.source.as_ref().is_some_and(|source| source.id == node.state.id);
+        let newest = |node: &Node| {
+            (node.timeline(), node.role() == ServerRole::Writer, is_source(node), node.state.executed.count())
+        };
         let writers = self.writers.iter().enumerate().filter(|(_, node)| !self.is_spare(node));
         let (n, node) = writers.max_by_key(|(_, node)| newest(node))?;
         let promoted_since = self.target.timeline() > node.timeline() || self.was_promoted();
@@ -248,6 +252,10 @@ impl Situation for Scene {
 
     fn old_writer_answers(&self) -> bool {
         self.current().is_some()
+    }
+
+    fn timeline(&self) -> u32 {
+        self.target.timeline()
     }
 
     fn ahead(&self) -> Option<(&DatabaseNode, u64)> {
