@@ -4,10 +4,13 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use pointsman::agent::{Agents, Guards, forget};
-use pointsman::config::HostPort;
+use axum::Router;
+use axum::http::StatusCode;
+use pointsman::agent::{Agents, Guard, GuardedServer, Guards, forget};
+use pointsman::config::{EtcdStore, HostPort};
 use pointsman::io::Clock;
 use pointsman::workflow::{Call, DatabaseOp, Retry, State};
 
@@ -17,8 +20,10 @@ use crate::common::mysql_pair::{Kind, Server};
 use crate::common::net::Net;
 use crate::common::postgres::Postgres;
 use crate::common::systemd::Systemd;
-use crate::common::{Program, Scratch, config, until};
-use crate::database::{PROMOTE, Pair, applied, call, in_recovery, log_of, not_applied};
+use crate::common::{Program, Scratch, config, servers, until};
+use crate::database::{
+    PROMOTE, Pair, applied, approved, asks, call, in_recovery, log_of, not_applied, nothing_changed,
+};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Length of the guard's lease.
@@ -226,11 +231,7 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
     let Some((mut pair, etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
-    let text = format!(
-        "store: {{embedded: {{path: state}}, etcd: {{endpoints: ['{}']}}}}\nregions: {{east: {{}}}}\n",
-        etcd.url(0)
-    );
-    let store = config(&complete(&text)).store.etcd.clone().unwrap();
+    let store = store(&etcd);
     let [guard, lease] =
         ["guard", "lease"].map(|key| format!("{}guards/petstore-db/east/{key}/server", store.prefix));
     let install = || assert!(etcd.ctl(0, &["put", &guard, r#"{"lease": 1}"#]).0);
@@ -249,6 +250,68 @@ async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
     install();
     assert_eq!(etcd.ctl(0, &["del", &lease]).1.trim(), "1");
     applied(agents.perform(&call(PROMOTE, op)).await, "its guard has stopped it");
+}
+
+/// The guards' part of the sites' etcd.
+fn store(etcd: &Etcd) -> EtcdStore {
+    let store = format!("{{embedded: {{path: state}}, etcd: {{endpoints: ['{}']}}}}", etcd.url(0));
+    config(&complete(&format!("store: {store}\nregions: {{east: {{}}}}\n"))).store.etcd.clone().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_new_writers_guard_is_heard_first_and_one_that_was_stopped_in_order_is_barred() {
+    let Some((mut pair, etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
+    let store = store(&etcd);
+    let key = |key: &str| format!("{}guards/petstore-db/{key}", store.prefix);
+    let agents = Agents::new(Default::default()).guarded(Guards::at(store.clone(), Arc::new(1.into())));
+    assert!(etcd.ctl(0, &["put", &key("west/guard/server"), r#"{"lease": 1}"#]).0);
+    let short = Call { timeout: Duration::from_secs(3), ..call(PROMOTE, pair.writer("west")) };
+    not_applied(agents.perform(&short).await, Retry::Backoff, "would stop the new writer at once");
+    nothing_changed(&pair);
+
+    assert!(etcd.ctl(0, &["put", &key("west/lease/server"), "7"]).0);
+    let promotion = call(PROMOTE, pair.writer("west"));
+    pair.east.shut_down();
+    let question = asks(agents.perform(&promotion).await, "cannot be reached");
+    applied(agents.perform(&approved(promotion, &question)).await, "west was promoted");
+    assert!(etcd.ctl(0, &["get", &key("east/barred")]).1.contains(PROMOTE));
+}
+
+/// The guard's own work, without systemd.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_notice() {
+    let Some(mut etcd) = Etcd::start(1) else { return };
+    let (store, data) = (store(&etcd), Scratch::new("guarded"));
+    let asked = Arc::new(AtomicUsize::new(0));
+    let alone = move || {
+        let knows = asked.fetch_add(1, Ordering::Relaxed) >= 2;
+        std::future::ready(if knows { StatusCode::OK } else { StatusCode::CONFLICT })
+    };
+    let site = servers::Server::http(Router::new().fallback(alone)).await;
+    let key = |key: &str| format!("{}guards/db/east/{key}", store.prefix);
+    assert!(etcd.ctl(0, &["put", &key("barred"), "an earlier move"]).0);
+    let (lease, stops_within) = (Duration::from_secs(16), Duration::from_secs(8));
+    let guard = Guard {
+        store: store.clone(),
+        cluster: "db".to_owned(),
+        region: "east".to_owned(),
+        name: "server".to_owned(),
+        server: GuardedServer::Postgres(data.path().to_owned()),
+        lease,
+        stops_within,
+        sites: vec![format!("http://{}", site.address).parse().unwrap()],
+    };
+    let (tell, mut runs) = tokio::sync::watch::channel(false);
+    let mut guard = tokio::spawn(guard.keep(move |may, _| _ = tell.send(may)));
+    until("etcd to know of the guard", PATIENCE, || {
+        etcd.ctl(0, &["get", &key("guard/server")]).1.contains("16")
+    });
+    assert!(!*runs.borrow());
+    assert!(etcd.ctl(0, &["del", &key("barred")]).0);
+    runs.wait_for(|runs| *runs).await.unwrap();
+    etcd.kill(0);
+    let ended = tokio::time::timeout(lease - stops_within + Duration::from_secs(1), &mut guard).await;
+    assert!(ended.is_err(), "{ended:?}");
 }
 
 fn configure(daemon: &Daemon, net: &Net, etcd: &Etcd, cluster: &str, [eu, us]: [HostPort; 2]) {

@@ -224,14 +224,25 @@ async fn guarded(task: &Task, missing: &[Missing]) -> Vec<Passage> {
     guarded
 }
 
+/// Before anything is taken from the old writer: makes sure that no guard would stop the new one.
+pub(super) async fn may_write(task: &Task) -> Step<()> {
+    task.guards.open(&task.op.cluster, &task.op.region, before_promotion(task)).await
+}
+
 /// Right before the promotion: has guards stop the old writer, and checks that no standby has connected to it again.
 pub(super) async fn still_holds(task: &Task, scene: &mut impl Situation, risk: &Risk) -> Step<()> {
-    let (cluster, until) = (&task.op.cluster, before_promotion(task));
+    let (cluster, by) = (&task.op.cluster, task.call.idempotency_key());
     for passage in &risk.guarded {
         let _ = task.barred.set(passage.region.clone());
-        task.guards.close(cluster, passage, &task.call.idempotency_key(), until).await?;
+        task.guards.close(cluster, passage, &by, before_promotion(task)).await?;
     }
-    task.guards.open(cluster, &task.op.region, until).await?;
+    // A guard that was stopped in good order is not known to etcd, and comes back together with its server.
+    for Missing { spec, .. } in risk.suspects.iter().filter(|_| risk.guarded.is_empty()) {
+        if task.guards.bar(cluster, &spec.region, &by).await? {
+            let _ = task.barred.set(spec.region.clone());
+        }
+    }
+    may_write(task).await?;
     if risk.approved || risk.suspects.is_empty() || !risk.guarded.is_empty() {
         return Ok(());
     }

@@ -65,6 +65,7 @@ async fn take(task: &Arc<Task>, progress: &mut Progress, scene: &mut Scene) -> S
     }
     scene.may_be_promoted(task).await?;
     let risk = risk::weigh(task, scene).await?;
+    risk::may_write(task).await?;
 
     // Before anything is taken from the old writer: make sure that the target can catch up.
     let current = scene.current();

@@ -17,6 +17,8 @@ use crate::io::{Clock, Net};
 
 /// How often to look at the server's role, and to tell systemd that this process runs.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often the sites are asked while the lease is not renewed. They take some seconds to notice that etcd is lost.
+const ASK_EVERY: Duration = Duration::from_millis(500);
 /// Time limit for asking etcd or the sites once.
 const ASK_MAX: Duration = Duration::from_secs(3);
 
@@ -54,6 +56,13 @@ struct Held {
     trouble: Option<String>,
 }
 
+impl Held {
+    /// The same, with a writer that may run at least until then.
+    fn extended(&self, until: Duration) -> Self {
+        Self { until: self.until.max(Some(until)), latest: self.latest.max(until), ..self.clone() }
+    }
+}
+
 /// What to do about the server.
 #[derive(PartialEq, Eq, Debug)]
 enum Verdict {
@@ -73,7 +82,10 @@ impl Guard {
         let (report, held) = watch::channel(Held::default());
         let role = self.server.clone().watch().await;
         let (guard, its_role) = (self.clone(), role.clone());
-        let renewing = tokio::spawn(async move { guard.renew(&report, &its_role).await });
+        let renewing =
+            tokio::spawn(
+                async move { tokio::join!(guard.renew(&report, &its_role), guard.ask_sites(&report)) },
+            );
         let mut end = signal(SignalKind::terminate()).map_err(|why| why.to_string())?;
         let mut runs = false;
         loop {
@@ -107,41 +119,44 @@ impl Guard {
         Ok(())
     }
 
+    /// Time between two renewals.
+    fn beat(&self) -> Duration {
+        self.lease / 4
+    }
+
     /// Renews the lease for ever. Each result is reported.
     async fn renew(&self, report: &watch::Sender<Held>, role: &watch::Receiver<Role>) {
-        let beat = self.lease / 4;
         let mut lease = None;
         loop {
             let sent = now();
-            let latest = report.borrow().latest;
-            let writes = role.borrow().writes(latest);
+            let writes = role.borrow().writes(report.borrow().latest);
             let renewed = tokio::time::timeout(ASK_MAX, self.renew_once(&mut lease, writes)).await;
             let renewed = renewed.unwrap_or_else(|_| Err("etcd does not answer in time".to_owned()));
-            match renewed {
-                Ok(barred) => {
-                    let until = barred.is_none().then_some(sent + self.lease);
-                    report.send_replace(Held {
-                        until,
-                        latest: until.unwrap_or(latest),
-                        barred,
-                        trouble: None,
-                    });
-                }
-                Err(why) => {
-                    // Only what is allowed already may go on.
-                    let allowed = report.borrow().until.is_some_and(|until| sent < until);
-                    let sent = now();
-                    let goes_on = allowed && self.nobody_promotes().await;
-                    report.send_modify(|held| {
-                        held.trouble = Some(why);
-                        if goes_on {
-                            held.latest = sent + self.lease;
-                            held.until = Some(held.latest);
-                        }
-                    });
-                }
+            report.send_modify(|held| match renewed {
+                Ok(None) => *held = Held { trouble: None, barred: None, ..held.extended(sent + self.lease) },
+                Ok(barred) => *held = Held { until: None, latest: held.latest, barred, trouble: None },
+                Err(why) => held.trouble = Some(why),
+            });
+            tokio::time::sleep(self.beat().saturating_sub(now() - sent)).await;
+        }
+    }
+
+    /// While a renewal is overdue, lets a writer go on if no site promotes anybody. It never waits for etcd, which may
+    /// hang for as long as the writer has left.
+    async fn ask_sites(&self, report: &watch::Sender<Held>) {
+        loop {
+            tokio::time::sleep(ASK_EVERY).await;
+            let sent = now();
+            // Only what is allowed already may go on.
+            let is_due =
+                |until: Duration| sent < until && until + self.beat() + ASK_EVERY < sent + self.lease;
+            if report.borrow().until.is_some_and(is_due) && self.nobody_promotes().await {
+                report.send_modify(|held| {
+                    if held.until.is_some() {
+                        *held = held.extended(sent + self.lease);
+                    }
+                });
             }
-            tokio::time::sleep(beat.saturating_sub(now() - sent)).await;
         }
     }
 
@@ -153,7 +168,12 @@ impl Guard {
         let (guard, key) = (format!("{below}guard/{}", self.name), format!("{below}lease/{}", self.name));
         let stored = Stored::read(&client.all(beginning_with(&below)).await?, &below);
         let is_own = |id: i64| stored.leases.get(&self.name).is_some_and(|lease| *lease == id.to_string());
+        let record = serde_json::json!(Record { lease: self.lease.as_secs() }).to_string();
         if stored.barred.is_some() {
+            // A promotion of this server has to wait until this guard knows that it is allowed.
+            if !stored.guards.contains_key(&self.name) {
+                client.transact(all([put(guard, record, 0)])).await?;
+            }
             // A standby needs none. That of an earlier process stays: its server may still be stopping.
             if lease.is_some_and(is_own) && !writes {
                 client.transact(all([delete(Range { key: key.into(), end: Vec::new() })])).await?;
@@ -175,7 +195,6 @@ impl Guard {
         if is_own(id) && stored.guards.contains_key(&self.name) {
             return Ok(None);
         }
-        let record = serde_json::json!(Record { lease: self.lease.as_secs() }).to_string();
         let done = client.transact(all([
             put(guard, record, 0),
             put(key, id.to_string(), id),

@@ -74,10 +74,7 @@ impl Guards {
                 Retry::Backoff,
             )
         };
-        let below = below(&shared.store.prefix, cluster, region);
-        let client = Client::connect(&shared.store).await.map_err(lost)?;
-        client.transact(all([put(format!("{below}{BARRED}"), by.to_owned(), 0)])).await.map_err(lost)?;
-        tracing::info!(region, cluster, "no server there may be the writer any more");
+        shared.bar(cluster, region, by).await.map_err(lost)?;
         let mut lease = Duration::ZERO;
         loop {
             let stored = shared.read(cluster, region).await.map_err(lost)?;
@@ -105,6 +102,18 @@ impl Guards {
             return Err(not_applied(why, Retry::Backoff));
         }
         Ok(())
+    }
+
+    /// Forbids a region to have the writer if the cluster has guards anywhere, without waiting. Returns whether it has.
+    pub(in crate::agent) async fn bar(&self, cluster: &str, region: &str, by: &str) -> Step<bool> {
+        let lost =
+            |why: String| not_applied(format!("cannot tell the guards in {region}: {why}"), Retry::Backoff);
+        match &self.0 {
+            Some(shared) if self.exist(cluster).await.map_err(lost)? => {
+                shared.bar(cluster, region, by).await.map(|()| true).map_err(lost)
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Allows a region to have the writer, which it is about to get.
@@ -158,6 +167,13 @@ impl Shared {
         let joined = Duration::from_millis(self.joined.load(Ordering::Acquire));
         let (margin, connected) = (lease / CLOCK_RATE + MARGIN, Clock.mono().0.saturating_sub(joined));
         (!joined.is_zero()).then(|| margin.max((lease + margin).saturating_sub(connected)))
+    }
+
+    async fn bar(&self, cluster: &str, region: &str, by: &str) -> Result<(), String> {
+        let key = format!("{}{BARRED}", below(&self.store.prefix, cluster, region));
+        Client::connect(&self.store).await?.transact(all([put(key, by.to_owned(), 0)])).await?;
+        tracing::info!(region, cluster, "no server there may be the writer any more");
+        Ok(())
     }
 
     async fn read(&self, cluster: &str, region: &str) -> Result<Stored, String> {

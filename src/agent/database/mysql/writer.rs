@@ -60,6 +60,7 @@ async fn take(task: &Arc<Task>, progress: &mut Progress, scene: &mut Scene) -> S
         node.may_act(task).await?;
     }
     let risk = weigh(task, scene).await?;
+    risk::may_write(task).await?;
 
     // Before anything is taken from the old writer: make sure that the target can catch up.
     let current = scene.current();
