@@ -71,6 +71,10 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     kubernetes.workload("StatefulSet", "cart", 1);
     kubernetes.workload("Deployment", "jobs", 1);
     kubernetes.autoscaler("Deployment", "web", 1, 6);
+    kubernetes.workload("Deployment", "off", 0);
+    for idle in ["gone", "off"] {
+        kubernetes.autoscaler("Deployment", idle, 1, 2);
+    }
     let admin = kubernetes.admin();
 
     // Nothing runs the pods yet: what is missing is said, and the next attempt goes on waiting.
@@ -105,7 +109,11 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     // A call that comes late takes nothing away.
     is_applied(&perform(op(&admin, 10, &named), Act::Apply, 30), "(as before)");
     assert_eq!((kubernetes.pods("deployments/web"), kubernetes.pods("statefulsets/cart")), (8, 3));
-    assert_eq!(kubernetes.pods("deployments/jobs"), 1, "nobody has asked for more");
+    assert_eq!(
+        ["deployments/jobs", "deployments/off"].map(|name| kubernetes.pods(name)),
+        [1, 0],
+        "nobody has asked for more"
+    );
 
     for (found, words) in [
         (ready(&op(&kubernetes.kubeconfig("guest"), 100, &[])), "forbidden"),
@@ -302,14 +310,15 @@ fn external_dns_keeps_a_zone_like_the_cluster() {
     assert_eq!(daemon.addresses("old.a.test"), ["192.0.2.1"], "what it has not stays");
 }
 
-/// An autoscaler and a deployment that somebody else changes at the same time.
+/// An autoscaler and a deployment that somebody else changes at the same time, beside autoscalers with nothing to scale,
+/// behind an API that fails once while the pods start.
 #[test]
 fn a_change_in_between_is_not_undone() {
     let state = Arc::new(Mutex::new((json!({"minReplicas": 2, "maxReplicas": 4}), 2u64, 0u64)));
     let answer = {
-        let state = Arc::clone(&state);
+        let (state, has_failed) = (Arc::clone(&state), Arc::new(AtomicBool::new(false)));
         move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
-            let state = Arc::clone(&state);
+            let (state, has_failed) = (Arc::clone(&state), Arc::clone(&has_failed));
             async move {
                 assert_eq!(headers["authorization"], "Bearer secret");
                 let mut state = state.lock().unwrap();
@@ -335,10 +344,16 @@ fn a_change_in_between_is_not_undone() {
                 let metadata =
                     json!({"name": "web", "generation": 1, "resourceVersion": version.to_string()});
                 let object = match path.rsplit('/').next().unwrap() {
-                    "horizontalpodautoscalers" => json!({"items": [{"metadata": metadata, "spec": {
-                        "scaleTargetRef": {"kind": "Deployment", "name": "web"}, "maxReplicas": 4}}]}),
+                    "horizontalpodautoscalers" => json!({"items": (["gone", "off", "web"].map(|name| json!({
+                        "metadata": {"name": name},
+                        "spec": {"scaleTargetRef": {"kind": "Deployment", "name": name}, "maxReplicas": 4}})))}),
+                    "gone" => return (StatusCode::NOT_FOUND, json!({"message": "not found"}).to_string()),
+                    "off" => json!({"spec": {"replicas": 0}}),
                     "scale" => json!({"metadata": metadata, "spec": {"replicas": pods}}),
                     _ if path.contains("autoscalers") => json!({"metadata": metadata, "spec": scaler}),
+                    _ if *version > 0 && !has_failed.swap(true, Ordering::Relaxed) => {
+                        return (StatusCode::SERVICE_UNAVAILABLE, String::new());
+                    }
                     _ => json!({"metadata": metadata,
                         "status": {"observedGeneration": 1, "availableReplicas": pods}}),
                 };
@@ -362,7 +377,10 @@ fn a_change_in_between_is_not_undone() {
         server.address
     );
     std::fs::write(&config, &text).unwrap();
-    is_applied(&perform(op(&config, 100, &[]), Act::Apply, 20), "deployment/web has 4 pods");
+    is_applied(
+        &perform(op(&config, 100, &[]), Act::Apply, 20),
+        "web has 5 pods, deployment/gone does not exist, deployment/off is switched off",
+    );
     let (scaler, pods, _) = state.lock().unwrap().clone();
     assert_eq!((scaler, pods), (json!({"minReplicas": 4, "maxReplicas": 4}), 5), "five pods stay five");
 

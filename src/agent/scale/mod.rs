@@ -30,28 +30,35 @@ pub(super) async fn perform(
     wanted: &Workloads,
     deadline: Deadline,
 ) -> Outcome {
+    let mut done = Vec::new();
     let performed = async {
         let cluster = Cluster::open(net, wanted, deadline).await?;
-        let goals = cluster.goals(wanted, op.percent).await?;
-        let mut done = Vec::new();
+        let (goals, passed_over) = cluster.goals(wanted, op.percent).await?;
         if call.act == Act::Apply {
             for goal in &goals {
                 done.extend(cluster.scale(goal, false).await?);
             }
         }
-        cluster.wait(&goals).await?;
-        let size = goals.iter().map(|goal| format!("{} has {} pods", goal.name, goal.pods));
-        let size = size.collect::<Vec<_>>().join(", ");
-        let done = if done.is_empty() { "as before".to_owned() } else { done.join(", ") };
-        Ok(applied(format!("{} is at {} % of its capacity: {size} ({done})", op.region, op.percent)))
+        Ok((cluster.wait(&goals).await?, passed_over))
     };
-    performed.await.unwrap_or_else(|outcome: Outcome| outcome)
+    match performed.await {
+        Ok((sizes, passed_over)) => {
+            let done = if done.is_empty() { "as before".to_owned() } else { done.join(", ") };
+            let sizes = [sizes, passed_over].concat().join(", ");
+            applied(format!("{} is at {} % of its capacity: {sizes} ({done})", op.region, op.percent))
+        }
+        // The next attempt finds the new numbers, so only this one can tell the old ones.
+        Err(Outcome::NotApplied { reason, retry }) if !done.is_empty() => {
+            not_applied(format!("{reason}; changed so far: {}", done.join(", ")), retry)
+        }
+        Err(outcome) => outcome,
+    }
 }
 
 /// Whether the workloads could be scaled now: the API tries each change and leaves everything as it is.
 pub(super) async fn ready(net: &Net, op: &CapacityOp, wanted: &Workloads, deadline: Deadline) -> Step<()> {
     let cluster = Cluster::open(net, wanted, deadline).await?;
-    for goal in cluster.goals(wanted, op.percent).await? {
+    for goal in cluster.goals(wanted, op.percent).await?.0 {
         cluster.scale(&goal, true).await?;
     }
     Ok(())
@@ -77,11 +84,35 @@ impl<'n> Cluster<'n> {
         Ok(Self { net, api, namespace, deadline })
     }
 
-    async fn goals(&self, wanted: &Workloads, percent: u32) -> Step<Vec<Goal>> {
+    /// The workloads to scale, and words about those that have an autoscaler and are passed over.
+    async fn goals(&self, wanted: &Workloads, percent: u32) -> Step<(Vec<Goal>, Vec<String>)> {
         let path = format!("/apis/autoscaling/v2/namespaces/{}/horizontalpodautoscalers", self.namespace);
         let list = self.get(&path, "the autoscalers").await?;
-        let found = goals(wanted, percent, &list["items"]);
-        found.map_err(|why| not_applied(format!("namespace {}: {why}", self.namespace), Retry::Never))
+        let never = |why: String| not_applied(format!("namespace {}: {why}", self.namespace), Retry::Never);
+        let found = goals(wanted, percent, &list["items"]).map_err(never)?;
+        if !wanted.replicas.is_empty() {
+            return Ok((found, Vec::new()));
+        }
+        let (mut goals, mut passed_over) = (Vec::new(), Vec::new());
+        for goal in found {
+            match self.api.get(self.net, &self.path(&goal.name), self.deadline).await {
+                // Its autoscaler leaves it alone, too.
+                Ok(workload) if workload["spec"]["replicas"] == 0 => {
+                    passed_over.push(format!("{} is switched off", goal.name));
+                }
+                Ok(_) => goals.push(goal),
+                Err(trouble) if trouble.is(StatusCode::NOT_FOUND) => {
+                    passed_over.push(format!("{} does not exist", goal.name));
+                }
+                Err(trouble) => return Err(self.outcome(&goal.name, &trouble)),
+            }
+        }
+        match goals.is_empty() {
+            true => {
+                Err(never(format!("{}: name what is to be scaled under `replicas`", passed_over.join(", "))))
+            }
+            false => Ok((goals, passed_over)),
+        }
     }
 
     async fn get(&self, path: &str, what: &str) -> Step<Value> {
@@ -163,25 +194,36 @@ impl<'n> Cluster<'n> {
         }
     }
 
-    /// Waits until all workloads have their pods.
-    async fn wait(&self, goals: &[Goal]) -> Step<()> {
+    /// Waits until all workloads have their pods, and says how many each has.
+    async fn wait(&self, goals: &[Goal]) -> Step<Vec<String>> {
+        let mut sizes = Vec::new();
         let mut missing: Vec<(&Goal, u64)> = goals.iter().map(|goal| (goal, 0)).collect();
         loop {
+            let is_last = self.deadline.left() <= REASONS_TIME + LOOK_EVERY;
             let mut still = Vec::new();
-            for (goal, _) in missing {
-                let workload = self.get(&self.path(&goal.name), &goal.name).await?;
+            for (goal, known) in missing {
+                let workload = match self.get(&self.path(&goal.name), &goal.name).await {
+                    Ok(workload) => workload,
+                    // Pods go on starting while the API is away.
+                    Err(Outcome::NotApplied { retry: Retry::Backoff, .. }) if !is_last => {
+                        still.push((goal, known));
+                        continue;
+                    }
+                    Err(outcome) => return Err(outcome),
+                };
                 let seen = workload["status"]["observedGeneration"].as_u64()
                     >= workload["metadata"]["generation"].as_u64();
                 let available = workload["status"]["availableReplicas"].as_u64().unwrap_or(0);
-                if !seen || available < u64::from(goal.pods) {
-                    still.push((goal, available));
+                match seen && available >= u64::from(goal.pods) {
+                    true => sizes.push(format!("{} has {available} pods", goal.name)),
+                    false => still.push((goal, available)),
                 }
             }
             missing = still;
             if missing.is_empty() {
-                return Ok(());
+                return Ok(sizes);
             }
-            if self.deadline.left() <= REASONS_TIME + LOOK_EVERY {
+            if is_last {
                 return Err(self.shortage(&missing).await);
             }
             let _ = self.deadline.sleep(LOOK_EVERY).await;
