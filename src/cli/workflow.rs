@@ -347,19 +347,25 @@ fn steer(common: &Common, steered: Steered, word: Word) -> Done {
 
 fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> Done {
     let Steered { execution, stage, why } = steered;
-    let Some(execution) = execution else {
-        let of = Subject::Execution(the_only_one(common, word)?);
-        return order::give(common, why, What::Steer { of, word, even_if });
-    };
-    let of = match (execution.parse::<u64>(), stage) {
-        (Ok(number), None) => Subject::Obligation(ObligationId(number)),
-        (_, stage) => {
+    let of = match (execution.as_ref().map(|execution| (execution, execution.parse::<u64>())), stage) {
+        (None, _) => Subject::Execution(the_only_one(common, word)?),
+        (Some((_, Ok(number))), None) => Subject::Obligation(ObligationId(number)),
+        (Some((execution, _)), stage) => {
             // The id may be abbreviated; the daemon returns the full one.
             let view: ExecutionView = client::get(common, &format!("/v1/executions/{execution}"), &[])?;
             subject(view.id, stage)
         }
     };
-    order::give(common, why, What::Steer { of, word, even_if })
+    order::give(common, why, What::Steer { of: of.clone(), word, even_if })?;
+    if let (Subject::Execution(id), Word::Cancel) = (of, word)
+        && let Ok(view) = client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[])
+        && !view.decisions.is_empty()
+    {
+        let waits =
+            format!("{id} is not over, and {} cannot start again until this is decided:", view.workflow);
+        complain(&pasted(common, &format!("{waits}\n{}", decisions(&view))));
+    }
+    Ok(())
 }
 
 /// The execution to steer if the command names none: the only one for which `word` makes sense.

@@ -15,9 +15,10 @@ use serde_json::Value;
 
 use super::Daemon;
 use crate::base::{Mono, Now, Token, stable_hash};
+use crate::config::Channel;
 use crate::workflow::{
-    Act, Call, Collector, Decision, ExecutionId, ExecutionView, Jitter, NotifyOp, Op, Outcome, Receiver,
-    RetryPolicy, State, spans,
+    Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Jitter, NotifyOp, Op, Outcome,
+    Receiver, RetryPolicy, State, spans,
 };
 
 /// Prefix of the state keys that hold which messages were sent; the execution follows.
@@ -53,8 +54,8 @@ pub(super) struct Notices {
     told: BTreeMap<String, SentNotice>,
     pending: BTreeMap<Which, Pending>,
     /// Messages about something that is no execution, such as a trigger that waits. The key is what they are about,
-    /// and its state.
-    said: BTreeMap<(String, String), String>,
+    /// and its state; beside the text stands whether nobody has to do anything about it any more.
+    said: BTreeMap<(String, String), (String, bool)>,
     /// Executions or messages have changed since it was last worked out what must be sent.
     pub(super) stale: bool,
 }
@@ -81,9 +82,9 @@ impl Notices {
 
     /// Sends every channel a message about something that is no execution, once. It replaces an older message about
     /// the same thing that was not accepted yet.
-    pub(super) fn tell(&mut self, about: &str, state: &str, message: &str) {
+    pub(super) fn tell(&mut self, about: &str, state: &str, message: &str, settled: bool) {
         self.said.retain(|(of, _), _| of != about);
-        self.said.insert((about.to_owned(), state.to_owned()), message.to_owned());
+        self.said.insert((about.to_owned(), state.to_owned()), (message.to_owned(), settled));
         self.stale = true;
     }
 
@@ -114,22 +115,35 @@ impl Notices {
 }
 
 impl Daemon {
-    /// Has the end of executions reported to the channels, if they failed or if a question about them was sent; and to
-    /// the collector of traces.
+    /// Has the end of executions reported to the channels, if they failed, have moved something for a flip, or if a
+    /// question about them was sent; and to the collector of traces.
     pub(super) fn note_ends(&mut self, ended: &[ExecutionView]) {
         self.notices.stale = true;
         let config = &self.setup.config;
         let channels: BTreeSet<String> = config.channels.keys().cloned().collect();
+        let others =
+            config.channels.iter().filter(|(_, channel)| !matches!(channel, Channel::Pagerduty { .. }));
+        let without_incidents: BTreeSet<String> = others.map(|(name, _)| name.clone()).collect();
         let (traced, anybody) = (config.traces.is_some(), config.traces.is_some() || !channels.is_empty());
         for view in ended.iter().filter(|_| anybody) {
             let id = &view.id.0;
             let asked =
                 self.notices.pending.iter().any(|((execution, ..), it)| execution == id && it.under_way);
-            let concerns_people = view.state == State::Failed || asked || self.notices.told.contains_key(id);
-            if concerns_people || traced {
+            // A workflow that notifies has chosen its messages. Only the incidents that it has opened must be resolved.
+            let notified = view.stages.iter().any(|stage| stage.agent == "notify" && stage.attempts > 0);
+            let moved = view.moves.iter().any(|moved| moved.done.is_some());
+            let concerns_people = view.state == State::Failed
+                || (moved && !notified && matches!(view.cause, Cause::Flip { .. }))
+                || asked
+                || self.notices.told.contains_key(id);
+            let resolves = notified && without_incidents != channels;
+            if concerns_people || resolves || traced {
                 let told = self.notices.told.entry(id.clone()).or_default();
                 if !concerns_people {
-                    told.insert(OVER.to_owned(), channels.clone());
+                    told.insert(
+                        OVER.to_owned(),
+                        if resolves { &without_incidents } else { &channels }.clone(),
+                    );
                 }
                 let told = told.clone();
                 self.remember(&format!("{KEY}{id}"), Some(&told));
@@ -235,9 +249,7 @@ impl Daemon {
             wanted.extend(view.decisions.iter().map(ask));
         }
         let said = &self.notices.said;
-        wanted.extend(
-            said.iter().map(|((of, state), text)| (of.clone(), state.clone(), (text.clone(), false))),
-        );
+        wanted.extend(said.iter().map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
         let is_said = |about: &String| said.keys().any(|(of, _)| of == about);
         let told: Vec<String> = self.notices.told.keys().filter(|about| !is_said(about)).cloned().collect();
         let disarmed = self.disarmed();

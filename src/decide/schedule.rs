@@ -64,6 +64,7 @@ impl Daemon {
                 &format!("{workflow}-schedule"),
                 "refused",
                 &format!("{workflow} {what}: {why}"),
+                false,
             );
         }
     }

@@ -281,7 +281,7 @@ impl Daemon {
             true => format!("{workflow} waits for nobody any more: {words}"),
             false => format!("{workflow} does not start by itself: {words}"),
         };
-        self.notices.tell(&about, &state, &message);
+        self.notices.tell(&about, &state, &message, is_over);
         let watch = &mut self.watches[position];
         (watch.told, watch.blocked) = (Some(about).filter(|_| !is_over), None);
     }

@@ -20,3 +20,5 @@ expect: |
   1m31s30ms  answers  table 4: ledger-api = us-east for 5s (dialled by move-14-xth3/dial: a workflow's stage)
   1m31s35ms  answers  table 5: ledger-api = us-east for 10s (dialled by move-14-xth3/dial: a workflow's stage)
   1m31s40ms  over     move succeeded_with_exceptions
+  1m31s40ms  tell     on-call: move-14-xth3 (from eu-west to us-east) is over, succeeded with exceptions: `stop-jobs` failed, and may still take effect
+  1m31s40ms  tell     pager: move-14-xth3 (from eu-west to us-east) is over, succeeded with exceptions: `stop-jobs` failed, and may still take effect

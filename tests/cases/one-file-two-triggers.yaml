@@ -20,6 +20,7 @@ expect: |
   1m16s20ms  answers  table 4: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s25ms  answers  table 5: shop = ams for 10s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s30ms  over     failover succeeded
+  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) is over, succeeded
   1m20s      world    shop-db is xw
   1m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   2m         world    fra/reach/tcp finds pass
@@ -40,5 +41,6 @@ expect: |
   1h10m16s20ms duty     fra held -> active
   1h10m16s25ms answers  table 9: shop = fra for 10s (dialled by failover-39-a325/dial: a workflow's stage)
   1h10m16s30ms over     failover succeeded
+  1h10m16s30ms tell     on-call: failover-39-a325 (from ams to fra) is over, succeeded
   1h10m20s   flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
   1h11m      world    shop-db is wx

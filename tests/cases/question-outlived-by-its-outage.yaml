@@ -50,3 +50,5 @@ expect: |
   30m17s30ms answers  table 8: ledger-api = us-east for 5s (dialled by move-35-a325/dial: a workflow's stage)
   30m17s35ms answers  table 9: ledger-api = us-east for 10s (dialled by move-35-a325/dial: a workflow's stage)
   30m17s40ms over     move succeeded
+  30m17s40ms tell     on-call: move-35-a325 (from eu-west to us-east) is over, succeeded
+  30m17s40ms tell     pager: move-35-a325 (from eu-west to us-east) is over, succeeded

@@ -35,6 +35,7 @@ expect: |
   10m16s20ms answers  table 7: shop = ams for 5s (dialled by failover-30-xth3/dial: a workflow's stage)
   10m16s25ms answers  table 8: shop = ams for 10s (dialled by failover-30-xth3/dial: a workflow's stage)
   10m16s30ms over     failover succeeded
+  10m16s30ms tell     on-call: failover-30-xth3 (from fra to ams) is over, succeeded
   10m17s     world    shop-db is xw
   10m20s     flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   11m        world    fra/reach/tcp finds pass
@@ -51,3 +52,4 @@ expect: |
   1h10m18s20ms duty     fra held -> active
   1h10m18s25ms answers  table 11: shop = fra for 10s (dialled by failover-50-a325/dial: a workflow's stage)
   1h10m18s30ms over     failover succeeded
+  1h10m18s30ms tell     on-call: failover-50-a325 (from ams to fra) is over, succeeded

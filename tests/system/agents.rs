@@ -389,7 +389,17 @@ async fn a_mail_server_takes_the_message() {
     let (port, log) = (ports::free(), scratch.path().join("log"));
     let mut command = std::process::Command::new("/usr/bin/python3");
     command.args(["-u", "-m", "aiosmtpd", "-n", "-l", &format!("127.0.0.1:{port}")]);
-    command.args(["-c", "aiosmtpd.handlers.Debugging", "stdout"]);
+    command.args(["-c", "picky.Handler", "stdout"]).current_dir(scratch.path());
+    let handler = "\
+from aiosmtpd.handlers import Debugging
+class Handler(Debugging):
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        if address.startswith('left@'):
+            return '550 no such user'
+        envelope.rcpt_tos.append(address)
+        return '250 OK'
+";
+    std::fs::write(scratch.path().join("picky.py"), handler).unwrap();
     let server = common::Program::start(&mut command, "mail", &log);
     until("the mail server", Duration::from_secs(20), || {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
@@ -400,7 +410,7 @@ async fn a_mail_server_takes_the_message() {
             tls,
             login: None,
             from: "pointsman@example.com".to_owned(),
-            to: vec![to.to_owned()],
+            to: to.split(' ').map(str::to_owned).collect(),
         };
         let message = "eu ist weg: größer\nwhat to do".to_owned();
         Op::Notify(NotifyOp {
@@ -417,6 +427,9 @@ async fn a_mail_server_takes_the_message() {
     let ids: std::collections::BTreeSet<_> =
         text.lines().filter(|line| line.starts_with("Message-ID")).collect();
     assert!(ids.len() == 1 && text.matches("To: on-call@example.com").count() == 2, "{text}");
+    let both = op(MailTls::Never, "left@example.com on-call@example.com");
+    is_applied(&apply(both).await, "took the mail, but not for left@example.com");
+    is_not_applied(&apply(op(MailTls::Never, "left@example.com")).await, Retry::Never, "no such user");
     // A server without TLS gets no message from whoever wants it.
     is_not_applied(&apply(op(MailTls::Starttls, "on-call@example.com")).await, Retry::Backoff, "STARTTLS");
     is_not_applied(&apply(op(MailTls::Never, "nobody")).await, Retry::Never, "is no mail address");

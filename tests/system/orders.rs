@@ -34,6 +34,7 @@ impl World {
             format!("{{layers: {{service: [{{http: {{url: \"{url}\"}}}}], quorum: [{quorum}]}}}}")
         };
         world.daemon.write("failover.yaml", workflow);
+        world.daemon.write("key", "hunter2");
         world.daemon.write(
             "pointsman.yaml",
             &complete(&format!(
@@ -51,11 +52,13 @@ services:
     answers: {{fra: {{a: [192.0.2.10]}}, ams: {{a: [198.51.100.10]}}}}
     ttl: {{min: 1s, max: 5s}}
 workflows: [{{file: failover.yaml{trigger}}}]
-channels: {{on-call: {{webhook: {{url: \"{}\"}}}}}}
+channels:
+  on-call: {{webhook: {{url: \"{told}\"}}}}
+  pager: {{pagerduty: {{key: {{file: key}}, url: \"{told}\"}}}}
 ",
                 region(&world.fra),
                 region(&world.ams),
-                world.fra.url("/told"),
+                told = world.fra.url("/told"),
             )),
         );
         world
@@ -129,7 +132,9 @@ stages:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_is_sent_to_a_region_that_is_not_fit() {
-    let mut world = World::new("orders-unfit", "", "", DIAL, "").await;
+    let tell = "tell: {agent: notify, spec: {channel: pager, message: moving}}";
+    let mut world =
+        World::new("orders-unfit", "", "", &DIAL.replace("{dial:", &format!("{{{tell}, dial:")), "").await;
     world.start();
     world.ams.set_healthy(false);
     world.wait_for("ams", "unreachable");
@@ -145,6 +150,9 @@ async fn nobody_is_sent_to_a_region_that_is_not_fit() {
     assert!(said.succeeded(), "{said}");
     assert_eq!(world.wait_for_the_end().state, State::Succeeded);
     assert_eq!(daemon.addresses(SHOP), ["198.51.100.10"]);
+    // The incident that the workflow has opened ends with it.
+    let actions = || Vec::from_iter(world.fra.told().iter().map(|told| told["event_action"].clone()));
+    until("the incident to be resolved", PATIENCE, || actions() == ["trigger", "resolve"]);
     // The execution and the journal show what was overridden.
     let noted = format!("it's time (--even-if-unfit: {why}");
     let said = daemon.cli(&["workflow", "show", "failover"]);
@@ -196,13 +204,17 @@ async fn a_person_is_asked_before_anything_moves_back() {
     world.start();
     world.fra.set_healthy(false);
     until("the shop to be in ams", PATIENCE, || world.daemon.addresses(SHOP) == ["198.51.100.10"]);
+    let texts = |shop: &Shop| {
+        Vec::from_iter(shop.told().iter().filter_map(|told| Some(told["text"].as_str()?.to_owned())))
+    };
+    until("people to hear of it", PATIENCE, || texts(&world.fra).concat().contains("is over, succeeded"));
     world.fra.set_healthy(true);
     world.wait_for("fra", "healthy");
     world.daemon.kill();
     world.start();
     world.ams.set_healthy(false);
     // The command in the notification can be pasted.
-    let asked = || world.fra.told().into_iter().find_map(|told| Some(told["text"].as_str()?.to_owned()));
+    let asked = || texts(&world.fra).into_iter().find(|text| !text.contains("is over"));
     until("people to be asked", PATIENCE, || asked().is_some());
     let asked = asked().unwrap();
     assert!(
@@ -222,11 +234,11 @@ async fn a_person_is_asked_before_anything_moves_back() {
     assert!(said.succeeded(), "{said}");
     until("the shop to be in fra", PATIENCE, || world.daemon.addresses(SHOP) == ["192.0.2.10"]);
     until("people to hear that it is over", PATIENCE, || {
-        world
-            .fra
-            .told()
-            .iter()
-            .any(|told| told["text"].as_str().unwrap().contains("waits for nobody any more"))
+        let resolves = |told: &serde_json::Value| {
+            told["event_action"] == "resolve" && told.to_string().contains("waits for nobody any more")
+        };
+        texts(&world.fra).concat().contains("waits for nobody any more")
+            && world.fra.told().iter().any(resolves)
     });
 }
 

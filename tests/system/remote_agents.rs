@@ -200,6 +200,11 @@ fn a_program_that_fails_runs_once_and_an_operator_is_asked() {
         let asked = daemon.executions().remove(0).decisions.remove(0).what;
         assert!(asked.starts_with("unresolved") && asked.ends_with(" 3"), "{asked}");
         assert_eq!(std::fs::read_to_string(done).unwrap(), "ran\n");
+        let said = daemon.cli(&["workflow", "cancel", "--reason", "enough"]);
+        assert!(
+            said.succeeded() && said.err.contains("is not over") && said.err.contains("resolve"),
+            "{said}"
+        );
     }
 }
 

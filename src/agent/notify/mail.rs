@@ -1,5 +1,6 @@
 //! Sends a message as a mail, through the operator's mail server.
 
+use lettre::address::Envelope;
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
@@ -33,13 +34,30 @@ pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline:
     if let Some((user, password)) = &mail.login {
         server = server.credentials(Credentials::new(user.clone(), text(password, deadline).await?));
     }
-    let sent = deadline.bound(server.build().send(message)).await;
+    let (server, text) = (server.build(), message.formatted());
     let words = |why: &dyn std::fmt::Display| format!("{} for `{}`: {why}", mail.server, op.channel);
-    match sent {
-        Ok(Ok(_)) => Ok(applied(format!("`{}` was told ({} took the mail)", op.channel, mail.server))),
-        Ok(Err(why)) if why.is_permanent() => Err(never(words(&why))),
-        Ok(Err(why)) => Err(not_applied(words(&why), Retry::Backoff)),
-        Err(_) => Err(unknown(words(&"no answer in time"))),
+    // An envelope for each: one address that is refused would stop the mail for all.
+    let (mut taken, mut refused, mut again) = (false, Vec::new(), false);
+    for to in message.envelope().to() {
+        let envelope = Envelope::new(message.envelope().from().cloned(), vec![to.clone()]);
+        let envelope = envelope.map_err(|why| never(words(&why)))?;
+        match deadline.bound(server.send_raw(&envelope, &text)).await {
+            Ok(Ok(_)) => taken = true,
+            Ok(Err(why)) => {
+                again |= !why.is_permanent();
+                refused.push(format!("{to}: {why}"));
+            }
+            Err(_) => return Err(unknown(words(&"no answer in time"))),
+        }
+    }
+    let refused = refused.join("; ");
+    match (taken, again) {
+        (_, true) => Err(not_applied(words(&refused), Retry::Backoff)),
+        (false, false) => Err(never(words(&refused))),
+        (true, false) => {
+            let but = if refused.is_empty() { refused } else { format!(", but not for {refused}") };
+            Ok(applied(format!("`{}` was told ({} took the mail{but})", op.channel, mail.server)))
+        }
     }
 }
 
