@@ -196,7 +196,8 @@ impl Daemon {
         None
     }
 
-    /// After a drill, the policy of a service that follows health decides again, so that a dial from before would be lost.
+    /// After a drill, the policy of a service that follows health decides again, so that a dial from before would be
+    /// lost.
     fn is_dialled_by_somebody(&self, service: ServiceId) -> Option<String> {
         let services = &self.setup.config.services;
         let dial =
@@ -249,15 +250,15 @@ impl Daemon {
         }
     }
 
-    /// The workflows that a whole drill has moved and that have not run since, each with the region that is tried and the
-    /// end of the drill.
+    /// The workflows that a whole drill has moved and that have not run since, each with the region that is tried and
+    /// the end of the drill.
     pub(super) fn drilled(&self, now: Timestamp) -> BTreeMap<&str, (&str, Timestamp)> {
         let each = self.unreturned(now).map(|(view, until)| (&*view.workflow, (&*view.activate, until)));
         each.collect()
     }
 
-    /// Executions that have moved something for a whole drill, each with its end. A workflow that has run since then, in
-    /// earnest or back, leaves nothing to move back.
+    /// Executions that have moved something for a whole drill, each with its end. A workflow that has run since then,
+    /// in earnest or back, leaves nothing to move back.
     fn unreturned(&self, now: Timestamp) -> impl Iterator<Item = (&ExecutionView, Timestamp)> {
         let (oldest, mut later) = (now - 2 * OVERRIDE_SPAN_MAX, BTreeSet::new());
         self.engine.settled().rev().take_while(move |view| view.started > oldest).filter_map(move |view| {

@@ -16,7 +16,8 @@ const LATE_MAX: Duration = Duration::from_secs(300);
 const SCHEDULE: &str = "schedule";
 
 impl Daemon {
-    /// The orders that schedules, the ends of drills and moved writers give between two moments, each with the name of its workflow.
+    /// The orders that schedules, the ends of drills and moved writers give between two moments, each with the name of
+    /// its workflow.
     pub fn due_by_schedule(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
         let config = &self.setup.config;
         if config.mode != Mode::Act || !self.decides() {
@@ -39,8 +40,8 @@ impl Daemon {
         due
     }
 
-    /// Tells the channels why an order of the clock was refused: nobody waits for its answer. An order that is given again
-    /// and again is told of once.
+    /// Tells the channels why an order of the clock was refused: nobody waits for its answer. An order that is given
+    /// again and again is told of once.
     pub(super) fn tell_refusal(&mut self, order: &Order, why: Option<&String>) {
         let Some(why) = why else { return };
         let (workflow, what, once) = match (&order.what, order.owner.as_str()) {

@@ -1,7 +1,7 @@
 //! Sends clients after a writer that Patroni has moved to another region by itself.
 //!
-//! Patroni may be faster than a trigger: with a new writer elsewhere, the region that lost the old one counts as degraded,
-//! and nothing would start. So the workflow that would leave that region runs, towards the writer.
+//! Patroni may be faster than a trigger: with a new writer elsewhere, the region that lost the old one counts as
+//! degraded, and nothing would start. So the workflow that would leave that region runs, towards the writer.
 
 use std::time::Duration;
 

@@ -333,8 +333,8 @@ impl Traffic {
         out.map(|(region, _)| *region)
     }
 
-    /// Gives a service back what a dial has changed beside its shares: the regions that had lost their place, and get it
-    /// back by the rules of failback; and when it had left regions.
+    /// Gives a service back what a dial has changed beside its shares: the regions that had lost their place, and get
+    /// it back by the rules of failback; and when it had left regions.
     pub fn restore(
         &mut self,
         service: ServiceId,

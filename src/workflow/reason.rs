@@ -51,8 +51,8 @@ impl Execution {
         }
     }
 
-    /// Refuses an approval if the question has settled itself, and what one person may not decide. This is checked before
-    /// an operator's order goes to the journal, and never afterwards.
+    /// Refuses an approval if the question has settled itself, and what one person may not decide. This is checked
+    /// before an operator's order goes to the journal, and never afterwards.
     pub fn still_asks(&self, Order { of, what, by }: &Order) -> Result<(), String> {
         let Subject::Stage { stage: name, .. } = of else { return Ok(()) };
         let Some(stage) = self.position(name).map(|position| &self.stages[position]) else { return Ok(()) };

@@ -130,6 +130,17 @@ fn the_daemon_promotes_the_standby_with_most_of_the_log() {
     assert!(in_recovery(&w1) && !in_recovery(&w2) && notes(&w2).contains("last"));
 }
 
+#[test]
+fn a_standby_that_replays_late_is_not_chosen() {
+    let Some(east) = Postgres::primary("east") else { return };
+    let (w1, w2) = (east.standby("w1"), east.standby("w2"));
+    set(&w1, "recovery_min_apply_delay", "1h");
+    let daemon = watch(&east, [&w1, &w2], &format!("stages: {{{PROMOTION}}}"), "");
+    assert!(daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "test"]).succeeded());
+    until("the move", PATIENCE, || daemon.executions()[0].state == State::Succeeded);
+    assert!(in_recovery(&w1) && !in_recovery(&w2));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns() {
     let Some(mut e1) = Postgres::primary("e1") else { return };

@@ -310,8 +310,8 @@ fn external_dns_keeps_a_zone_like_the_cluster() {
     assert_eq!(daemon.addresses("old.a.test"), ["192.0.2.1"], "what it has not stays");
 }
 
-/// An autoscaler and a deployment that somebody else changes at the same time, beside autoscalers with nothing to scale,
-/// behind an API that fails once while the pods start.
+/// An autoscaler and a deployment that somebody else changes at the same time, beside autoscalers with nothing to
+/// scale, behind an API that fails once while the pods start.
 #[test]
 fn a_change_in_between_is_not_undone() {
     let state = Arc::new(Mutex::new((json!({"minReplicas": 2, "maxReplicas": 4}), 2u64, 0u64)));

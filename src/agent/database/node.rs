@@ -184,8 +184,8 @@ impl Node {
         }
     }
 
-    /// Which of two nodes has the newer history. Timelines alone cannot tell: Patroni begins a new one at each failover,
-    /// also in a region that a promotion has left behind.
+    /// Which of two nodes has the newer history. Timelines alone cannot tell: Patroni begins a new one at each
+    /// failover, also in a region that a promotion has left behind.
     pub(super) fn by_history(&self, other: &Self) -> Ordering {
         self.by_promotion(other).then(self.facts.timeline.cmp(&other.facts.timeline))
     }
@@ -252,8 +252,8 @@ impl Opened for Node {
 }
 
 /// A standby without a connection reports the timeline of its last checkpoint, which may be older than that of the log
-/// it has received since. The names of the log files show the newer one; only members of pg_monitor may list them. A file
-/// that `pg_rewind` has left over belongs to a timeline without a history.
+/// it has received since. The names of the log files show the newer one; only members of pg_monitor may list them. A
+/// file that `pg_rewind` has left over belongs to a timeline without a history.
 async fn received_timeline(session: &Session, deadline: Deadline) -> Result<u32, SqlFailure> {
     const NEWEST: &str = "
         SELECT max(('x' || left(name, 8))::bit(32)::bigint) FROM pg_ls_waldir()

@@ -19,8 +19,8 @@ const ANY: u16 = 255;
 /// Where the header has the number of changes.
 const UPDATE_COUNT: usize = 8;
 
-/// Whether the server answers for the zone, and lets the key change the fence. Sends an update that deletes a record which
-/// is not there, and so changes nothing (RFC 2136 §3.4.2.4).
+/// Whether the server answers for the zone, and lets the key change the fence. Sends an update that deletes a record
+/// which is not there, and so changes nothing (RFC 2136 §3.4.2.4).
 pub(super) async fn ready(
     op: &UpdateOp,
     server: SocketAddr,

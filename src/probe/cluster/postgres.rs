@@ -20,6 +20,9 @@ use crate::io::{Contact, Failure, Net};
 ///
 /// Commits wait for as many synchronous standbys as `synchronous_standby_names` demands, or one if it gives
 /// no number. Connections whose state we may not see count as synchronous standbys.
+///
+/// PostgreSQL 10 has no columns for the sender, and 11 no setting for the delay: they are read so that they may be
+/// missing.
 const QUESTION: &str = "
 SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
        (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint AS started,
@@ -44,10 +47,10 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
        (SELECT (latest_end_lsn - '0/0'::pg_lsn)::text FROM pg_stat_wal_receiver) AS writer_end,
        (SELECT extract(epoch FROM clock_timestamp() - last_msg_receipt_time)::float8 FROM pg_stat_wal_receiver)
            AS writer_end_ago,
-       (SELECT sender_host FROM pg_stat_wal_receiver) AS sender_host,
-       (SELECT sender_port FROM pg_stat_wal_receiver) AS sender_port,
+       (SELECT to_jsonb(receiver) ->> 'sender_host' FROM pg_stat_wal_receiver AS receiver) AS sender_host,
+       (SELECT (to_jsonb(receiver) ->> 'sender_port')::int FROM pg_stat_wal_receiver AS receiver) AS sender_port,
        CASE WHEN pg_is_in_recovery()
-            THEN pg_is_wal_replay_paused() OR current_setting('recovery_min_apply_delay') <> '0'
+            THEN pg_is_wal_replay_paused() OR current_setting('recovery_min_apply_delay', true) <> '0'
             ELSE false END AS replays_late,
        NOT pg_is_in_recovery()
            AND current_setting('synchronous_standby_names') <> ''

@@ -47,8 +47,8 @@ impl Engine {
         }
     }
 
-    /// Whether a call is a wait whose end does not matter any more: it has another outcome, or its execution has left it
-    /// behind.
+    /// Whether a call is a wait whose end does not matter any more: it has another outcome, or its execution has left
+    /// it behind.
     pub fn waits_in_vain(&self, call: &Call) -> bool {
         let matters = || {
             let execution = self.executions.get(&call.execution.number()?)?;

@@ -3,8 +3,8 @@
 //! ```text
 //!  steps: {percent: [5, 50], wait: …}    ──►    dial.5 ─► dial.5.wait ─► dial.50 ─► dial.50.wait ─► dial
 //! ```
-//! A region that is lost is left at once: the steps are skipped unless it still serves, and their waits end if it is lost
-//! later (`decide::dials`). If a step fails, the clients go back, unless the file says otherwise.
+//! A region that is lost is left at once: the steps are skipped unless it still serves, and their waits end if it is
+//! lost later (`decide::dials`). If a step fails, the clients go back, unless the file says otherwise.
 
 use super::policy::Limits;
 use super::shape::{self, Agent};

@@ -99,8 +99,8 @@ impl Scene {
         (!promoted_since).then_some(n)
     }
 
-    /// Whether a server that follows nobody is a former replica, and the writer is among the missing ones: it has only a
-    /// part of what the target has.
+    /// Whether a server that follows nobody is a former replica, and the writer is among the missing ones: it has only
+    /// a part of what the target has.
     fn is_spare(&self, node: &Node) -> bool {
         let (own, target) = (&node.state.executed, &self.target.state);
         !self.missing.is_empty()
