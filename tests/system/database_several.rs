@@ -31,6 +31,13 @@ fn cut_off(standby: &Postgres) {
     until("it to fall behind", PATIENCE, || standby.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "0");
 }
 
+fn begin_timeline(primary: &mut Postgres) {
+    primary.shut_down();
+    std::fs::write(primary.data().join("standby.signal"), "").unwrap();
+    primary.start();
+    primary.sql("SELECT pg_promote()");
+}
+
 /// A daemon that may move the writer from `east` to `west` by the workflow `move`.
 fn watch(east: &Postgres, [w1, w2]: [&Postgres; 2], workflow: &str, when: &str) -> Daemon {
     let [at_east, at_w1, at_w2] = [east, w1, w2].map(|server| format!("{} user=pointsman", server.place()));
@@ -196,10 +203,7 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
 
     let execution = ExecutionId("petstore-failover-2".to_owned());
     for _timeline in [2, 3] {
-        east.shut_down();
-        std::fs::write(east.data().join("standby.signal"), "").unwrap();
-        east.start();
-        east.sql("SELECT pg_promote()");
+        begin_timeline(&mut east);
         let refused = perform(Call { execution: execution.clone(), ..call(PROMOTE, back.clone()) }).await;
         not_applied(refused, Retry::Never, "west was made the writer, and east has not followed it");
         applied(apply(DEMOTE, demote.clone()).await, "because pg_rewind may corrupt them");
@@ -219,9 +223,26 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
     east.sql("ALTER ROLE app LOGIN; ALTER ROLE web LOGIN");
     not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "only a person can judge");
     let fence_west = DatabaseOp { region: "west".to_owned(), ..demote };
-    applied(perform(later(DEMOTE, &fence_west)).await, "west is fenced");
+    applied(perform(later(DEMOTE, &fence_west)).await, "east is a primary too");
     applied(perform(later(PROMOTE, &back)).await, "east was the writer already");
     assert_eq!([&east, &west].map(logins), ["app pointsman web", "pointsman"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_is_down_does_not_excuse_a_restored_writer() {
+    let Some(mut east) = Postgres::primary("east") else { return };
+    let (west, mut spare) = (east.standby("west"), east.standby("spare"));
+    let nodes = [("east", &east), ("east", &spare), ("west", &west)];
+    let (stay, promote) = (op(&nodes, Writer, "east"), op(&nodes, Writer, "west"));
+    applied(apply("earlier", stay).await, "east was the writer already");
+    east.wait_for(&west);
+    cut_off(&west);
+    spare.shut_down();
+    // A backup from before that record is restored, which begins a timeline.
+    east.sql("DELETE FROM pointsman.fence");
+    begin_timeline(&mut east);
+    not_applied(apply(PROMOTE, promote).await, Retry::Backoff, "takes writes (timeline 2)");
+    assert!(in_recovery(&west) && logins(&east) == "app pointsman web");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -57,7 +57,9 @@ async fn run(task: &Arc<Task>, progress: &mut Progress) -> Step<Outcome> {
             // is fenced as soon as it is found, unless its timeline says otherwise.
             node.lock(task).await?;
             let fence = fence(node, task, &mut progress.begun).await?;
-            words.push(fenced(task, &fence, passed_by));
+            let writes =
+                |other: &&Node| !other.facts.in_recovery && !other.fenced && other.region() != node.region();
+            words.push(fenced(task, &fence, passed_by, nodes.iter().find(writes)));
             if let Some(writer) = passed_by {
                 match loss::exactly(node, writer, task).await {
                     Ok(None) => {}
@@ -91,10 +93,15 @@ fn reader_already(task: &Task, node: &Node) -> String {
     }
 }
 
-/// `passed_by`: the writer whose promotion has left the fenced node behind.
-fn fenced(task: &Task, fence: &Fence, passed_by: Option<&Node>) -> String {
+/// `passed_by`: the writer whose promotion has left the fenced node behind. `writes`: a primary elsewhere that
+/// was not fenced.
+fn fenced(task: &Task, fence: &Fence, passed_by: Option<&Node>, writes: Option<&Node>) -> String {
     let Fence { region, lsn, timeline, words, .. } = fence;
-    let rest = passed_by.map_or("no other node that answers is a writer".to_owned(), |writer| {
+    let others = match writes {
+        Some(other) => format!("{} is a primary too", task.op.name_of(&other.spec)),
+        None => "no other node that answers is a writer".to_owned(),
+    };
+    let rest = passed_by.map_or(others, |writer| {
         let (newest, address) = (writer.facts.timeline, &writer.spec.target.address);
         let promoted = writer.record.as_ref().filter(|record| record.stage == Stage::Writer);
         // Two timelines with the same number may also begin at the same position, and then pass for one.

@@ -43,7 +43,7 @@ impl Scene {
         // What was read before the lock was taken may have been an intermediate state.
         let refreshed = target.refresh(task.statement()).await.map(|_| ());
         refreshed.map_err(|error| stopped(&format!("cannot look at {}", target.region()), &error))?;
-        one_history(&target, &nodes)?;
+        one_history(task, &target, &nodes)?;
         let (standbys, primaries) = nodes.into_iter().partition::<Vec<_>, _>(|node| node.facts.in_recovery);
         let scene = Self { target, primaries, standbys, missing };
         scene.no_split()?;
@@ -79,16 +79,18 @@ impl Scene {
     /// Refuses to take the role from a primary that takes writes if the target has none of them, whatever timelines and
     /// records say: they mislead after a restore from a backup, for instance.
     fn no_stranger(&self, task: &Task) -> Step<()> {
-        let Some(writer) = self.primaries.iter().find(|node| !node.fenced) else { return Ok(()) };
         let (target, record) = (&self.target, self.target.record.as_ref());
-        let is_apart = match target.facts.in_recovery {
-            // The primary that it follows may be one of the missing nodes.
-            true => self.current().is_none() && self.missing.is_empty(),
+        let is_apart = |writer: &&Node| match target.facts.in_recovery {
+            // The target may follow one of the missing nodes, which has taken over from this writer.
+            true => {
+                self.current().is_none()
+                    && (self.missing.is_empty() || writer.facts.timeline >= target.facts.timeline)
+            }
             false => target.fenced && record.is_some_and(|record| fenced_by_another(record, task)),
         };
-        if !is_apart {
+        let Some(writer) = self.primaries.iter().filter(|node| !node.fenced).find(is_apart) else {
             return Ok(());
-        }
+        };
         let (new, old) = (task.op.name_of(&target.spec), task.op.name_of(&writer.spec));
         let why = format!(
             "{old} takes writes (timeline {}), and {new} does not follow it (timeline {}), so that they would be lost: make {new} a copy of {old} first, or fence {old} by a stage with `role: reader` if they may be",
@@ -207,9 +209,13 @@ pub(super) fn fenced_before<'a>(record: Option<&'a Record>, missing: &[Missing])
 }
 
 /// Refuses nodes of another database system, and a target that a promotion has left behind.
-fn one_history(target: &Node, others: &[Node]) -> Step<()> {
+fn one_history(task: &Task, target: &Node, others: &[Node]) -> Step<()> {
+    // The target takes writes, or has the log of a primary that does.
+    let is_written = std::iter::once(target)
+        .chain(others)
+        .any(|node| !node.facts.in_recovery && !node.fenced && node.by_history(target).is_eq());
     for node in others {
-        let (new, other) = (target.region(), node.region());
+        let (new, other) = (task.op.name_of(&target.spec), task.op.name_of(&node.spec));
         if node.facts.system != target.facts.system {
             let why = format!(
                 "{new} and {other} are not of one database system ({} and {}): {new} is no standby of {other}",
@@ -220,18 +226,18 @@ fn one_history(target: &Node, others: &[Node]) -> Step<()> {
         let (own, theirs) = (target.facts.timeline, node.facts.timeline);
         // A standby may just not have replayed the record of a promotion yet.
         let is_newer = if node.facts.in_recovery { theirs > own } else { node.by_history(target).is_gt() };
-        // Somebody has promoted the target by hand, which no record tells, and the other one is out of the way.
-        let has_taken_over = !target.facts.in_recovery && !target.fenced && node.fenced && own > theirs;
+        // Somebody has promoted a node by hand, which no record tells, and the other one is out of the way.
+        let has_taken_over = is_written && node.fenced && own > theirs;
         if is_newer && !has_taken_over {
             let why = match theirs > own {
                 true => format!(
                     "{new} is on the older timeline {own}, {other} on {theirs}: what {new} has was left behind by a promotion; rewind it first (pg_rewind)"
                 ),
-                false if target.facts.in_recovery || target.fenced || node.fenced => format!(
+                false if !is_written || node.fenced => format!(
                     "{other} was made the writer, and {new} has not followed it: make {new} a copy of {other} first"
                 ),
                 false => format!(
-                    "{other} was made the writer, and {new} has not followed it and takes writes too: a split brain, which only a person can judge; a stage with `role: reader` fences one of them"
+                    "{other} was made the writer, and {new} has other writes, which go on: a split brain, which only a person can judge; a stage with `role: reader` fences one of them"
                 ),
             };
             // A standby may still follow to the newer timeline by itself; a primary never does.
