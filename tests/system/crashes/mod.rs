@@ -142,6 +142,7 @@ impl<S: System> Site<S> {
         until("the daemon to be ready", PATIENCE, || {
             self.daemon.metrics().contains("pointsman_workflow_ready{")
                 && self.daemon.health(REGIONS[to]) == "healthy"
+                && self.daemon.status().disarmed.is_none()
         });
         let pid = match victim {
             Victim::Daemon => self.daemon.pid(),
