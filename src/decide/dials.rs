@@ -65,11 +65,11 @@ impl Daemon {
             let service = config.services.id(name)?;
             (config.services[service].switched_by == SwitchedBy::Workflow).then_some(())?;
             let before = self.traffic.choice(service)?.regions();
-            before.iter().find(|region| self.unserved(service, **region).is_none())?;
+            before.iter().find(|region| !self.is_lost(service, **region))?;
             let why = self.gaining(service, &op.shares).into_iter().find_map(|region| {
                 // Clients follow their writer: they could write nowhere else, and the region's health may still be that
                 // from before the promotion.
-                let why = self.unserved(service, region)?;
+                let why = self.refuses(service, region)?;
                 let writes = |cluster| self.writer_of(cluster) == Some(region);
                 (!self.clusters_of(service).into_iter().any(writes)).then_some(why)
             })?;
@@ -77,8 +77,15 @@ impl Daemon {
         })
     }
 
-    /// Why a region is known not to serve a service. What cannot be measured at present counts as it was last known.
-    fn unserved(&self, service: ServiceId, region: RegionId) -> Option<String> {
+    /// Whether the clients that a region has are not served there. A region that is only drained still serves them.
+    fn is_lost(&self, service: ServiceId, region: RegionId) -> bool {
+        self.traffic
+            .place_of(service, region)
+            .is_some_and(|place| place.known.is_some_and(|known| known.is_bad()))
+    }
+
+    /// Why a region must get no more clients of a service. What cannot be measured counts as it was last known.
+    fn refuses(&self, service: ServiceId, region: RegionId) -> Option<String> {
         let place = self.traffic.place_of(service, region).filter(|place| !place.fit() || place.held)?;
         target_objection(&self.setup.config, region, place)
     }
@@ -93,16 +100,14 @@ impl Daemon {
 
     fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {
         let config = &self.setup.config;
-        let unserved = |name: &str| {
-            let region = config.regions.id(name)?;
-            step.dial.services().find_map(|service| self.unserved(config.services.id(service)?, region))
-        };
-        let mut others = step.dial.shares.keys().filter(|region| *region != step.from);
-        match (unserved(step.from), others.find_map(|region| unserved(region))) {
-            (Some(_), None) => {
-                Some(applied(format!("cut short, because {} does not serve any more", step.from)))
-            }
-            (None, Some(reason)) if !step.dial.even_if_unfit => {
+        let services = || step.dial.services().filter_map(|service| config.services.id(service));
+        let from = config.regions.id(step.from)?;
+        let regions = step.dial.shares.keys().filter_map(|region| config.regions.id(region));
+        let mut others = regions.filter(|region| *region != from);
+        let unfit = others.find_map(|region| services().find_map(|service| self.refuses(service, region)));
+        match (services().any(|service| self.is_lost(service, from)), unfit) {
+            (true, None) => Some(applied(format!("cut short, because {} is lost", step.from))),
+            (false, Some(reason)) if !step.dial.even_if_unfit => {
                 Some(Outcome::NotApplied { reason, retry: Retry::Never })
             }
             _ => None,
