@@ -223,7 +223,8 @@ fn are_told_in_configurations() {
 #[test]
 fn are_told_in_workflows() {
     let (setup, _) = sys::load(&root().join("config/reference.yaml")).unwrap();
-    for use_ in &setup.config.workflows {
+    // The workflow that only shows a drill has no keys that the others lack.
+    for use_ in setup.config.workflows.iter().filter(|use_| use_.schedules.is_empty()) {
         let name = use_.file.strip_prefix(root()).unwrap_or(Path::new("workflow")).display().to_string();
         let source = SourceText::new(name, std::fs::read_to_string(&use_.file).unwrap());
         let read = |source: &Arc<SourceText>| {

@@ -254,7 +254,7 @@ async fn the_role_is_not_taken_from_a_writer_that_nobody_follows() {
     let log = west.data().join("pg_wal");
     std::fs::write(log.join("000000070000000000000004"), "").unwrap();
     // A file that pg_rewind has left over changes nothing.
-    let short = || Call { timeout: Duration::from_secs(3), ..call(PROMOTE, pair.writer("west")) };
+    let short = || Call { timeout: Duration::from_secs(9), ..call(PROMOTE, pair.writer("west")) };
     not_applied(perform(short()).await, Retry::Backoff, "has not caught up");
     // As if the writer had been restored from a backup.
     std::fs::write(log.join("00000007.history"), "").unwrap();

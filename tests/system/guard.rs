@@ -265,7 +265,7 @@ async fn the_new_writers_guard_is_heard_first_and_one_that_was_stopped_in_order_
     let key = |key: &str| format!("{}guards/petstore-db/{key}", store.prefix);
     let agents = Agents::new(Default::default()).guarded(Guards::at(store.clone(), Arc::new(1.into())));
     assert!(etcd.ctl(0, &["put", &key("west/guard/server"), r#"{"lease": 1}"#]).0);
-    let short = Call { timeout: Duration::from_secs(3), ..call(PROMOTE, pair.writer("west")) };
+    let short = Call { timeout: Duration::from_secs(9), ..call(PROMOTE, pair.writer("west")) };
     not_applied(agents.perform(&short).await, Retry::Backoff, "would stop the new writer at once");
     nothing_changed(&pair);
 

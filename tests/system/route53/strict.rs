@@ -202,7 +202,7 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
         assert!(sets().contains(&weighted("A", "us", 100)), "{:#?}", sets());
     }
     let late = perform(&to("eu"), Act::Apply, 20, "back").await;
-    assert!(late.starts_with("Stale") && late.contains("3.40 move-8-efgh/dns"), "{late}");
+    assert!(late.contains("3.40 move-8-efgh/dns") && late.ends_with("retry: Backoff }"), "{late}");
 
     let forged = error("SignatureDoesNotMatch", "should have been: x-amz-security-token:session");
     for (status, refusal, expected) in [
@@ -220,6 +220,12 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
         assert_eq!(outcome.starts_with("Unknown"), status == 500, "{outcome}");
         assert!(!outcome.contains("security-token"), "{outcome}");
     }
+    // Only the call of a later daemon ends a stage.
+    zone.lock().unwrap().meanwhile =
+        Some(simple("_pointsman.example.org.", "TXT", "\"4.1 move-9-ijkl/dns\""));
+    perform(&to("eu"), Act::Apply, 99, "back").await;
+    let late = perform(&to("eu"), Act::Apply, 99, "back").await;
+    assert!(late.starts_with("Stale") && late.contains("4.1 move-9-ijkl/dns"), "{late}");
     // Weights that would lead nowhere, or everywhere, are told before they are needed.
     zone.lock().unwrap().sets.retain(|set| part(set, "SetIdentifier") != "us");
     let found = ready(&to("us")).await;
