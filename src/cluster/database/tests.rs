@@ -47,9 +47,9 @@ impl Bench {
     }
 
     /// One round; each letter is a server: `W`riter, `R`ead-only writer, `H`anging one whose commits
-    /// wait, `O`ld writer of an older timeline, `F`enced one, `S`tandby that follows, `s` one that does
-    /// not, `N` one that follows a newer timeline, `l` one that follows the old one, `x` refused, `-`
-    /// silent, `?` denied.
+    /// wait, `O`ld writer of an older timeline, `F`enced one, `f` a fenced one on a newer timeline, `S`tandby
+    /// that follows, `s` one that does not, `N` one that follows a newer timeline, `l` one that follows the
+    /// old one, `x` refused, `-` silent, `?` denied.
     fn round(&mut self, states: &str) -> Judgement {
         self.now = self.now + SECOND;
         let views = states.chars().map(|state| {
@@ -59,11 +59,11 @@ impl Bench {
                 started: 0,
                 standby,
                 read_only: state == 'R',
-                fenced: state == 'F',
+                fenced: matches!(state, 'F' | 'f'),
                 commits_wait: state == 'H',
                 timeline: match state {
                     'O' | 'F' | 'l' => 1,
-                    'N' => 3,
+                    'N' | 'f' => 3,
                     _ => 2,
                 },
                 received: 100,
@@ -181,6 +181,15 @@ fn an_old_writer_is_not_believed_while_somebody_follows_a_newer_one() {
     // A standby that does not know of the new timeline yet.
     assert_eq!(bench.round("-Wl").verdict, Standing::Quorum);
     assert_eq!(bench.round("FWS").verdict, Standing::Quorum);
+}
+
+#[test]
+fn a_newer_timeline_in_a_fenced_region_is_no_split_brain() {
+    // Patroni has promoted the third inside its fenced region, and the fourth follows it.
+    let judged = well(4).settled("WSfN");
+    assert!(matches!(judged.verdict, Standing::Quorum | Standing::Degraded), "{}", judged.reason);
+    // Out of sight, the third may take writes.
+    assert_eq!(well(4).settled("WS-N").verdict, Standing::SplitBrain);
 }
 
 #[test]
