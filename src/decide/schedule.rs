@@ -1,4 +1,5 @@
-//! Which workflows are due by the clock, and which drills are over.
+//! Which workflows are due by a schedule, at the end of a drill or because the writer has moved, and who is told if
+//! one is refused.
 
 use std::time::Duration;
 

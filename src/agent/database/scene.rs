@@ -46,8 +46,8 @@ impl Scene {
         one_history(task, &target, &nodes)?;
         let (standbys, primaries) = nodes.into_iter().partition::<Vec<_>, _>(|node| node.facts.in_recovery);
         let scene = Self { target, primaries, standbys, missing };
-        scene.no_split()?;
-        scene.no_stranger(task)?;
+        scene.no_split_brain()?;
+        scene.follows_the_writer(task)?;
         if let Some(writer) = scene.current() {
             task.not_within_region(&scene.primaries[writer].spec)?;
         }
@@ -60,8 +60,8 @@ impl Scene {
         self.primaries.iter().position(|node| node.by_history(&self.target).is_eq())
     }
 
-    /// Refuses two primaries on the same timeline: which one is right cannot be decided here.
-    fn no_split(&self) -> Step<()> {
+    /// Refuses two primaries of which neither has the later history: which one is right cannot be decided here.
+    fn no_split_brain(&self) -> Step<()> {
         let timeline = self.target.facts.timeline;
         let all = std::iter::once(&self.target).chain(&self.primaries);
         let rivals = all.filter(|node| !node.facts.in_recovery && node.by_history(&self.target).is_eq());
@@ -78,7 +78,7 @@ impl Scene {
 
     /// Refuses to take the role from a primary that takes writes if the target has none of them, whatever timelines and
     /// records say: they mislead after a restore from a backup, for instance.
-    fn no_stranger(&self, task: &Task) -> Step<()> {
+    fn follows_the_writer(&self, task: &Task) -> Step<()> {
         let (target, record) = (&self.target, self.target.record.as_ref());
         let is_apart = |writer: &&Node| match target.facts.in_recovery {
             // The target may follow one of the missing nodes, which has taken over from this writer.

@@ -217,7 +217,7 @@ impl Engine {
     /// Whether an execution of a plan could start now.
     ///
     /// # Errors
-    /// Why not.
+    /// The refusal that a start of this plan would get.
     pub fn admits(&self, plan: &Plan, gate: &Gate) -> Result<(), Refusal> {
         let disarmed = || self.disarmed.clone().filter(|_| plan.clusters().next().is_some());
         match self.closed(gate).or_else(disarmed) {

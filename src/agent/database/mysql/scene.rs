@@ -64,13 +64,13 @@ impl Scene {
         let (replicas, writers) =
             nodes.into_iter().partition::<Vec<_>, _>(|node| node.role() == ServerRole::Replica);
         let mut scene = Self { target, writers, replicas, missing };
-        scene.no_split()?;
+        scene.no_split_brain()?;
         scene.one_history(task).await?;
         Ok(scene)
     }
 
     /// Refuses two writers of which no promotion has left one behind: which one is right cannot be decided here.
-    fn no_split(&self) -> Step<()> {
+    fn no_split_brain(&self) -> Step<()> {
         let all = || std::iter::once(&self.target).chain(&self.writers);
         let newest = all().map(Node::timeline).max().unwrap_or_default();
         let rivals = all().filter(|node| node.role() == ServerRole::Writer && node.timeline() == newest);
