@@ -9,7 +9,7 @@ impl Agents {
     pub(super) async fn dispatch(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
         let net = &self.net;
         let outcome = match (self.with_guards(op).await, &op.reached) {
-            (Err(reason), _) => return Outcome::Unreachable { reason },
+            (Err(reason), _) => return Outcome::Unreachable { reason, shut: None },
             (Ok(Some(own)), _) => {
                 let (first_looks, guards) = (self.first_looks.clone(), self.guards.clone());
                 return database::perform(net, first_looks, guards, call, own, deadline).await;

@@ -36,7 +36,7 @@ async fn apply(call: &Call, op: &ExecOp, deadline: Deadline) -> Step<Outcome> {
     Ok(match ended.status.map(|status| (status.code(), status.signal())) {
         Some((Some(0), _)) => {
             let outputs = [("stdout".to_owned(), ended.stdout)].into();
-            Outcome::Applied { detail: words, outputs, owed: None }
+            Outcome::Applied { detail: words, outputs, owed: None, also_owed: Vec::new() }
         }
         Some((Some(EXIT_TEMPORARY), _)) => not_applied(words, Retry::Backoff),
         Some((Some(EXIT_CONFIGURATION), _)) => not_applied(words, Retry::Never),

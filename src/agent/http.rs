@@ -72,5 +72,6 @@ fn done(answer: &Answer) -> Outcome {
         detail: format!("{} answers {status}", place(&answer.url)),
         outputs: [("status".to_owned(), status.to_string())].into(),
         owed: None,
+        also_owed: Vec::new(),
     }
 }

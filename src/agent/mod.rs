@@ -87,13 +87,13 @@ impl Agents {
 type Step<T> = Result<T, Outcome>;
 
 fn applied(detail: impl Into<String>) -> Outcome {
-    Outcome::Applied { detail: detail.into(), outputs: BTreeMap::new(), owed: None }
+    Outcome::Applied { detail: detail.into(), outputs: BTreeMap::new(), owed: None, also_owed: Vec::new() }
 }
 
 fn not_applied(reason: impl Into<String>, retry: Retry) -> Outcome {
-    Outcome::NotApplied { reason: reason.into(), retry }
+    Outcome::NotApplied { reason: reason.into(), retry, shut: None }
 }
 
 fn unknown(reason: impl Into<String>) -> Outcome {
-    Outcome::Unknown { reason: reason.into() }
+    Outcome::Unknown { reason: reason.into(), shut: None }
 }

@@ -19,3 +19,11 @@ impl fmt::Display for Token {
         write!(f, "{}.{}", self.epoch, self.index)
     }
 }
+
+impl Token {
+    /// Reads `EPOCH.INDEX`, as a token is displayed.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (epoch, index) = text.split_once('.')?;
+        Some(Self { epoch: epoch.parse().ok()?, index: index.parse().ok()? })
+    }
+}

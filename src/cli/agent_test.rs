@@ -73,6 +73,7 @@ impl Tested {
             began: None,
             approved: false,
             asked: String::new(),
+            hazards: None,
         };
         self.agents.perform(&call).await
     }
@@ -129,7 +130,7 @@ async fn test(url: &str, token: SecretRef, op: Op, restart: Option<Restart<'_>>)
     let stranger = RemoteOp { reached, ..tested.remote.clone() };
     let refused = tested.ask_as(stranger, "refused", 1, Act::Apply).await;
     let first = tested.ask("once", 5, Act::Apply).await;
-    if let Outcome::Unreachable { reason } = &first {
+    if let Outcome::Unreachable { reason, .. } = &first {
         return Err(Exit::Missing(reason.clone()));
     }
     let repeated = tested.ask("once", 5, Act::Apply).await;

@@ -56,7 +56,7 @@ impl Calls {
                 outcome = within(task_call.broken_off_after(), agents.perform(&task_call)) => outcome,
                 _ = called_off => {
                     let reason = "the wait was broken off".to_owned();
-                    Outcome::NotApplied { reason, retry: Retry::Never }
+                    Outcome::NotApplied { reason, retry: Retry::Never, shut: None }
                 }
             }
         });
@@ -88,7 +88,7 @@ impl Calls {
                 // The agent panicked, perhaps after it had changed its target: the outcome is unknown.
                 let reason = format!("the agent broke: {broken}");
                 error!(%reason, "an agent panicked");
-                (broken.id(), Outcome::Unknown { reason })
+                (broken.id(), Outcome::Unknown { reason, shut: None })
             }
         };
         let UnderWay { call, began, .. } =
@@ -118,7 +118,9 @@ impl Calls {
 /// Limits how long an agent may run; past `span` the outcome is unknown.
 async fn within(span: Duration, performed: impl Future<Output = Outcome>) -> Outcome {
     let reason = || "the agent did not end in time, and was broken off".to_owned();
-    tokio::time::timeout(span, performed).await.unwrap_or_else(|_| Outcome::Unknown { reason: reason() })
+    tokio::time::timeout(span, performed)
+        .await
+        .unwrap_or_else(|_| Outcome::Unknown { reason: reason(), shut: None })
 }
 
 fn workflow_of(call: &Call) -> &str {
@@ -133,6 +135,6 @@ mod tests {
     #[tokio::test]
     async fn an_agent_that_does_not_end_is_broken_off() {
         let outcome = within(Duration::from_millis(10), std::future::pending()).await;
-        assert!(matches!(outcome, Outcome::Unknown { reason } if reason.contains("broken off")));
+        assert!(matches!(outcome, Outcome::Unknown { reason, .. } if reason.contains("broken off")));
     }
 }

@@ -27,8 +27,8 @@ impl Notices {
         let agents = self.agents.clone();
         self.tasks.spawn(async move {
             let sent = tokio::time::timeout(call.broken_off_after(), agents.perform(&call)).await;
-            let outcome =
-                sent.unwrap_or_else(|_| Outcome::Unknown { reason: "no answer in time".to_owned() });
+            let outcome = sent
+                .unwrap_or_else(|_| Outcome::Unknown { reason: "no answer in time".to_owned(), shut: None });
             (call, outcome)
         });
     }

@@ -31,7 +31,7 @@ impl Daemon {
         if op.services().all(dialled) {
             return applied(format!("{services} {are} dialled"));
         }
-        let again = |reason: String| Outcome::NotApplied { reason, retry: Retry::Backoff };
+        let again = |reason: String| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
         if call.act == Act::Observe {
             return again(format!("{services} {are} dialled otherwise"));
         }
@@ -108,7 +108,7 @@ impl Daemon {
         match (services().any(|service| self.is_lost(service, from)), unfit) {
             (true, None) => Some(applied(format!("cut short, because {} is lost", step.from))),
             (false, Some(reason)) if !step.dial.even_if_unfit => {
-                Some(Outcome::NotApplied { reason, retry: Retry::Never })
+                Some(Outcome::NotApplied { reason, retry: Retry::Never, shut: None })
             }
             _ => None,
         }
@@ -116,5 +116,5 @@ impl Daemon {
 }
 
 pub(super) fn applied(detail: String) -> Outcome {
-    Outcome::Applied { detail, outputs: BTreeMap::new(), owed: None }
+    Outcome::Applied { detail, outputs: BTreeMap::new(), owed: None, also_owed: Vec::new() }
 }

@@ -186,6 +186,7 @@ impl Daemon {
                 began: None,
                 approved: false,
                 asked: String::new(),
+                hazards: None,
             })
         });
         calls.collect()

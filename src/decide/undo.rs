@@ -78,14 +78,14 @@ impl Daemon {
         }
         if call.act == Act::Observe {
             let reason = format!("{} not yet as before", listed(&services));
-            return Outcome::NotApplied { reason, retry: Retry::Backoff };
+            return Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
         }
         let before = |service: &str| undone.before.get(service).cloned().unwrap_or_default();
         // All are checked before the first one is changed.
         let against = ours.iter().find_map(|(service, id, _)| self.against_return(*id, &before(service)));
         if let Some(why) = against.filter(|_| !call.approved) {
             let question = format!("{why}. Send the clients of {} back all the same?", listed(&services));
-            return Outcome::Ask { question };
+            return Outcome::Ask { question, hazards: Vec::new(), shut: None };
         }
         let mut words = Vec::new();
         for (service, id, dial) in ours {

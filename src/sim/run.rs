@@ -417,10 +417,10 @@ fn outcome_words(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Applied { detail, .. } => format!("applied, {detail}"),
         Outcome::NotApplied { reason, .. } => format!("not applied, {reason}"),
-        Outcome::Unreachable { reason } => format!("unreachable, {reason}"),
-        Outcome::Unknown { reason } => format!("unknown, {reason}"),
+        Outcome::Unreachable { reason, .. } => format!("unreachable, {reason}"),
+        Outcome::Unknown { reason, .. } => format!("unknown, {reason}"),
         Outcome::Stale { reason } => format!("stale, {reason}"),
-        Outcome::Ask { question } => format!("asks: {question}"),
+        Outcome::Ask { question, .. } => format!("asks: {question}"),
     }
 }
 

@@ -113,14 +113,20 @@ impl World {
         let end = self.end(call.stage.split("/owed").next().unwrap_or_default());
         let outcome = match end.as_str() {
             "retry" => not_applied("not yet"),
-            "never" => Outcome::NotApplied { reason: "it cannot be done".to_owned(), retry: Retry::Never },
-            "unreachable" => Outcome::Unreachable { reason: "no answer".to_owned() },
-            "ask" if !call.approved => Outcome::Ask { question: "may it be done?".to_owned() },
+            "never" => Outcome::NotApplied {
+                reason: "it cannot be done".to_owned(),
+                retry: Retry::Never,
+                shut: None,
+            },
+            "unreachable" => Outcome::Unreachable { reason: "no answer".to_owned(), shut: None },
+            "ask" if !call.approved => {
+                Outcome::Ask { question: "may it be done?".to_owned(), hazards: Vec::new(), shut: None }
+            }
             "hangs" => return None,
             // It was done, but the answer was lost on the way back.
             "unknown" => {
                 *self.applied.entry(key).or_default() += 1;
-                Outcome::Unknown { reason: "the connection broke".to_owned() }
+                Outcome::Unknown { reason: "the connection broke".to_owned(), shut: None }
             }
             // A hook that is asked twice with one key acts once; sending a message twice does no harm.
             _ if self.applied.contains_key(&key) && matches!(call.op, Op::Capacity(_) | Op::Notify(_)) => {
@@ -165,11 +171,16 @@ impl World {
 }
 
 fn applied(detail: &str) -> Outcome {
-    Outcome::Applied { detail: detail.to_owned(), outputs: BTreeMap::new(), owed: None }
+    Outcome::Applied {
+        detail: detail.to_owned(),
+        outputs: BTreeMap::new(),
+        owed: None,
+        also_owed: Vec::new(),
+    }
 }
 
 fn not_applied(reason: &str) -> Outcome {
-    Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff }
+    Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff, shut: None }
 }
 
 fn raft_view(letters: &str, member: usize, letter: char) -> NodeView {

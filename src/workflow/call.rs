@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Op;
+use super::{Approval, Hazard, Op, OwedFence, Shut};
 use crate::base::Timestamp;
 pub use crate::base::Token;
 
@@ -55,11 +55,22 @@ pub struct Call {
     pub began: Option<Timestamp>,
     /// Whether an operator has approved the agent's question.
     pub approved: bool,
-    /// The agent's last question. An approval covers only what that question said.
+    /// The text of the agent's last question.
     pub asked: String,
+    /// The hazards of that question. `None` if the question or the call comes from release 0.1, which has none.
+    pub hazards: Option<Vec<Hazard>>,
 }
 
 impl Call {
+    /// What an operator has approved.
+    pub fn approval(&self) -> Approval<'_> {
+        match (self.approved, &self.hazards) {
+            (false, _) => Approval::None,
+            (true, Some(hazards)) => Approval::Hazards(hazards),
+            (true, None) => Approval::Text(&self.asked),
+        }
+    }
+
     /// Key that is the same for all attempts of a stage, so that a target acts only once.
     pub fn idempotency_key(&self) -> String {
         format!("{}/{}", self.execution, self.stage)
@@ -99,6 +110,9 @@ pub enum Outcome {
         /// What could not be done now and remains owed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         owed: Option<Box<Owed>>,
+        /// Further obligations. A record opens only one, so each of these gets a record of its own.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        also_owed: Vec<Owed>,
     },
     /// It was not done, and can no longer happen.
     NotApplied {
@@ -106,17 +120,26 @@ pub enum Outcome {
         reason: String,
         /// Whether to try again.
         retry: Retry,
+        /// Applications that the attempt leaves shut out of their database.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shut: Option<Box<Shut>>,
     },
     /// The target cannot be reached, and nothing was sent. A stage that may be owed is deferred;
     /// any other is tried again.
     Unreachable {
         /// Reason shown to operators.
         reason: String,
+        /// Applications that the attempt leaves shut out of their database.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shut: Option<Box<Shut>>,
     },
     /// It may have happened, or may still happen. Only a check or an operator can settle it.
     Unknown {
         /// Reason shown to operators.
         reason: String,
+        /// Applications that the attempt leaves shut out of their database.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shut: Option<Box<Shut>>,
     },
     /// The target has seen a newer token: another owner controls it now.
     Stale {
@@ -127,19 +150,36 @@ pub enum Outcome {
     Ask {
         /// The question to the operator.
         question: String,
+        /// The risks that an approval accepts.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        hazards: Vec<Hazard>,
+        /// Applications that the attempt leaves shut out of their database.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shut: Option<Box<Shut>>,
     },
 }
 
 impl Outcome {
+    /// Applications that an unfinished attempt leaves shut out of their database.
+    pub fn shut(&self) -> Option<&Shut> {
+        match self {
+            Self::NotApplied { shut, .. }
+            | Self::Unreachable { shut, .. }
+            | Self::Unknown { shut, .. }
+            | Self::Ask { shut, .. } => shut.as_deref(),
+            Self::Applied { .. } | Self::Stale { .. } => None,
+        }
+    }
+
     /// The kind of outcome (a metric label), and its text.
     pub fn words(&self) -> (&'static str, &str) {
         match self {
             Self::Applied { detail, .. } => ("applied", detail),
             Self::NotApplied { reason, .. } => ("not_applied", reason),
-            Self::Unreachable { reason } => ("unreachable", reason),
-            Self::Unknown { reason } => ("unknown", reason),
+            Self::Unreachable { reason, .. } => ("unreachable", reason),
+            Self::Unknown { reason, .. } => ("unknown", reason),
             Self::Stale { reason } => ("stale", reason),
-            Self::Ask { question } => ("ask", question),
+            Self::Ask { question, .. } => ("ask", question),
         }
     }
 }
@@ -166,4 +206,17 @@ pub struct Owed {
     pub what: String,
     /// The operation that settles it.
     pub op: Op,
+}
+
+impl Owed {
+    /// The fence that is owed, if it is one that names its promotion or its server.
+    pub fn fence(&self) -> Option<&OwedFence> {
+        self.op.database()?.owed.as_deref()
+    }
+
+    /// Whether `other` is about the same server, or about its whole region.
+    pub(super) fn is_met_by(&self, other: &Self) -> bool {
+        let server = |owed: &'_ Self| owed.fence().and_then(|fence| fence.server.clone());
+        self.region == other.region && server(other).is_none_or(|other| server(self) == Some(other))
+    }
 }

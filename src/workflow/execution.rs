@@ -20,7 +20,7 @@ use super::call::CLOSE_MAX;
 use super::reason::Relief;
 use super::record::{By, Cause, Expired, Intent, Order, Owes, Record, Stamp, Started, Subject, Then, Word};
 use super::stage::{Illegal, Phase, Settled, Stage};
-use super::{Act, Answer, Call, DatabaseRole, ExecutionId, OnFailure, Op, Outcome, Owed, Plan, Retry, Token};
+use super::{Act, Answer, Call, ExecutionId, OnFailure, Outcome, Plan, Retry, Token};
 use crate::base::{Mono, Timestamp};
 use std::time::Duration;
 
@@ -215,13 +215,14 @@ impl Execution {
                     continue;
                 }
                 let reason = "the daemon was restarted before the answer came".to_owned();
-                let outcome = Outcome::Unknown { reason };
+                let outcome = Outcome::Unknown { reason, shut: None };
                 next.records.push(self.answer(stage, intent.index, act, outcome, true, around));
             } else if let Some(outcome) = stage.in_flight.answer(intent.index) {
                 next.records.push(self.answer(stage, intent.index, act, outcome.clone(), false, around));
             } else if let Some(overdue) = stage.in_flight.overdue(intent.index) {
                 if around.now >= overdue {
-                    let outcome = Outcome::Unknown { reason: "the agent has never answered".to_owned() };
+                    let outcome =
+                        Outcome::Unknown { reason: "the agent has never answered".to_owned(), shut: None };
                     next.records.push(self.answer(stage, intent.index, act, outcome, false, around));
                 } else {
                     next.wake(overdue);
@@ -229,17 +230,16 @@ impl Execution {
             } else if !self.has_turn(stage) && act == Act::Apply {
                 // The call was never handed out, and that is certain: no other process could have done it.
                 let reason = "not begun: the execution is ending".to_owned();
-                let outcome = Outcome::NotApplied { reason, retry: Retry::Backoff };
+                let outcome = Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
                 next.records.push(self.answer(stage, intent.index, act, outcome, true, around));
             }
         }
     }
 
-    /// Records the fences that are owed after an operator vouched for a promotion: nobody has seen
-    /// the old writers fenced.
+    /// Gives each obligation that a stage has left a record of its own.
     fn owe(&self, next: &mut Next) {
         for stage in &self.stages {
-            for owed in stage.unfenced.iter().filter_map(|region| fence(&stage.plan.op, region)) {
+            for owed in stage.unfenced.iter().cloned() {
                 next.records.push(Record::Owes(Box::new(Owes { of: self.subject(stage), owed })));
             }
         }
@@ -343,6 +343,7 @@ impl Execution {
                 began: stage.began,
                 approved: stage.approved,
                 asked: stage.asked.clone(),
+                hazards: stage.hazards.clone(),
             };
             next.calls.push((position, call));
         }
@@ -377,7 +378,7 @@ impl Execution {
                 self.failed(of);
             }
             Record::Owes(owes) => {
-                self.stage_mut(&owes.of)?.unfenced.retain(|region| *region != owes.owed.region);
+                self.stage_mut(&owes.of)?.unfenced.retain(|owed| !owed.is_met_by(&owes.owed));
             }
             Record::Started(_) | Record::Settled(_) => {
                 return Err(Illegal(format!("`{}` is under way", self.id)));
@@ -470,18 +471,6 @@ impl Execution {
 
 fn changes_role(stage: &Stage) -> bool {
     stage.plan.op.database().is_some()
-}
-
-/// The obligation to fence a region's node of the database that `op` moves.
-fn fence(op: &Op, region: &str) -> Option<Owed> {
-    let database = op.database()?;
-    let what = format!(
-        "`{}` in {region} must become a reader (an operator has vouched for the promotion in {})",
-        database.cluster, database.region
-    );
-    let mut fence = database.clone();
-    (fence.role, fence.region) = (DatabaseRole::Reader, region.to_owned());
-    Some(Owed { region: region.to_owned(), what, op: Op::Database(fence) })
 }
 
 impl std::fmt::Display for Hold {

@@ -13,7 +13,7 @@ use super::prompt::{quoted, run};
 use super::reason::moment;
 use super::seen::{NodeRole, Seen, SeenDatabase, SeenService};
 use super::stage::{Phase, Settled, Stage};
-use super::{DatabaseRole, ExecutionView, Op, Outcome, State};
+use super::{DatabaseOp, DatabaseRole, ExecutionView, Op, Outcome, State};
 use crate::base::Timestamp;
 
 /// What an execution moves, and what all its attempts have achieved so far.
@@ -69,6 +69,14 @@ impl Shut {
             let region = Some(database.region.clone());
             return fenced.then(|| Self { since: at, region, way_back: String::new() });
         }
+        match outcome.shut() {
+            Some(shut) => Some(shut.clone()),
+            None => Self::from_text(database, words, at),
+        }
+    }
+
+    /// Journals and agents of release 0.1 report a fence only in the outcome's text.
+    fn from_text(database: &DatabaseOp, words: &str, at: Timestamp) -> Option<Self> {
         let statements = words.split(ALTER).skip(1).filter_map(|rest| {
             let role = &rest[..identifier(rest)];
             rest[role.len()..].starts_with(LOGIN).then(|| format!("{ALTER}{role}{LOGIN}"))
@@ -76,7 +84,8 @@ impl Shut {
         let unlocked = words.contains(WRITES_ON).then(|| WRITES_ON.to_owned());
         let way_back = statements.chain(unlocked).collect::<Vec<_>>().join("; ");
         let named = |region: &&str| {
-            [ALTER, WRITES_ON].iter().any(|statement| words.contains(&format!("{region}: {statement}")))
+            let before = |statement: &&str| words.contains(&format!("{region}: {statement}"));
+            [ALTER, WRITES_ON].iter().any(before) || words.contains(&format!("on {region} ("))
         };
         let regions = database.nodes.iter().map(|node| node.region.as_str());
         let region = regions.into_iter().find(named).map(str::to_owned);
@@ -115,6 +124,10 @@ pub(super) fn has_fenced(outputs: &BTreeMap<String, String>) -> bool {
 const GAP: &str = "seconds_without_writer";
 /// Output of a promotion: the region whose writer was stopped by its guard.
 pub const STOPPED_BY_GUARD: &str = "stopped_by_guard";
+/// Output of a promotion: the token under which the database records it, as `EPOCH.INDEX`.
+pub const PROMOTION: &str = "promotion";
+/// Output of a promotion or a fence: how many transactions of the replaced servers the new writer lacks.
+pub const LOST_TRANSACTIONS: &str = "lost_transactions";
 
 impl Execution {
     /// The databases and services that it moves.

@@ -105,12 +105,12 @@ pub(super) fn judge(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng)
     match outcome {
         Outcome::Applied { .. } => Then::Done,
         _ if case.act == Act::Observe => look(case, outcome, rng),
-        Outcome::NotApplied { reason, retry: Retry::Never } => Then::Fail { why: reason.clone() },
-        Outcome::NotApplied { reason, retry: Retry::Backoff } => again(case, reason, Duration::ZERO, rng),
-        Outcome::NotApplied { reason, retry: Retry::After(asked) } => again(case, reason, *asked, rng),
-        Outcome::Unreachable { reason } if deferrable(case.op) => unreachable(case, reason, rng),
-        Outcome::Unreachable { reason } => again(case, reason, Duration::ZERO, rng),
-        Outcome::Unknown { reason } => match recovery(case.op) {
+        Outcome::NotApplied { reason, retry: Retry::Never, .. } => Then::Fail { why: reason.clone() },
+        Outcome::NotApplied { reason, retry: Retry::Backoff, .. } => again(case, reason, Duration::ZERO, rng),
+        Outcome::NotApplied { reason, retry: Retry::After(asked), .. } => again(case, reason, *asked, rng),
+        Outcome::Unreachable { reason, .. } if deferrable(case.op) => unreachable(case, reason, rng),
+        Outcome::Unreachable { reason, .. } => again(case, reason, Duration::ZERO, rng),
+        Outcome::Unknown { reason, .. } => match recovery(case.op) {
             Recovery::Redo => again(case, &format!("outcome unknown: {reason}"), Duration::ZERO, rng),
             Recovery::LookThenRedo | Recovery::LookThenAsk => Then::Look { after: Duration::ZERO },
             Recovery::Ask => Then::Unresolved,
@@ -164,7 +164,7 @@ fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
         // The check's advice on retrying is ignored: the next attempt finds out.
         Outcome::NotApplied { reason, .. } => again(case, reason, Duration::ZERO, rng),
         // An unreachable target counts the same for a check as for an attempt.
-        Outcome::Unreachable { reason } if deferrable(case.op) => unreachable(case, reason, rng),
+        Outcome::Unreachable { reason, .. } if deferrable(case.op) => unreachable(case, reason, rng),
         _ if case.lost => Then::Look { after: Duration::ZERO },
         _ if case.looks + 1 < LOOKS_MIN => Then::Look { after },
         _ if redo => again(case, &format!("outcome unknown: {}", words(outcome)), Duration::ZERO, rng),
@@ -181,10 +181,10 @@ pub(super) fn words(outcome: &Outcome) -> &str {
     match outcome {
         Outcome::Applied { detail, .. } => detail,
         Outcome::NotApplied { reason, .. }
-        | Outcome::Unreachable { reason }
-        | Outcome::Unknown { reason }
+        | Outcome::Unreachable { reason, .. }
+        | Outcome::Unknown { reason, .. }
         | Outcome::Stale { reason } => reason,
-        Outcome::Ask { question } => question,
+        Outcome::Ask { question, .. } => question,
     }
 }
 
@@ -234,6 +234,8 @@ mod tests {
             mysql: None,
             maximum_lag: Default::default(),
             writer_log: None,
+            owed: None,
+            promoted: None,
         })
     }
 
@@ -308,10 +310,15 @@ mod tests {
         let seconds = Duration::from_secs;
         let retry = RetryPolicy { jitter: Jitter::None, max_attempts: 3, ..RetryPolicy::DEFAULT };
         let why = || "r".to_owned();
-        let no = |retry| Outcome::NotApplied { reason: why(), retry };
-        let dead = || Outcome::Unreachable { reason: why() };
-        let unknown = || Outcome::Unknown { reason: why() };
-        let applied = || Outcome::Applied { detail: why(), outputs: BTreeMap::new(), owed: None };
+        let no = |retry| Outcome::NotApplied { reason: why(), retry, shut: None };
+        let dead = || Outcome::Unreachable { reason: why(), shut: None };
+        let unknown = || Outcome::Unknown { reason: why(), shut: None };
+        let applied = || Outcome::Applied {
+            detail: why(),
+            outputs: BTreeMap::new(),
+            owed: None,
+            also_owed: Vec::new(),
+        };
         let again = |after| Then::Again { after };
         let look = |after| Then::Look { after };
         let fail = |why: &str| Then::Fail { why: why.to_owned() };
@@ -367,7 +374,7 @@ mod tests {
             (Case { tries: 3, ..observe }, no(Retry::Backoff), fail("given up after 3 attempts: r")),
             (observe, unknown(), look(seconds(1))),
             (observe, dead(), look(seconds(1))),
-            (observe, Outcome::Ask { question: why() }, look(seconds(1))),
+            (observe, Outcome::Ask { question: why(), hazards: Vec::new(), shut: None }, look(seconds(1))),
             (observe, Outcome::Stale { reason: why() }, look(seconds(1))),
             (Case { looks: 9, lost: true, left: seconds(0), ..observe }, unknown(), look(seconds(0))),
             (Case { looks: 4, ..observe }, unknown(), look(seconds(16))),
@@ -376,7 +383,7 @@ mod tests {
             (Case { op: &seen, looks: 4, ..observe }, unknown(), again(seconds(1))),
             (Case { op: &reader, looks: 4, ..observe }, dead(), again(seconds(1))),
             // the rest
-            (base, Outcome::Ask { question: why() }, Then::Ask),
+            (base, Outcome::Ask { question: why(), hazards: Vec::new(), shut: None }, Then::Ask),
             (base, Outcome::Stale { reason: why() }, Then::Fenced),
         ];
         let mut rng = fastrand::Rng::with_seed(1);
@@ -401,11 +408,11 @@ mod tests {
         let mut then = |op: &Op, act, outcome: &Outcome| judge_owed(op, act, 20, outcome, &mut rng);
         let reason = || "r".to_owned();
         let outcomes = [
-            Outcome::NotApplied { reason: reason(), retry: Retry::Never },
-            Outcome::Unreachable { reason: reason() },
-            Outcome::Unknown { reason: reason() },
+            Outcome::NotApplied { reason: reason(), retry: Retry::Never, shut: None },
+            Outcome::Unreachable { reason: reason(), shut: None },
+            Outcome::Unknown { reason: reason(), shut: None },
             Outcome::Stale { reason: reason() },
-            Outcome::Ask { question: reason() },
+            Outcome::Ask { question: reason(), hazards: Vec::new(), shut: None },
         ];
         for op in
             [database(DatabaseRole::Reader), database(DatabaseRole::Writer), capacity(), exec(false, false)]

@@ -13,6 +13,7 @@ mod engine;
 mod execution;
 mod fence;
 mod file;
+mod hazard;
 mod headline;
 mod judge;
 mod model;
@@ -39,7 +40,8 @@ pub use engine::{
 };
 pub use fence::{Fence, Memory};
 pub use file::parse;
-pub use headline::{Move, Moved, STOPPED_BY_GUARD, Shut, headline};
+pub use hazard::{Approval, Hazard, text::with_phrases};
+pub use headline::{LOST_TRANSACTIONS, Move, Moved, PROMOTION, STOPPED_BY_GUARD, Shut, headline};
 pub use judge::{DEFER_AFTER, Recovery, recovery};
 pub use model::{
     Form, Jitter, OnFailure, RetryPolicy, Shares, Side, Spec, Stage, StagePolicy, Target, Workflow,
@@ -47,8 +49,8 @@ pub use model::{
 pub use op::{
     ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityOp, Collector,
     DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve, HttpOp,
-    Mailboxes, MysqlOp, NotifyOp, Op, PagerdutyService, Provider, Receiver, RemoteOp, Text, UndoneDial,
-    Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
+    Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver, RemoteOp, Text,
+    TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
 };
 pub use plan::{Drill, Ends, Plan, PlannedStage, Undo, Unplannable, Wish, databases};
 pub use prompt::{quoted, with_options};

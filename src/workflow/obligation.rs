@@ -16,7 +16,7 @@ use super::in_flight::InFlight;
 use super::judge::{judge_owed, words};
 use super::record::{Answer, Intent, ObligationId, Order, Record, Stamp, Subject, Then, Word};
 use super::stage::Illegal;
-use super::{Act, Call, ExecutionId, Outcome, Owed, Token};
+use super::{Act, Call, ExecutionId, Op, Outcome, Owed, Token};
 use crate::base::{Mono, Timestamp};
 
 /// Time limit of one call that tries to settle it.
@@ -99,7 +99,7 @@ impl Obligation {
                     next.records.push(self.answer(
                         *act,
                         intent.index,
-                        Outcome::Unknown { reason },
+                        Outcome::Unknown { reason, shut: None },
                         true,
                         around,
                     ));
@@ -111,7 +111,7 @@ impl Obligation {
                         next.records.push(self.answer(
                             *act,
                             intent.index,
-                            Outcome::Unknown { reason },
+                            Outcome::Unknown { reason, shut: None },
                             false,
                             around,
                         ));
@@ -133,6 +133,11 @@ impl Obligation {
     }
 
     fn call(&self, act: Act, token: Token) -> Call {
+        let mut op = self.owed.op.clone();
+        if let Op::Database(fence) = &mut op {
+            // Nobody can be asked about an obligation, so the agent must be able to tell it from a stage.
+            fence.owed.get_or_insert_default();
+        }
         Call {
             execution: self.execution.clone(),
             // Not the key of the stage that left it: a target that remembers idempotency keys must
@@ -141,11 +146,12 @@ impl Obligation {
             attempt: self.attempts,
             act,
             token,
-            op: self.owed.op.clone(),
+            op,
             timeout: CALL_TIMEOUT,
             began: None,
             approved: false,
             asked: String::new(),
+            hazards: None,
         }
     }
 

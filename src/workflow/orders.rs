@@ -4,7 +4,7 @@ use super::execution::{Ending, Execution, Hold};
 use super::prompt::command;
 use super::record::{By, Order, Subject, Word};
 use super::stage::{Illegal, Phase, Settled, Stage};
-use super::{DatabaseRole, Op};
+use super::{DatabaseOp, DatabaseRole, Op, Owed};
 use crate::base::{Mono, Timestamp};
 
 impl Execution {
@@ -252,8 +252,9 @@ impl Stage {
                     && database.role == DatabaseRole::Writer
                     && database.spanning_patroni().is_none()
                 {
-                    let regions = database.nodes.iter().map(|node| node.region.clone());
-                    self.unfenced = regions.filter(|region| *region != database.region).collect();
+                    // An operator can vouch for the promotion, but nobody has seen the old writers fenced.
+                    let others = database.nodes.iter().filter(|node| node.region != database.region);
+                    self.unfenced = others.map(|node| vouched_fence(database, &node.region)).collect();
                     self.unfenced.dedup();
                 }
                 self.settle(Settled::Vouched, at);
@@ -262,6 +263,16 @@ impl Stage {
         }
         Ok(())
     }
+}
+
+/// The obligation to fence a region after a promotion that an operator has vouched for.
+fn vouched_fence(promotion: &DatabaseOp, region: &str) -> Owed {
+    let what = format!(
+        "`{}` in {region} must become a reader (an operator has vouched for the promotion in {})",
+        promotion.cluster, promotion.region
+    );
+    let fence = DatabaseOp { role: DatabaseRole::Reader, region: region.to_owned(), ..promotion.clone() };
+    Owed { region: region.to_owned(), what, op: Op::Database(fence) }
 }
 
 /// The obstacle, and below it the commands that work instead.

@@ -537,6 +537,8 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
         unreachable_writer: failover.unreachable_writer,
         maximum_lag: failover.maximum_lag,
         writer_log: None,
+        owed: None,
+        promoted: None,
     };
     Ok(Op::Database(match &cluster.kind {
         ClusterKind::Postgres(own) => DatabaseOp {

@@ -29,6 +29,9 @@ pub struct Finding {
     /// SQL statements that fix it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cure: Vec<Statement>,
+    /// The only target region that it concerns; `None`: it concerns every direction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
 }
 
 /// An SQL statement, and the server that it is for.
@@ -62,7 +65,7 @@ impl Readiness {
 impl Finding {
     /// A finding that would stop the stage.
     pub fn stops(what: impl Into<String>) -> Self {
-        Self { stops: true, stage: String::new(), what: what.into(), cure: Vec::new() }
+        Self { stops: true, stage: String::new(), what: what.into(), cure: Vec::new(), to: None }
     }
 
     /// A finding that is only advice.

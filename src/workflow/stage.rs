@@ -29,7 +29,7 @@ use super::in_flight::InFlight;
 use super::judge::{self, Case, DEFER_AFTER, deferrable};
 use super::part::Part;
 use super::record::{Answer, By, Order, Record, Subject, Then, Word};
-use super::{Act, DatabaseRole, OnFailure, Op, Outcome, PlannedStage, Token};
+use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, Token};
 use crate::base::{Mono, Timestamp};
 
 /// The state of a stage.
@@ -101,6 +101,8 @@ pub(super) struct Stage {
     pub approvers: Vec<By>,
     /// The agent's last question.
     pub asked: String,
+    /// The hazards of that question; `None` if it has only its text.
+    pub hazards: Option<Vec<Hazard>>,
     /// Whether the target has answered at least once.
     contacted: bool,
     /// When its timeout began to run.
@@ -112,9 +114,8 @@ pub(super) struct Stage {
     /// The newest text about the stage.
     pub words: String,
     pub outputs: BTreeMap<String, String>,
-    /// Regions that may still have a writer: an operator has vouched for the promotion, but cannot
-    /// vouch for its fences.
-    pub unfenced: Vec<String>,
+    /// Obligations that the stage has left and that have no record of their own yet.
+    pub unfenced: Vec<Owed>,
     /// Some attempt has changed something, or may have.
     pub touched: bool,
     /// The region whose old writer a promotion could not fence.
@@ -143,6 +144,7 @@ impl Stage {
             approved: false,
             approvers: Vec::new(),
             asked: String::new(),
+            hazards: Some(Vec::new()),
             contacted: false,
             clock: None,
             began: None,
@@ -287,7 +289,7 @@ impl Stage {
         }
         match &self.phase {
             Phase::Unresolved { apply } => {
-                let outcome = Outcome::Unknown { reason: self.words.clone() };
+                let outcome = Outcome::Unknown { reason: self.words.clone(), shut: None };
                 let then = self.without_waiting(Then::Unresolved, &self.words);
                 Some(Record::Answer(Box::new(Answer { of, intent: *apply, outcome, then, lost: false })))
             }
@@ -386,7 +388,8 @@ impl Stage {
             (false, true) => self.looks,
             (false, false) => self.looks + 1,
         };
-        if let Outcome::Applied { outputs, owed, .. } = &answer.outcome {
+        if let Outcome::Applied { outputs, owed, also_owed, .. } = &answer.outcome {
+            self.unfenced.clone_from(also_owed);
             self.outputs.clone_from(outputs);
             self.left_unfenced = owed.as_ref().map(|owed| owed.region.clone());
         }
@@ -413,6 +416,10 @@ impl Stage {
             Then::Look { after } => self.phase = Phase::Uncertain { apply, until: now + *after },
             Then::Ask => {
                 self.asked.clone_from(&self.words);
+                self.hazards = match &answer.outcome {
+                    Outcome::Ask { hazards, .. } if !hazards.is_empty() => Some(hazards.clone()),
+                    _ => None,
+                };
                 self.phase = Phase::Asking { question: self.words.clone() };
             }
             Then::Unresolved => self.phase = Phase::Unresolved { apply },

@@ -48,6 +48,7 @@ fn founding(scene: &Scene<Galera>, approved: &str) -> Outcome {
         began: None,
         approved: !approved.is_empty(),
         asked: approved.to_owned(),
+        hazards: None,
     };
     let done = async move { Agents::new(Net::new()).perform(&call).await };
     scene.net.within(scene.net.watcher(), done).join().unwrap()
@@ -81,7 +82,7 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     let mut question = String::new();
     until("the remaining member to know that it is alone", common::scene::PATIENCE, || {
         match founding(&scene, "") {
-            Outcome::Ask { question: asked } => question = asked,
+            Outcome::Ask { question: asked, .. } => question = asked,
             Outcome::NotApplied { .. } => {}
             other => panic!("{other:?}"),
         }

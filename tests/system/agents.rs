@@ -38,6 +38,7 @@ fn call(op: Op) -> Call {
         began: None,
         approved: false,
         asked: String::new(),
+        hazards: None,
     }
 }
 
@@ -63,13 +64,13 @@ fn is_applied(outcome: &Outcome, words: &str) {
 
 #[track_caller]
 fn is_not_applied(outcome: &Outcome, expected: Retry, words: &str) {
-    let fits = matches!(outcome, Outcome::NotApplied { reason, retry } if *retry == expected && reason.contains(words));
+    let fits = matches!(outcome, Outcome::NotApplied { reason, retry, .. } if *retry == expected && reason.contains(words));
     assert!(fits, "{outcome:?}, not {expected:?} {words}");
 }
 
 #[track_caller]
 fn is_unknown(outcome: &Outcome, words: &str) {
-    assert!(matches!(outcome, Outcome::Unknown { reason } if reason.contains(words)), "{outcome:?}");
+    assert!(matches!(outcome, Outcome::Unknown { reason, .. } if reason.contains(words)), "{outcome:?}");
 }
 
 /// Requests that a server has seen: method, path, headers, body.

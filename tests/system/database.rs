@@ -77,6 +77,8 @@ pub(crate) fn op(nodes: &[(&str, &Postgres)], role: DatabaseRole, region: &str) 
         unreachable_writer: UnreachableWriter::Ask,
         maximum_lag: MaximumLag::default(),
         writer_log: None,
+        owed: None,
+        promoted: None,
     }
 }
 
@@ -117,6 +119,7 @@ pub(crate) fn call(stage: &str, op: DatabaseOp) -> Call {
         began: None,
         approved: false,
         asked: String::new(),
+        hazards: None,
     }
 }
 
@@ -144,7 +147,7 @@ pub(crate) struct Applied {
 #[track_caller]
 pub(crate) fn applied(outcome: Outcome, words: &str) -> Applied {
     match outcome {
-        Outcome::Applied { detail, outputs, owed } if detail.contains(words) => {
+        Outcome::Applied { detail, outputs, owed, .. } if detail.contains(words) => {
             Applied { detail, outputs, owed }
         }
         other => panic!("not applied with `{words}`: {other:#?}"),
@@ -154,7 +157,7 @@ pub(crate) fn applied(outcome: Outcome, words: &str) -> Applied {
 #[track_caller]
 pub(crate) fn not_applied(outcome: Outcome, expected: Retry, words: &str) -> String {
     match outcome {
-        Outcome::NotApplied { reason, retry } if retry == expected && reason.contains(words) => reason,
+        Outcome::NotApplied { reason, retry, .. } if retry == expected && reason.contains(words) => reason,
         other => panic!("not `not applied, {expected:?}, {words}`: {other:#?}"),
     }
 }
@@ -162,7 +165,7 @@ pub(crate) fn not_applied(outcome: Outcome, expected: Retry, words: &str) -> Str
 #[track_caller]
 pub(crate) fn asks(outcome: Outcome, words: &str) -> String {
     match outcome {
-        Outcome::Ask { question } if question.contains(words) => question,
+        Outcome::Ask { question, .. } if question.contains(words) => question,
         other => panic!("does not ask with `{words}`: {other:#?}"),
     }
 }
@@ -340,7 +343,7 @@ async fn an_unreachable_writer_is_asked_about_and_owed_a_fence() {
     // The obligation cannot be met while the old writer is away.
     let away = apply("owed", debt.clone()).await;
     assert!(
-        matches!(&away, Outcome::Unreachable { reason } if reason.contains("connection refused")),
+        matches!(&away, Outcome::Unreachable { reason, .. } if reason.contains("connection refused")),
         "{away:?}"
     );
     let away = observe("owed", debt.clone()).await;
@@ -568,7 +571,7 @@ async fn what_cannot_end_well_is_refused_before_anything_is_changed() {
         DatabaseOp { password: Some(SecretRef::File("/nonexistent".into())), ..pair.writer("west") };
     let outcome = ask(missing).await;
     assert!(
-        matches!(&outcome, Outcome::Unreachable { reason } if reason.contains("/nonexistent")),
+        matches!(&outcome, Outcome::Unreachable { reason, .. } if reason.contains("/nonexistent")),
         "{outcome:?}"
     );
     let mut nowhere = pair.writer("west");
@@ -609,7 +612,7 @@ async fn what_cannot_end_well_is_refused_before_anything_is_changed() {
     pair.west.kill();
     let outcome = ask(pair.writer("west")).await;
     assert!(
-        matches!(&outcome, Outcome::Unreachable { reason } if reason.contains("west: connection refused")),
+        matches!(&outcome, Outcome::Unreachable { reason, .. } if reason.contains("west: connection refused")),
         "{outcome:?}"
     );
     assert_eq!(logins(&pair.east), "app pointsman web");

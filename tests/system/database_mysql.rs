@@ -45,6 +45,8 @@ fn op(servers: &[Server], role: DatabaseRole, region: &str) -> DatabaseOp {
         unreachable_writer: UnreachableWriter::Ask,
         maximum_lag: MaximumLag { log: 1000, ..MaximumLag::default() },
         writer_log: None,
+        owed: None,
+        promoted: None,
     }
 }
 
@@ -469,7 +471,7 @@ async fn promotes_past_a_spare(fail: fn(&mut Server)) {
     servers[0].wait_for(&servers[1]);
     fail(&mut servers[0]);
     let outcome = match apply(PROMOTE, promote.clone()).await {
-        Outcome::Ask { question } => perform(approved(call(PROMOTE, promote), &question)).await,
+        Outcome::Ask { question, .. } => perform(approved(call(PROMOTE, promote), &question)).await,
         outcome => outcome,
     };
     applied(outcome, "west was promoted");

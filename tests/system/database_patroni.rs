@@ -62,6 +62,8 @@ impl Regions {
             unreachable_writer: UnreachableWriter::Ask,
             maximum_lag: MaximumLag::default(),
             writer_log: None,
+            owed: None,
+            promoted: None,
         }
     }
 

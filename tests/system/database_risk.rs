@@ -55,7 +55,9 @@ async fn nobody_is_promoted_before_its_standbys_have_given_up_on_a_silent_writer
     let agents = Agents::new(Net::new());
     let short = Call { timeout: Duration::from_secs(7), ..call(PROMOTE, op.clone()) };
     let outcome = agents.perform(&short).await;
-    let Outcome::NotApplied { reason, retry: Retry::After(after) } = outcome else { panic!("{outcome:?}") };
+    let Outcome::NotApplied { reason, retry: Retry::After(after), .. } = outcome else {
+        panic!("{outcome:?}")
+    };
     assert!(reason.contains("nobody is promoted while a standby is connected to the old writer"), "{reason}");
     assert!(reason.contains("it gives up in") && reason.contains("wal_receiver_timeout is 12s"), "{reason}");
     assert!(after > Duration::from_secs(1) && after < Duration::from_secs(14), "{after:?}");

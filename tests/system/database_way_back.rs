@@ -221,7 +221,7 @@ async fn who_is_shut_out_is_named_also_while_the_new_one_is_away() {
     applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced at");
     pair.west.kill();
     let outcome = apply(PROMOTE, pair.writer("west")).await;
-    let Outcome::Unreachable { reason } = outcome else { panic!("{outcome:?}") };
+    let Outcome::Unreachable { reason, .. } = outcome else { panic!("{outcome:?}") };
     assert!(
         reason.contains("app, web cannot log in at east") && reason.contains("ALTER ROLE \"app\" LOGIN;"),
         "{reason}"

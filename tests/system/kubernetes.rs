@@ -45,6 +45,7 @@ fn perform(op: Op, act: Act, seconds: u64) -> Outcome {
         began: None,
         approved: false,
         asked: String::new(),
+        hazards: None,
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(Agents::new(Net::new()).perform(&call))
@@ -81,7 +82,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     assert_eq!(ready(&op(&admin, 100, &[])), "");
     assert_eq!(kubernetes.pods("deployments/web"), 2, "looking changes nothing");
     let outcome = perform(op(&admin, 100, &[]), Act::Apply, 7);
-    let Outcome::NotApplied { reason, retry: Retry::Backoff } = &outcome else { panic!("{outcome:?}") };
+    let Outcome::NotApplied { reason, retry: Retry::Backoff, .. } = &outcome else { panic!("{outcome:?}") };
     assert!(reason.contains("deployment/web: 0 of 6 pods are available (6 × pending)"), "{reason}");
 
     // Pods that run a moment later.

@@ -164,6 +164,7 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
             began: None,
             approved: false,
             asked: String::new(),
+            hazards: None,
         };
         let outcome = agents.perform(&call).await;
         let (kind, words) = outcome.words();

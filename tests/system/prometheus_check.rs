@@ -120,6 +120,7 @@ async fn an_old_sample_is_none() {
             began: None,
             approved: false,
             asked: String::new(),
+            hazards: None,
         };
         let outcome = Agents::new(Net::new()).perform(&call).await;
         format!("{}: {}", outcome.words().0, outcome.words().1)

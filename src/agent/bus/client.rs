@@ -85,7 +85,7 @@ impl Asking<'_> {
     /// The outcome while no agent can have heard of the call.
     fn unbegun(&self, why: &str) -> Outcome {
         match self.act {
-            Act::Apply => Outcome::Unreachable { reason: why.to_owned() },
+            Act::Apply => Outcome::Unreachable { reason: why.to_owned(), shut: None },
             Act::Observe => unknown(why),
         }
     }

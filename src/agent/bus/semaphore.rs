@@ -212,11 +212,11 @@ fn stale(newest: Token) -> Outcome {
 }
 
 fn unknown(reason: String) -> Outcome {
-    Outcome::Unknown { reason }
+    Outcome::Unknown { reason, shut: None }
 }
 
 fn not_applied(reason: &str) -> Outcome {
-    Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff }
+    Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff, shut: None }
 }
 
 #[cfg(test)]
@@ -237,7 +237,7 @@ mod tests {
     }
 
     fn applied() -> Outcome {
-        Outcome::Applied { detail: "done".to_owned(), outputs: [].into(), owed: None }
+        Outcome::Applied { detail: "done".to_owned(), outputs: [].into(), owed: None, also_owed: Vec::new() }
     }
 
     fn kept<T>(value: T) -> Option<Kept<T>> {
@@ -329,7 +329,9 @@ mod tests {
         }
         // The agent that had begun it is gone.
         let gone = asked(5).begun(OTHER, false).answer(token(5));
-        assert!(matches!(gone, Some(Outcome::Unknown { reason }) if reason.contains("west-2 has vanished")));
+        assert!(
+            matches!(gone, Some(Outcome::Unknown { reason, .. }) if reason.contains("west-2 has vanished"))
+        );
     }
 
     fn command(index: u64, act: Act) -> Asked<'static> {

@@ -114,6 +114,7 @@ impl Trial {
             approved: false,
             asked: String::new(),
             op: self.op.clone(),
+            hazards: None,
         };
         let now = Clock.now();
         Message::of(&order, now.wall, now.after(CALL_MAX).wall)

@@ -67,7 +67,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
     };
     let question = question(op, first, &stopped);
     if !call.approved || !(call.asked.is_empty() || call.asked.contains(&question)) {
-        return Err(Outcome::Ask { question });
+        return Err(Outcome::Ask { question, hazards: Vec::new(), shut: None });
     }
     let member = place(op, first);
     let mut contact = Contact::new(deadline.left());
@@ -93,7 +93,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
 fn done(op: &BootstrapOp, how: &str, region: Option<String>) -> Outcome {
     let outputs: BTreeMap<String, String> =
         region.map(|region| ("region".to_owned(), region)).into_iter().collect();
-    Outcome::Applied { detail: format!("`{}` {how}", op.cluster), outputs, owed: None }
+    Outcome::Applied { detail: format!("`{}` {how}", op.cluster), outputs, owed: None, also_owed: Vec::new() }
 }
 
 fn place(op: &BootstrapOp, member: usize) -> String {

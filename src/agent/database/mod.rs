@@ -100,6 +100,7 @@ impl Task {
             began: None,
             approved: false,
             asked: String::new(),
+            hazards: None,
         };
         Self {
             net: net.clone(),
@@ -195,7 +196,7 @@ fn stopped(doing: &str, error: &SqlFailure) -> Outcome {
 fn out_of_reach(region: &str, failure: &Failure) -> Outcome {
     let reason = format!("{region}: {}", failure.words);
     match failure.class {
-        Class::Refused | Class::Silent | Class::Unmeasured => Outcome::Unreachable { reason },
+        Class::Refused | Class::Silent | Class::Unmeasured => Outcome::Unreachable { reason, shut: None },
         Class::Denied | Class::Rubbish => not_applied(reason, Retry::Backoff),
     }
 }

@@ -119,6 +119,7 @@ pub(super) async fn primary(task: &Task, node: &Node) -> Step<Outcome> {
         detail,
         outputs,
         owed: record.owed.map(|region| Box::new(writer::owed(&task.op, &region))),
+        also_owed: Vec::new(),
     })
 }
 

@@ -119,7 +119,7 @@ pub(super) async fn configuration(
     let answer = change(task, rest, node, r#"{"pointsman": null}"#).await;
     let answer = answer.map_err(|outcome| match outcome {
         // Nothing could have been changed.
-        Outcome::Unknown { reason } => not_applied(reason, Retry::Backoff),
+        Outcome::Unknown { reason, .. } => not_applied(reason, Retry::Backoff),
         other => other,
     })?;
     serde_json::from_slice(&answer.body).map_err(|error| {

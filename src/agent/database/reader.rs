@@ -16,14 +16,14 @@ pub(super) async fn apply(task: &Arc<Task>) -> Outcome {
     let mut progress = Progress::default();
     match run(task, &mut progress).await {
         Ok(outcome) => outcome,
-        Err(Outcome::NotApplied { reason, retry }) if !progress.begun.nodes.is_empty() => {
+        Err(Outcome::NotApplied { reason, retry, .. }) if !progress.begun.nodes.is_empty() => {
             let reason = format!(
                 "{}. The fence was begun, and the next attempt goes on from there: {}; to let them in instead, {}",
                 reason.trim_end_matches('.'),
                 progress.begun.who(),
                 progress.begun.way_back(task)
             );
-            Outcome::NotApplied { reason, retry }
+            Outcome::NotApplied { reason, retry, shut: None }
         }
         Err(outcome) => outcome,
     }
@@ -82,7 +82,12 @@ async fn run(task: &Arc<Task>, progress: &mut Progress) -> Step<Outcome> {
     if words.is_empty() {
         return Err(not_applied(format!("{} has no node that answers", task.op.region), Retry::Backoff));
     }
-    Ok(Outcome::Applied { detail: words.join("; "), outputs, owed: still_owed(task, &nodes, &missing) })
+    Ok(Outcome::Applied {
+        detail: words.join("; "),
+        outputs,
+        owed: still_owed(task, &nodes, &missing),
+        also_owed: Vec::new(),
+    })
 }
 
 fn reader_already(task: &Task, node: &Node) -> String {

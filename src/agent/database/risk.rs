@@ -96,7 +96,11 @@ pub(super) async fn of_unseen(task: &Task, scene: &mut impl Situation) -> Step<R
         let doubts = Doubts::about(task, scene, &heard, !guarded.is_empty());
         let approved = task.call.approved && doubts.were_told(task);
         if !approved && doubts.any() {
-            return Err(Outcome::Ask { question: question(task, scene, &heard, &doubts) });
+            return Err(Outcome::Ask {
+                question: question(task, scene, &heard, &doubts),
+                hazards: Vec::new(),
+                shut: None,
+            });
         }
         // An operator who approved while a standby was connected has accepted not to wait for it.
         let approved = approved && (heard == Heard::Nothing || was_told(task, CONNECTED));

@@ -142,7 +142,11 @@ impl Scene {
             false => {
                 let what = format!("is a primary, on timeline {}", target.facts.timeline);
                 let record = target.record.as_ref();
-                Err(Outcome::Ask { question: question_primary(task, &what, record, missing) })
+                Err(Outcome::Ask {
+                    question: question_primary(task, &what, record, missing),
+                    hazards: Vec::new(),
+                    shut: None,
+                })
             }
         }
     }

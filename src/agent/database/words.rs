@@ -189,9 +189,10 @@ impl Progress {
     /// Adds to an outcome from before the fence that nothing was changed, if that is so.
     pub(super) fn nothing(&self, writer: &str, outcome: Outcome) -> Outcome {
         match outcome {
-            Outcome::NotApplied { reason, retry } if self.begun.nodes.is_empty() => Outcome::NotApplied {
+            Outcome::NotApplied { reason, retry, .. } if self.begun.nodes.is_empty() => Outcome::NotApplied {
                 reason: format!("{reason} {writer} was not fenced, and nothing was changed"),
                 retry,
+                shut: None,
             },
             other => other,
         }
@@ -210,11 +211,15 @@ impl Progress {
         let more = more.join(". ");
         let add = |reason: String| format!("{}. {more}", reason.trim_end_matches(['.', ' ']));
         match outcome {
-            Outcome::NotApplied { reason, retry } => Outcome::NotApplied { reason: add(reason), retry },
-            Outcome::Unreachable { reason } => Outcome::Unreachable { reason: add(reason) },
-            Outcome::Unknown { reason } => Outcome::Unknown { reason: add(reason) },
+            Outcome::NotApplied { reason, retry, .. } => {
+                Outcome::NotApplied { reason: add(reason), retry, shut: None }
+            }
+            Outcome::Unreachable { reason, .. } => Outcome::Unreachable { reason: add(reason), shut: None },
+            Outcome::Unknown { reason, .. } => Outcome::Unknown { reason: add(reason), shut: None },
             Outcome::Stale { reason } => Outcome::Stale { reason: add(reason) },
-            Outcome::Ask { question } => Outcome::Ask { question: format!("{more} {question}") },
+            Outcome::Ask { question, .. } => {
+                Outcome::Ask { question: format!("{more} {question}"), hazards: Vec::new(), shut: None }
+            }
             done @ Outcome::Applied { .. } => done,
         }
     }

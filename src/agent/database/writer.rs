@@ -251,7 +251,7 @@ fn done(
         }
     }
     let owed = suspects.first().map(|suspect| Box::new(owed(&task.op, &suspect.spec.region)));
-    Outcome::Applied { detail, outputs, owed }
+    Outcome::Applied { detail, outputs, owed, also_owed: Vec::new() }
 }
 
 /// Seconds from the fence until now, by this program's clock, if this attempt or an earlier one has

@@ -39,7 +39,7 @@ pub(in crate::agent) async fn perform(
 /// A check that reached nobody says nothing about the call that it asks about.
 fn settled(outcome: Outcome, act: Act) -> Outcome {
     match (outcome, act) {
-        (Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason }, Act::Observe) => {
+        (Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }, Act::Observe) => {
             unknown(reason)
         }
         (outcome, _) => outcome,
@@ -65,7 +65,9 @@ pub(in crate::agent) async fn ready(
         // An agent of one's own need not know this question.
         Ok(answer) if answer.status.as_u16() == 404 => Vec::new(),
         Ok(answer) => stops(unexpected(&answer, 1).words().1),
-        Err(Outcome::Unreachable { reason } | Outcome::Unknown { reason }) => vec![Finding::stops(reason)],
+        Err(Outcome::Unreachable { reason, .. } | Outcome::Unknown { reason, .. }) => {
+            vec![Finding::stops(reason)]
+        }
         Err(outcome) => stops(outcome.words().1),
     }
 }
@@ -92,7 +94,7 @@ async fn ask(
     let request = Request { method: Method::POST, url, headers, body: Some(body.to_string()) };
     send(net, request, deadline).await.map_err(|none| match none {
         NoAnswer::NotSent(failure) => {
-            Outcome::Unreachable { reason: format!("agent `{}`: {}", op.agent, failure.words) }
+            Outcome::Unreachable { reason: format!("agent `{}`: {}", op.agent, failure.words), shut: None }
         }
         NoAnswer::Lost(failure) => unknown(format!("agent `{}`: {}", op.agent, failure.words)),
     })

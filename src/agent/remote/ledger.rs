@@ -56,9 +56,10 @@ pub(super) fn next(
     under_way: bool,
     now: Option<Timestamp>,
 ) -> Next {
-    let not_applied =
-        |reason: &str| Next::Answer(Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff });
-    let unknown = |reason: &str| Next::Answer(Outcome::Unknown { reason: reason.to_owned() });
+    let not_applied = |reason: &str| {
+        Next::Answer(Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff, shut: None })
+    };
+    let unknown = |reason: &str| Next::Answer(Outcome::Unknown { reason: reason.to_owned(), shut: None });
     let Some(Entry { token: newest, state, .. }) = known else {
         return match act {
             Act::Apply => Next::Act,
@@ -146,11 +147,11 @@ mod tests {
     }
 
     fn applied() -> Outcome {
-        Outcome::Applied { detail: "done".to_owned(), outputs: [].into(), owed: None }
+        Outcome::Applied { detail: "done".to_owned(), outputs: [].into(), owed: None, also_owed: Vec::new() }
     }
 
     fn failed() -> Outcome {
-        Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never }
+        Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut: None }
     }
 
     fn word(next: &Next) -> &str {
@@ -164,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_stage_happens_once_whatever_becomes_of_calls_and_answers() {
-        let unknown = || Outcome::Unknown { reason: "?".to_owned() };
+        let unknown = || Outcome::Unknown { reason: "?".to_owned(), shut: None };
         let now = Timestamp::UNIX_EPOCH + Duration::from_secs(100);
         let (over, later) = (now - Duration::from_secs(1), now + Duration::from_secs(1));
         // Known, under way here → a call with an older, the same and a newer token; a check with a newer one.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::base::{Timestamp, Token};
-use crate::workflow::{Act, Call, ExecutionId, Op};
+use crate::workflow::{Act, Call, ExecutionId, Hazard, Op, with_phrases};
 
 /// How long call and answer may be on their way.
 const ON_THE_WAY: Duration = Duration::from_secs(1);
@@ -31,9 +31,12 @@ pub struct Order {
     /// Whether an operator has approved the agent's question.
     #[serde(default)]
     pub approved: bool,
-    /// The agent's last question; an approval covers no other.
+    /// The agent's last question; an approval covers no other. Agents of release 0.1 search it for fixed phrases.
     #[serde(default)]
     pub asked: String,
+    /// The hazards of that question. Daemons of release 0.1 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hazards: Option<Vec<Hazard>>,
     /// What to do: the name of a built-in agent, and its settings.
     pub op: Op,
 }
@@ -50,7 +53,8 @@ impl Order {
             timeout_seconds: call.timeout.saturating_sub(ON_THE_WAY).max(call.timeout / 2).as_secs_f64(),
             began: call.began,
             approved: call.approved,
-            asked: call.asked.clone(),
+            asked: with_phrases(&call.asked, call.hazards.as_deref().unwrap_or_default()),
+            hazards: call.hazards.clone(),
             op: op.clone(),
         }
     }
@@ -67,6 +71,7 @@ impl Order {
             began: self.began,
             approved: self.approved,
             asked: self.asked,
+            hazards: self.hazards,
         }
     }
 }

@@ -66,7 +66,7 @@ impl Worker {
             }
             Next::Join => match under_way.get(&key) {
                 Some(outcome) => outcome.clone(),
-                None => return Outcome::Unknown { reason: "it has just ended".to_owned() },
+                None => return Outcome::Unknown { reason: "it has just ended".to_owned(), shut: None },
             },
             Next::Act | Next::Look => {
                 let state = match (call.act, known) {
@@ -82,7 +82,8 @@ impl Worker {
                 tokio::spawn(async move {
                     let mut outcome = conclusive(worker.agents.perform(&call).await, call.act);
                     if let Err(why) = worker.remember(&key, call.token, &outcome).await {
-                        outcome = Outcome::Unknown { reason: format!("{}; {why}", outcome.words().1) };
+                        outcome =
+                            Outcome::Unknown { reason: format!("{}; {why}", outcome.words().1), shut: None };
                     }
                     tell.send_replace(Some(outcome));
                 });
@@ -150,7 +151,9 @@ impl Worker {
         match self.next(&call, is_under_way, None) {
             Ok((_, Next::Act | Next::Look)) => None,
             Ok((_, Next::Answer(outcome))) => Some(outcome),
-            Ok((_, Next::Join)) => Some(Outcome::Unknown { reason: "it is still at work".to_owned() }),
+            Ok((_, Next::Join)) => {
+                Some(Outcome::Unknown { reason: "it is still at work".to_owned(), shut: None })
+            }
             Err(why) => Some(forgetful(&why, call.act)),
         }
     }
@@ -175,15 +178,15 @@ impl Worker {
 }
 
 fn ended() -> Outcome {
-    Outcome::Unknown { reason: "the agent is stopping".to_owned() }
+    Outcome::Unknown { reason: "the agent is stopping".to_owned(), shut: None }
 }
 
 /// Without a memory, a call could happen twice.
 fn forgetful(why: &io::Error, act: Act) -> Outcome {
     let reason = format!("the agent cannot use its directory, and does nothing without: {why}");
     match act {
-        Act::Apply => Outcome::NotApplied { reason, retry: Retry::Backoff },
-        Act::Observe => Outcome::Unknown { reason },
+        Act::Apply => Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None },
+        Act::Observe => Outcome::Unknown { reason, shut: None },
     }
 }
 
@@ -192,6 +195,6 @@ fn forgetful(why: &io::Error, act: Act) -> Outcome {
 fn conclusive(outcome: Outcome, act: Act) -> Outcome {
     match (&outcome, act) {
         (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) | (_, Act::Apply) => outcome,
-        (_, Act::Observe) => Outcome::Unknown { reason: outcome.words().1.to_owned() },
+        (_, Act::Observe) => Outcome::Unknown { reason: outcome.words().1.to_owned(), shut: None },
     }
 }

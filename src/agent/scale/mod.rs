@@ -48,7 +48,7 @@ pub(super) async fn perform(
             applied(format!("{} is at {} % of its capacity: {sizes} ({done})", op.region, op.percent))
         }
         // The next attempt finds the new numbers, so only this one can tell the old ones.
-        Err(Outcome::NotApplied { reason, retry }) if !done.is_empty() => {
+        Err(Outcome::NotApplied { reason, retry, .. }) if !done.is_empty() => {
             not_applied(format!("{reason}; changed so far: {}", done.join(", ")), retry)
         }
         Err(outcome) => outcome,

@@ -250,7 +250,7 @@ impl Engine {
         let Subject::Stage { execution, stage } = &owes.of else { return false };
         let execution = execution.number().and_then(|number| self.executions.get(&number));
         let stage = execution.and_then(|execution| Some(&execution.stages[execution.position(stage)?]));
-        stage.is_some_and(|stage| stage.unfenced.contains(&owes.owed.region))
+        stage.is_some_and(|stage| stage.unfenced.contains(&owes.owed))
     }
 
     pub(super) fn touch_all(&mut self) {

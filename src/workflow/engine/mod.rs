@@ -263,12 +263,14 @@ impl Engine {
             return Heard::Taken;
         }
         // Too late for the stage, but what the call has left undone is owed all the same.
-        if let Outcome::Applied { owed: Some(owed), .. } = outcome
+        if let Outcome::Applied { owed: Some(owed), also_owed, .. } = outcome
             && stage.awaits(intent).is_none()
             && stage.in_flight.take_given_up(intent)
         {
             let (execution, stage) = (call.execution.clone(), call.stage.clone());
-            self.late.push(Owes { of: Subject::Stage { execution, stage }, owed: *owed });
+            let of = Subject::Stage { execution, stage };
+            let all = std::iter::once(*owed).chain(also_owed);
+            self.late.extend(all.map(|owed| Owes { of: of.clone(), owed }));
         }
         Heard::Late
     }

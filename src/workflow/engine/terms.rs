@@ -218,7 +218,7 @@ pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
         }
     };
     match &mut outcome {
-        Outcome::Applied { detail, outputs, owed } => {
+        Outcome::Applied { detail, outputs, owed, .. } => {
             clip(detail);
             while outputs.len() > OUTPUTS_MAX {
                 outputs.pop_last();
@@ -227,10 +227,10 @@ pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
             owed.iter_mut().for_each(|owed| clip(&mut owed.what));
         }
         Outcome::NotApplied { reason, .. }
-        | Outcome::Unreachable { reason }
-        | Outcome::Unknown { reason }
+        | Outcome::Unreachable { reason, .. }
+        | Outcome::Unknown { reason, .. }
         | Outcome::Stale { reason } => clip(reason),
-        Outcome::Ask { question } => clip(question),
+        Outcome::Ask { question, .. } => clip(question),
     }
     outcome
 }

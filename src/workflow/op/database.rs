@@ -4,9 +4,13 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::SecretRef;
+use super::Op;
+use crate::base::{SecretRef, Token};
 use crate::cluster::WriterLog;
-use crate::config::{DatabaseTarget, LagUnit, MaximumLag, MysqlUser, PatroniRest, UnreachableWriter};
+use crate::config::{
+    DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser, PatroniRest, UnreachableWriter,
+};
+use crate::workflow::Owed;
 
 /// Gives the writer role to one region's node, or takes it from one.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -42,9 +46,74 @@ pub struct DatabaseOp {
     /// The writer's last known log position when this was admitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_log: Option<Box<WriterLog>>,
+    /// The token of the last promotion that the daemon has completed in this cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promoted: Option<Token>,
+    /// Set if this is an obligation, not a stage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owed: Option<Box<OwedFence>>,
+}
+
+/// The obligation to fence servers that a promotion has replaced.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwedFence {
+    /// The server; `None`: all servers of the region.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<HostPort>,
+    /// The region of the server if that is the new writer's region; see [`DatabaseOp::fence_of`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub within: Option<String>,
+    /// The token of the promotion.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Token>,
+    /// Where the new writer took over, so that the loss can be counted without it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub took_over: Option<TookOver>,
+    /// The fence was up and has been undone. It is restored only if the promoted server accepts writes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub undone: bool,
+}
+
+/// The part of the old writer's log that a new writer had when it was promoted.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TookOver {
+    /// The position in the log.
+    pub position: u64,
+    /// The transactions that had ended: PostgreSQL's `txid_snapshot`, or a set of GTIDs.
+    pub snapshot: String,
+    /// PostgreSQL: the transactions within the snapshot's range that were not committed. `None` in release 0.1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub open: Option<Vec<i64>>,
+    /// The last promotion in the history of that log. Servers without it were replaced earlier.
+    #[serde(default)]
+    pub after: Token,
+    /// The snapshot was taken later than the promotion, so that a count against it is a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub late: bool,
 }
 
 impl DatabaseOp {
+    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers the whole region,
+    /// because any of its servers may become the leader.
+    ///
+    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of that region. So a
+    /// server in the new writer's region is given a region of its own, named after the server.
+    pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
+        let name = if self.patroni.is_some() { node.region.clone() } else { self.name_of(node) };
+        let mut op = Self { role: DatabaseRole::Reader, writer_log: None, ..self.clone() };
+        fence.server = self.patroni.is_none().then(|| node.target.address.clone());
+        fence.within = (node.region == self.region).then(|| node.region.clone());
+        op.region = if fence.within.is_some() { name.clone() } else { node.region.clone() };
+        for own in op.nodes.iter_mut().filter(|own| *own == node) {
+            own.region.clone_from(&op.region);
+        }
+        op.owed = Some(Box::new(fence));
+        let what =
+            format!("fence the old writer of `{}` in {name}, which {} has replaced", op.cluster, self.region);
+        Owed { region: op.region.clone(), what, op: Op::Database(op) }
+    }
+
     /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves could promote two.
     pub fn candidate(&self) -> Option<&DatabaseNode> {
         self.nodes.iter().find(|node| node.region == self.region)

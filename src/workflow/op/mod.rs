@@ -15,7 +15,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::bootstrap::BootstrapOp;
-pub use self::database::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp};
+pub use self::database::{
+    ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence, TookOver,
+};
 pub use self::remote::RemoteOp;
 pub use self::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights, ZoneHost};
 use super::Outcome;
@@ -388,8 +390,11 @@ impl ApprovalOp {
                 detail: "it was approved".to_owned(),
                 outputs: BTreeMap::new(),
                 owed: None,
+                also_owed: Vec::new(),
             },
-            false => Outcome::Ask { question: format!("{}{more}", self.question) },
+            false => {
+                Outcome::Ask { question: format!("{}{more}", self.question), hazards: Vec::new(), shut: None }
+            }
         }
     }
 }

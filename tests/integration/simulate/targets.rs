@@ -156,7 +156,7 @@ impl Targets {
     ) -> Option<Outcome> {
         let (key, here) = (call.idempotency_key(), op.region.as_str());
         if !self.reaches(here, cut) {
-            return Some(Outcome::Unreachable { reason: format!("{here}: no answer") });
+            return Some(Outcome::Unreachable { reason: format!("{here}: no answer"), shut: None });
         }
         let server = &self.servers[here];
         let is_done = match op.role {
@@ -167,9 +167,17 @@ impl Targets {
                 matches!(server.role, Role::Fenced | Role::Standby)
             }
         };
-        let applied = |owed| Outcome::Applied { detail: "done".to_owned(), outputs: BTreeMap::new(), owed };
-        let not_applied =
-            |reason: &str| Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff };
+        let applied = |owed| Outcome::Applied {
+            detail: "done".to_owned(),
+            outputs: BTreeMap::new(),
+            owed,
+            also_owed: Vec::new(),
+        };
+        let not_applied = |reason: &str| Outcome::NotApplied {
+            reason: reason.to_owned(),
+            retry: Retry::Backoff,
+            shut: None,
+        };
         match (is_done, call.act) {
             (true, _) => return Some(applied(None)),
             (false, Act::Observe) => return Some(not_applied("it was not done")),
@@ -200,6 +208,8 @@ impl Targets {
         if lost.is_some() && !call.approved {
             return Some(Outcome::Ask {
                 question: "the writer does not answer: promote all the same?".to_owned(),
+                hazards: Vec::new(),
+                shut: None,
             });
         }
         let outcome = self.world.call(call).map(|(_, outcome)| outcome)?;

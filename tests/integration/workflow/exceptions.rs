@@ -75,7 +75,8 @@ fn a_hook_that_hangs_holds_up_the_rest_for_its_own_time_only() {
     assert_eq!(state(&run, "first"), "failed");
     assert_eq!(run.calls.iter().map(|call| call.stage.as_str()).collect::<Vec<_>>(), ["second"]);
     // A late answer changes nothing.
-    let outcome = Outcome::Applied { detail: "done".into(), outputs: [].into(), owed: None };
+    let outcome =
+        Outcome::Applied { detail: "done".into(), outputs: [].into(), owed: None, also_owed: Vec::new() };
     run.engine.outcome(&call, outcome);
     perform(&mut run, "second", Fate::Honest);
     assert_eq!(run.engine.settled().next().unwrap().state, State::SucceededWithExceptions);

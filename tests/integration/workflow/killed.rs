@@ -121,24 +121,28 @@ fn runs_until_it_is_killed() {
 fn perform(log: &Log, call: &Call, rng: &mut fastrand::Rng) -> Outcome {
     let key = call.idempotency_key();
     let pause = |rng: &mut fastrand::Rng| std::thread::sleep(Duration::from_micros(rng.u64(..1500)));
-    let applied =
-        || Outcome::Applied { detail: call.token.to_string(), outputs: BTreeMap::new(), owed: None };
+    let applied = || Outcome::Applied {
+        detail: call.token.to_string(),
+        outputs: BTreeMap::new(),
+        owed: None,
+        also_owed: Vec::new(),
+    };
     pause(rng);
     if call.act == Act::Observe {
         let done = log.lines().contains(&key);
         return if done {
             applied()
         } else {
-            Outcome::NotApplied { reason: "not there".into(), retry: Retry::Backoff }
+            Outcome::NotApplied { reason: "not there".into(), retry: Retry::Backoff, shut: None }
         };
     }
     if rng.u8(..6) == 0 {
-        return Outcome::NotApplied { reason: "not now".into(), retry: Retry::Backoff };
+        return Outcome::NotApplied { reason: "not now".into(), retry: Retry::Backoff, shut: None };
     }
     log.add(&key);
     pause(rng);
     if rng.u8(..6) == 0 {
-        return Outcome::Unknown { reason: "no answer in time".into() };
+        return Outcome::Unknown { reason: "no answer in time".into(), shut: None };
     }
     applied()
 }

@@ -155,7 +155,10 @@ stages:
         let mut run = begun(flow);
         let call = run.calls.remove(0);
         let outputs = [(position.to_owned(), "1".to_owned())].into();
-        run.answer(call, Outcome::Applied { detail: "fenced".into(), outputs, owed: None });
+        run.answer(
+            call,
+            Outcome::Applied { detail: "fenced".into(), outputs, owed: None, also_owed: Vec::new() },
+        );
         settle(&mut run);
         perform(&mut run, "after", Fate::Refused(Retry::Never));
         assert_eq!(view(&run).state, State::Paused, "{position}");

@@ -445,7 +445,7 @@ fn an_agent_that_never_answers_is_given_up_and_heard_if_it_answers_late() {
     assert_eq!(state(&run, "promote"), "looking", "given up, and looked after");
     let outcome = run.world.take(&call, Fate::Owes);
     // For a call that was given up, only an answer with a definite outcome is still of use.
-    let unknown = Outcome::Unknown { reason: "?".into() };
+    let unknown = Outcome::Unknown { reason: "?".into(), shut: None };
     assert_eq!(run.engine.outcome(&call, unknown), Heard::Late);
     assert_eq!(run.engine.outcome(&call, outcome.clone()), Heard::Taken);
     assert_eq!(run.engine.outcome(&call, outcome.clone()), Heard::Late, "once");

@@ -22,7 +22,7 @@ fn tell(run: &mut Run, stage: &str, outcome: Outcome) {
 }
 
 fn no(reason: &str, retry: Retry) -> Outcome {
-    Outcome::NotApplied { reason: reason.to_owned(), retry }
+    Outcome::NotApplied { reason: reason.to_owned(), retry, shut: None }
 }
 
 fn seen(run: &Run, nodes: &[(&str, NodeRole)]) -> Seen {
@@ -84,7 +84,11 @@ fn a_fence_that_stands_is_told_whatever_later_attempts_say() {
     let promote = of(&run, "promote");
     say(&mut run, promote, Word::Retry);
     let outputs = [("seconds_without_writer".to_owned(), "64.000".to_owned())].into();
-    tell(&mut run, "promote", Outcome::Applied { detail: "promoted".into(), outputs, owed: None });
+    tell(
+        &mut run,
+        "promote",
+        Outcome::Applied { detail: "promoted".into(), outputs, owed: None, also_owed: Vec::new() },
+    );
     let shown = view(&run);
     assert_eq!(shown.headline, format!("region-a was made the writer of `petstore` at {}", at(&run)));
     // Observations from before the promotion do not change the message.

@@ -42,25 +42,40 @@ impl World {
         let detail = || format!("{} {}", call.stage, call.token);
         match (call.act, fate) {
             (Act::Observe, Fate::IdleUnknown | Fate::DoneUnknown) => {
-                Outcome::Unknown { reason: "cannot be told from here".into() }
+                Outcome::Unknown { reason: "cannot be told from here".into(), shut: None }
             }
-            (_, Fate::Unreachable) => Outcome::Unreachable { reason: "connection refused".into() },
+            (_, Fate::Unreachable) => {
+                Outcome::Unreachable { reason: "connection refused".into(), shut: None }
+            }
             (Act::Observe, _) if self.was_done(call) => {
                 let owed = self.owed.get(&call.idempotency_key()).cloned().flatten();
-                Outcome::Applied { detail: detail(), outputs: BTreeMap::new(), owed }
+                Outcome::Applied { detail: detail(), outputs: BTreeMap::new(), owed, also_owed: Vec::new() }
             }
-            (Act::Observe, _) => Outcome::NotApplied { reason: "not there".into(), retry: Retry::Backoff },
-            (Act::Apply, Fate::IdleUnknown) => Outcome::Unknown { reason: "no answer in time".into() },
+            (Act::Observe, _) => {
+                Outcome::NotApplied { reason: "not there".into(), retry: Retry::Backoff, shut: None }
+            }
+            (Act::Apply, Fate::IdleUnknown) => {
+                Outcome::Unknown { reason: "no answer in time".into(), shut: None }
+            }
             (Act::Apply, Fate::DoneUnknown) => {
                 self.apply(call);
-                Outcome::Unknown { reason: "no answer in time".into() }
+                Outcome::Unknown { reason: "no answer in time".into(), shut: None }
             }
-            (Act::Apply, Fate::Refused(retry)) => Outcome::NotApplied { reason: "not now".into(), retry },
+            (Act::Apply, Fate::Refused(retry)) => {
+                Outcome::NotApplied { reason: "not now".into(), retry, shut: None }
+            }
             (Act::Apply, Fate::Stale) => Outcome::Stale { reason: "someone is ahead".into() },
-            (Act::Apply, Fate::Asks) if !call.approved => Outcome::Ask { question: "may I?".into() },
+            (Act::Apply, Fate::Asks) if !call.approved => {
+                Outcome::Ask { question: "may I?".into(), hazards: Vec::new(), shut: None }
+            }
             (Act::Apply, Fate::Honest | Fate::Asks) => {
                 self.apply(call);
-                Outcome::Applied { detail: detail(), outputs: BTreeMap::new(), owed: None }
+                Outcome::Applied {
+                    detail: detail(),
+                    outputs: BTreeMap::new(),
+                    owed: None,
+                    also_owed: Vec::new(),
+                }
             }
             (Act::Apply, Fate::Owes) => {
                 self.apply(call);
@@ -75,7 +90,7 @@ impl World {
                     _ => None,
                 };
                 self.owed.insert(call.idempotency_key(), owed.clone());
-                Outcome::Applied { detail: detail(), outputs: BTreeMap::new(), owed }
+                Outcome::Applied { detail: detail(), outputs: BTreeMap::new(), owed, also_owed: Vec::new() }
             }
         }
     }

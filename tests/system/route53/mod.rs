@@ -69,6 +69,7 @@ async fn perform(op: &Op, act: Act, index: u64, stage: &str) -> String {
         began: None,
         approved: false,
         asked: String::new(),
+        hazards: None,
     };
     format!("{:?}", Agents::new(Net::new()).perform(&call).await)
 }

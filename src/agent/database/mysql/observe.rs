@@ -127,5 +127,10 @@ async fn writer(task: &Task, node: &mut Node) -> Step<Outcome> {
         detail.push_str(&format!("; {}", loss.words(&task.op, &task.op.region)));
         loss.report(&task.op, &mut outputs);
     }
-    Ok(Outcome::Applied { detail, outputs, owed: owed_to.map(|region| Box::new(owed(&task.op, &region))) })
+    Ok(Outcome::Applied {
+        detail,
+        outputs,
+        owed: owed_to.map(|region| Box::new(owed(&task.op, &region))),
+        also_owed: Vec::new(),
+    })
 }

@@ -58,6 +58,6 @@ pub(in crate::agent::database) async fn make_reader(
     }
     match missing.iter().find(|missing| missing.spec.region == task.op.region) {
         Some(missing) => Err(out_of_reach(&missing.spec.region, &missing.failure)),
-        None => Ok(Outcome::Applied { detail: words.join("; "), outputs, owed: None }),
+        None => Ok(Outcome::Applied { detail: words.join("; "), outputs, owed: None, also_owed: Vec::new() }),
     }
 }

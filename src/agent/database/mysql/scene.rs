@@ -170,6 +170,8 @@ impl Scene {
             true => Ok(()),
             false => Err(Outcome::Ask {
                 question: question_primary(task, "accepts writes", record, &self.missing),
+                hazards: Vec::new(),
+                shut: None,
             }),
         }
     }

@@ -266,6 +266,6 @@ impl Done {
         }
         risk.report(task, &mut detail, &mut outputs);
         let owed = risk.suspects.first().map(|suspect| Box::new(owed(&task.op, &suspect.spec.region)));
-        Outcome::Applied { detail, outputs, owed }
+        Outcome::Applied { detail, outputs, owed, also_owed: Vec::new() }
     }
 }

@@ -36,7 +36,7 @@ pub(super) async fn perform(task: &Arc<Task>, rest: &PatroniRest) -> Step<Outcom
     }
     let mut asked = false;
     let (writer, name) = get_leader(task, rest, &mut asked).await.map_err(|outcome| match outcome {
-        Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason } if asked => {
+        Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. } if asked => {
             unknown(format!("Patroni was asked for a switchover, and {reason}"))
         }
         other => other,
@@ -56,7 +56,7 @@ pub(super) async fn perform(task: &Arc<Task>, rest: &PatroniRest) -> Step<Outcom
         detail.push_str(&format!("; {}", loss.words(&task.op, region)));
         loss.report(&task.op, &mut outputs);
     }
-    Ok(Outcome::Applied { detail, outputs, owed: None })
+    Ok(Outcome::Applied { detail, outputs, owed: None, also_owed: Vec::new() })
 }
 
 /// Waits until a server of the region leads and is promoted; returns it with Patroni's name for it. `asked` is set once
@@ -111,7 +111,7 @@ async fn cluster(task: &Task, rest: &PatroniRest, nodes: &[Node]) -> Step<Cluste
             Err(failure) => failure.words,
         };
     }
-    Err(Outcome::Unreachable { reason: format!("Patroni does not list its members: {why}") })
+    Err(Outcome::Unreachable { reason: format!("Patroni does not list its members: {why}"), shut: None })
 }
 
 /// A session at the leader, if both its PostgreSQL and its Patroni answer as such.

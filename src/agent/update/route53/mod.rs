@@ -70,7 +70,7 @@ async fn spread(
         match api.is_in_sync(change).await {
             Ok(answer) => is_in_sync = answer,
             Err(refused) => {
-                if let Outcome::NotApplied { reason, retry: Retry::Never } = refused.outcome {
+                if let Outcome::NotApplied { reason, retry: Retry::Never, .. } = refused.outcome {
                     return applied(format!(
                         "{done}; whether all its name servers have them is unknown: {reason}"
                     ));
