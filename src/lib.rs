@@ -36,6 +36,7 @@ pub mod update;
 pub mod table;
 pub mod dns;
 pub mod workflow;
+pub mod promotion;
 pub mod decide;
 pub mod sim;
 pub mod convert;

@@ -3,17 +3,14 @@
 use super::{Agents, bus, database, remote};
 use crate::config::Reached;
 use crate::io::Deadline;
-use crate::workflow::{Call, DatabaseOp, Finding, Op, Outcome, RemoteOp};
+use crate::workflow::{Call, DatabaseNode, DatabaseOp, Finding, Op, Outcome, OwedFence, RemoteOp};
 
 impl Agents {
     pub(super) async fn dispatch(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
         let net = &self.net;
         let outcome = match (self.with_guards(op).await, &op.reached) {
             (Err(reason), _) => return Outcome::Unreachable { reason, shut: None },
-            (Ok(Some(own)), _) => {
-                let (first_looks, guards) = (self.first_looks.clone(), self.guards.clone());
-                return database::perform(net, first_looks, guards, call, own, deadline).await;
-            }
+            (Ok(Some(own)), _) => return database::perform(self, call, own, deadline).await,
             (Ok(None), Reached::Http { url, token }) => {
                 remote::perform(net, call, op, remote::Place { url, token }, deadline).await
             }
@@ -27,7 +24,7 @@ impl Agents {
         match (self.with_guards(op).await, &op.reached) {
             (Err(why), _) => vec![Finding::stops(why)],
             (Ok(Some(own)), _) => {
-                let mut found = database::ready(net, &self.guards, own, deadline).await;
+                let mut found = database::ready(self, own, deadline).await;
                 found.push(Finding::advice(format!(
                     "`{}` has guards, so the daemon moves its writer, and agent `{}` does not",
                     own.cluster, op.agent
@@ -52,13 +49,28 @@ impl Agents {
     }
 }
 
-/// The daemon carries out what is owed, with its own rights. So an agent may name a region that is owed a fence, and no
-/// operation of its own choice.
-fn owing_only_fences(mut outcome: Outcome, op: &Op) -> Outcome {
-    if let Outcome::Applied { owed, .. } = &mut outcome {
-        *owed = owed.take().zip(op.database()).map(|(owed, op)| Box::new(database::owed(op, &owed.region)));
+/// The daemon performs what is owed, with its own privileges. So an agent may name servers that are owed a fence, and
+/// no operation of its own choice. An agent of release 0.1 names a whole region.
+fn owing_only_fences(outcome: Outcome, op: &Op) -> Outcome {
+    let Outcome::Applied { detail, outputs, owed, also_owed } = outcome else { return outcome };
+    let mut fences = Vec::new();
+    for (owed, op) in
+        owed.map(|owed| *owed).into_iter().chain(also_owed).filter_map(|owed| Some((owed, op.database()?)))
+    {
+        let named = owed.fence().cloned().unwrap_or_default();
+        let is_named = |node: &&DatabaseNode| match &named.server {
+            Some(server) => node.target.address == *server,
+            None => node.region == owed.region && node.region != op.region,
+        };
+        let fence = OwedFence {
+            promotion: named.promotion,
+            took_over: named.took_over.clone(),
+            ..OwedFence::default()
+        };
+        fences.extend(op.nodes.iter().filter(is_named).map(|node| op.fence_of(node, fence.clone())));
     }
-    outcome
+    fences.dedup();
+    Outcome::applied_owing(detail, outputs, fences)
 }
 
 #[cfg(test)]

@@ -33,14 +33,14 @@ use crate::workflow::{Call, DatabaseOp, Memory, Op, Outcome, Provider, Retry};
 #[derive(Clone, Debug)]
 pub struct Agents {
     net: Net,
-    first_looks: database::FirstLooks,
+    pulses: database::Pulses,
     guards: Guards,
 }
 
 impl Agents {
     /// Agents that use this network access.
     pub fn new(net: Net) -> Self {
-        Self { net, first_looks: database::FirstLooks::default(), guards: Guards::default() }
+        Self { net, pulses: database::Pulses::default(), guards: Guards::default() }
     }
 
     /// The same agents, which ask these guards before they promote a server.
@@ -50,7 +50,7 @@ impl Agents {
 
     /// What the nodes of a database remember of the last move of their writer. Changes nothing.
     pub async fn remembered(&self, op: &DatabaseOp, patience: Duration) -> Vec<Memory> {
-        database::memory::remembered(&self.net, op, patience).await
+        database::remembered(self, op, patience).await
     }
 
     /// Performs a call. Ends by the call's timeout, plus a short time for cleanup. Dropping the
@@ -72,10 +72,7 @@ impl Agents {
             Op::Remote(op) => self.dispatch(call, op, deadline).await,
             Op::Update(op) => update::perform(&self.net, call, op, deadline).await,
             Op::Wait(op) => wait::perform(&self.net, call, op, deadline).await,
-            Op::Database(op) => {
-                let (first_looks, guards) = (self.first_looks.clone(), self.guards.clone());
-                database::perform(&self.net, first_looks, guards, call, op, deadline).await
-            }
+            Op::Database(op) => database::perform(self, call, op, deadline).await,
             Op::Dial(_) => {
                 not_applied("the daemon itself sets the shares of traffic; no agent does", Retry::Never)
             }

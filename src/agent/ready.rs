@@ -26,7 +26,7 @@ impl Agents {
         let (net, deadline) = (&self.net, Clock.deadline(TIME_MAX));
         let found = match op {
             Op::Bootstrap(op) => return database::bootstrap_ready(net, op, deadline).await,
-            Op::Database(op) => return database::ready(net, &self.guards, op, deadline).await,
+            Op::Database(op) => return database::ready(self, op, deadline).await,
             Op::Capacity(op) => match &op.from {
                 Provider::Hook(hook) => {
                     let url = Text::Plain(hook.url.clone());

@@ -270,7 +270,7 @@ pub struct DatabaseFacts {
     pub source: Option<String>,
     /// The host and port that it replicates from, where the system has no such names.
     pub sender: Option<(String, u16)>,
-    /// Standby: its replay is paused or delayed on purpose, and a promotion would wait for that.
+    /// Standby: its replay is paused, delayed or filtered on purpose, so that it is a poor choice for a promotion.
     pub replays_late: bool,
     /// What keeps it from its work, in words; `None` if nothing is known to.
     pub trouble: Option<String>,

@@ -64,6 +64,11 @@ impl GtidSet {
         Some(Self::Mariadb(domains))
     }
 
+    /// Whether both sets are of the same product.
+    pub fn is_like(&self, other: &Self) -> bool {
+        std::mem::discriminant(self) == std::mem::discriminant(other)
+    }
+
     /// The transactions of both.
     #[must_use]
     pub fn and(mut self, other: Self) -> Self {

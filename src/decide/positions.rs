@@ -32,7 +32,8 @@ impl Positions {
     /// Starts from the positions that an earlier process has stored.
     pub fn restored(state: &BTreeMap<String, Value>) -> Self {
         let logs = state.iter().filter_map(|(key, value)| {
-            let log: WriterLog = serde_json::from_value(value.clone()).ok()?;
+            let mut log: WriterLog = serde_json::from_value(value.clone()).ok()?;
+            log.resume_watch();
             Some((key.strip_prefix(KEY)?.to_owned(), Known { log, kept: None }))
         });
         Self(logs.collect())
@@ -72,10 +73,7 @@ impl Positions {
     /// Tells an operation how far the writer has got, which may be much further than when its execution began.
     pub fn inform(&self, op: &mut DatabaseOp) {
         let Some(Known { log, .. }) = self.0.get(&op.cluster) else { return };
-        let progress = |log: &WriterLog| (log.timeline, log.last().position, log.last().at);
-        let knows_more = |known: &WriterLog| known.system == log.system && progress(known) > progress(log);
-        if !op.writer_log.as_deref().is_some_and(knows_more) {
-            op.writer_log = Some(Box::new(log.clone()));
-        }
+        let planned = op.writer_log.as_deref().unwrap_or(log);
+        op.writer_log = Some(Box::new(log.or_further(planned)));
     }
 }

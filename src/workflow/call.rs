@@ -160,6 +160,18 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// It is done, and these obligations remain. One within the new writer's region is never the first, because that is
+    /// the only one that release 0.1 sees.
+    pub fn applied_owing(detail: String, outputs: BTreeMap<String, String>, mut owed: Vec<Owed>) -> Self {
+        let first = owed.iter().position(|owed| owed.fence().is_none_or(|fence| fence.within.is_none()));
+        Self::Applied {
+            detail,
+            outputs,
+            owed: first.map(|first| Box::new(owed.remove(first))),
+            also_owed: owed,
+        }
+    }
+
     /// Applications that an unfinished attempt leaves shut out of their database.
     pub fn shut(&self) -> Option<&Shut> {
         match self {

@@ -14,7 +14,7 @@ use crate::base::listed;
 use crate::config::HostPort;
 use crate::io::mysql::{Login, MysqlFailure, Session};
 use crate::io::{Class, Contact, Deadline, Net, TrustFiles};
-use crate::workflow::{Act, BootstrapOp, Call, Finding, Outcome, Retry};
+use crate::workflow::{Act, BootstrapOp, Call, Finding, Hazard, Outcome, Retry};
 
 const STATUS: &str = "SHOW GLOBAL STATUS WHERE Variable_name IN ('wsrep_cluster_status', 'wsrep_cluster_state_uuid', \
     'wsrep_last_committed', 'wsrep_ready')";
@@ -66,8 +66,10 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
         (Next::Found(first, stopped), Act::Apply) => (first, stopped),
     };
     let question = question(op, first, &stopped);
-    if !call.approved || !(call.asked.is_empty() || call.asked.contains(&question)) {
-        return Err(Outcome::Ask { question, hazards: Vec::new(), shut: None });
+    let stopped = stopped.iter().map(|member| place(op, *member)).collect();
+    let hazard = Hazard::Bootstrap { member: place(op, first), stopped };
+    if !call.approval().covers(&hazard) {
+        return Err(Outcome::Ask { question, hazards: vec![hazard], shut: None });
     }
     let member = place(op, first);
     let mut contact = Contact::new(deadline.left());
@@ -81,7 +83,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
         Err(error) => return Err(unknown(format!("{member} was told to found the cluster anew: {error}"))),
     }
     while self::next(&look(net, op, deadline).await) != Next::Nothing {
-        if !super::node::pause(deadline).await {
+        if !super::task::pause(deadline).await {
             return Err(unknown(format!(
                 "{member} was told to found the cluster anew, and has no quorum yet"
             )));
@@ -172,7 +174,7 @@ async fn look(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<State> {
 }
 
 async fn state(net: &Net, op: &BootstrapOp, address: &HostPort, deadline: Deadline) -> State {
-    let mut contact = Contact::new(deadline.within(super::STATEMENT_TIME_MAX / 2).left());
+    let mut contact = Contact::new(deadline.within(super::task::STATEMENT_TIME_MAX / 2).left());
     let status = async {
         let mut session = open(&mut contact, net, op, address).await?;
         let status = session.query(&contact, STATUS).await?;

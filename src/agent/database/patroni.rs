@@ -1,27 +1,24 @@
-//! Servers that Patroni runs, with a cluster of its own in each region (`standby_cluster`).
+//! Patroni's REST API.
 //!
-//! Which server of a region counts is Patroni's decision: the one that holds its leader key. All others follow it, so
-//! that this agent looks at the leaders alone. To promote a region is to tell its Patroni that it follows no other
-//! cluster any more; the leader key, kept by the region's own store, sees to it that only one server takes over.
-//!
-//! A region whose Patroni has no leader can get a writer at any time. It counts as one that cannot be reached: an
-//! operator is asked, or the configuration accepts that, and its fence is owed.
+//! With a cluster in each region (`standby_cluster`), the server that holds the region's leader key stands for the
+//! region. To promote it is to tell its Patroni that it follows no other cluster any more. A region without a leader can
+//! get a writer at any time, so it counts as unreachable.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode};
 use reqwest::Url;
 use serde::Deserialize;
-use tokio::task::JoinSet;
 
-use super::node::{Missing, Node};
-use super::{Task, not_applied};
-use crate::agent::{Step, unknown};
+use super::server::Depth;
+use super::task::Task;
+use crate::agent::{Step, not_applied, unknown};
 use crate::config::{HostPort, PatroniRest};
 use crate::io::http::{Answer, Request, exchange};
 use crate::io::{Contact, Failure, TrustFiles, read_secret};
+use crate::promotion::{Concern, Defect, Members, Server, ServerId, Snapshot, State};
 use crate::wire::write_base64;
 use crate::workflow::{DatabaseNode, Outcome, Retry};
 
@@ -29,67 +26,142 @@ use crate::workflow::{DatabaseNode, Outcome, Retry};
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// The longest configuration that is read.
 const CONFIGURATION_BYTES_MAX: usize = 256 * 1024;
-/// How soon to look again at a region that is about to be promoted.
-const PROMOTES_WITHIN: Duration = Duration::from_secs(3);
 
-/// The servers to look at, and the regions in which none leads.
-pub(super) struct Leaders {
-    /// The leader of each region; where none is known, all of its servers.
-    pub nodes: Vec<DatabaseNode>,
-    /// One entry for each region whose Patroni answers and has no leader.
-    pub missing: Vec<Missing>,
+/// Which servers stand for their regions.
+pub(super) struct Leadership {
+    /// For each server, whether another one of its region leads.
+    pub passive: Vec<bool>,
+    /// One server of each region whose Patroni answers and has no leader.
+    pub leaderless: Vec<(ServerId, Failure)>,
 }
 
-/// Finds the leader of each region.
-pub(super) async fn leaders(task: &Arc<Task>, rest: &PatroniRest, specs: Vec<DatabaseNode>) -> Leaders {
-    let mut asking = JoinSet::new();
-    for (n, spec) in specs.iter().cloned().enumerate() {
-        let (task, rest) = (Arc::clone(task), rest.clone());
-        asking.spawn(async move { (n, leads(&task, &rest, &spec).await) });
+/// Finds the leader of each region, if each has a Patroni cluster of its own.
+pub(super) async fn leadership(task: Task<'_>) -> Leadership {
+    let nodes = &task.op.nodes;
+    let mut says = vec![None; nodes.len()];
+    if let Some(rest) = task.op.patroni.as_deref().filter(|rest| !rest.spans_regions) {
+        let answers = join_all(nodes.iter().map(|node| leads(task, rest, node))).await;
+        says = answers.into_iter().map(Result::ok).collect();
     }
-    let mut says: Vec<Option<bool>> = vec![None; specs.len()];
-    while let Some(done) = asking.join_next().await {
-        if let Ok((n, Ok(leads))) = done {
-            says[n] = Some(leads);
-        }
-    }
-    among(specs, &says)
+    among(nodes, &says)
 }
 
-/// Picks the servers to look at; `says`: whether each one leads, if its Patroni answers.
-fn among(specs: Vec<DatabaseNode>, says: &[Option<bool>]) -> Leaders {
-    let told = |region: &str, wanted: bool| {
-        specs.iter().zip(says).any(|(spec, says)| spec.region == region && *says == Some(wanted))
+/// `says`: whether each server leads, if its Patroni answers.
+fn among(nodes: &[DatabaseNode], says: &[Option<bool>]) -> Leadership {
+    let first = |region: &str, wanted: bool| {
+        nodes.iter().zip(says).position(|(node, says)| node.region == region && *says == Some(wanted))
     };
-    let mut missing: Vec<Missing> = Vec::new();
-    for spec in &specs {
-        let leaderless = !told(&spec.region, true) && told(&spec.region, false);
-        if leaderless && missing.iter().all(|missing| missing.spec.region != spec.region) {
-            let words = format!("Patroni has no leader in {}, and may choose one at any time", spec.region);
-            missing.push(Missing { spec: spec.clone(), failure: Failure::refused(words) });
-        }
+    let passive =
+        nodes.iter().zip(says).map(|(node, says)| *says != Some(true) && first(&node.region, true).is_some());
+    let leaderless = nodes
+        .iter()
+        .enumerate()
+        .filter(|(id, node)| first(&node.region, true).is_none() && first(&node.region, false) == Some(*id));
+    let failure = |region| {
+        Failure::refused(format!("Patroni has no leader in {region}, and may choose one at any time"))
+    };
+    Leadership {
+        passive: passive.collect(),
+        leaderless: leaderless.map(|(id, node)| (id, failure(&node.region))).collect(),
     }
-    let wanted =
-        specs.iter().zip(says).filter(|(spec, says)| **says == Some(true) || !told(&spec.region, true));
-    let nodes = wanted.map(|(spec, _)| spec.clone()).collect();
-    Leaders { nodes, missing }
 }
 
-/// Whether a region has a leader now.
-pub(super) async fn has_leader(task: &Arc<Task>, rest: &PatroniRest, region: &str) -> bool {
-    let of_region = task.op.nodes.iter().filter(|node| node.region == region).cloned().collect();
-    let Leaders { nodes, missing } = leaders(task, rest, of_region).await;
-    missing.is_empty() && nodes.len() == 1 && leads(task, rest, &nodes[0]).await == Ok(true)
+/// Adds to a snapshot what Patroni has decided, and what would keep it from promoting a server.
+pub(super) async fn complete(task: Task<'_>, snapshot: &mut Snapshot, depth: Depth) {
+    let Some(rest) = task.op.patroni.as_deref() else { return };
+    let answering =
+        snapshot.servers.iter_mut().zip(&task.op.nodes).filter_map(|(server, node)| match server {
+            Server::Answers(state) => Some(inspect(task, rest, node, state, depth)),
+            Server::Absent(_) | Server::Passive => None,
+        });
+    join_all(answering).await;
+    if rest.spans_regions {
+        // The region's own servers first: the others may be cut off from Patroni's store.
+        let mut nodes: Vec<&DatabaseNode> = snapshot.reachable().map(|(id, _)| &task.op.nodes[id]).collect();
+        nodes.sort_by_key(|node| node.region != task.op.region);
+        snapshot.members = Some(members(task, rest, &nodes).await);
+    }
 }
 
-pub(super) async fn leads(task: &Task, rest: &PatroniRest, node: &DatabaseNode) -> Result<bool, Failure> {
+async fn inspect(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, state: &mut State, depth: Depth) {
+    let region = &node.region;
+    if rest.spans_regions {
+        state.chosen = state.is_primary() && leads(task, rest, node).await == Ok(true);
+    }
+    if if rest.spans_regions { depth < Depth::Notes } else { state.is_primary() } {
+        return;
+    }
+    let concern = if rest.spans_regions { Concern::Access } else { Concern::Promotion };
+    let defect = match configuration(task, rest, node).await {
+        Err(outcome) => {
+            let retry = if let Outcome::NotApplied { retry, .. } = outcome { retry } else { Retry::Backoff };
+            // Unless Patroni says otherwise, it may have been told to promote this server.
+            state.chosen |= !rest.spans_regions && retry != Retry::Never;
+            Defect { retry, ..Defect::new(concern, outcome.words().1.to_owned()) }
+        }
+        Ok(_) if rest.spans_regions => return,
+        Ok(configuration) if !configuration.follows() => {
+            state.chosen = true;
+            let what = format!(
+                "Patroni in {region} follows no other cluster (`standby_cluster` is not set), and has yet to promote its leader"
+            );
+            Defect::new(concern, what)
+        }
+        Ok(configuration) if configuration.pause => Defect::new(
+            concern,
+            format!("Patroni is paused in {region}, and promotes nobody there: patronictl resume"),
+        ),
+        Ok(_) => return,
+    };
+    state.defects.push(defect);
+}
+
+/// The members as the first of these servers knows them whose Patroni can tell.
+async fn members(task: Task<'_>, rest: &PatroniRest, nodes: &[&DatabaseNode]) -> Result<Members, String> {
+    let mut why = "no server answers".to_owned();
+    for node in nodes {
+        why = match ask(task, rest, node, Method::GET, "/cluster", "").await {
+            Ok(answer) => match serde_json::from_slice(&answer.body) {
+                Ok(members) => return Ok(members),
+                Err(_) => format!("{} answers {}", task.op.name_of(node), answer.status.as_u16()),
+            },
+            Err(failure) => failure.words,
+        };
+    }
+    Err(why)
+}
+
+/// Asks the leader to hand over. The request names it, so that Patroni refuses once the role has moved. `requested` is
+/// set if Patroni may do so.
+pub(super) async fn switch_over(
+    task: Task<'_>,
+    at: &DatabaseNode,
+    (leader, candidate): &(String, String),
+    requested: &mut bool,
+) -> Step<()> {
+    let Some(rest) = task.op.patroni.as_deref() else { return Ok(()) };
+    configuration(task, rest, at).await?;
+    let body = serde_json::json!({"leader": leader, "candidate": candidate}).to_string();
+    *requested = true;
+    match ask(task, rest, at, Method::POST, "/switchover", &body).await {
+        Ok(answer) if matches!(answer.status, StatusCode::BAD_REQUEST | StatusCode::PRECONDITION_FAILED) => {
+            *requested = false;
+            let why = String::from_utf8_lossy(&answer.body);
+            Err(not_applied(format!("Patroni refuses the switchover: {}", why.trim()), Retry::Backoff))
+        }
+        // It answers when the switchover is over, or with 503 while that continues.
+        _ => Ok(()),
+    }
+}
+
+async fn leads(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Result<bool, Failure> {
     let answer = ask(task, rest, node, Method::GET, "/leader", "").await?;
     Ok(answer.status == StatusCode::OK)
 }
 
 /// Patroni's dynamic configuration, as far as it says what becomes of a region.
 #[derive(Deserialize, Debug)]
-pub(super) struct Configuration {
+struct Configuration {
     #[serde(default)]
     standby_cluster: Option<serde_json::Map<String, serde_json::Value>>,
     #[serde(default)]
@@ -97,24 +169,15 @@ pub(super) struct Configuration {
 }
 
 impl Configuration {
-    /// Whether Patroni is paused, and promotes nobody.
-    pub(super) fn paused(&self) -> bool {
-        self.pause
-    }
-
     /// Whether the region follows another cluster. Patroni itself looks for these keys.
-    pub(super) fn follows(&self) -> bool {
+    fn follows(&self) -> bool {
         let keys = ["host", "port", "restore_command"];
         self.standby_cluster.as_ref().is_some_and(|cluster| keys.iter().any(|key| cluster.contains_key(*key)))
     }
 }
 
 /// Reads the configuration by a change that changes nothing: so the right to change it is tested as well.
-pub(super) async fn configuration(
-    task: &Task,
-    rest: &PatroniRest,
-    node: &DatabaseNode,
-) -> Step<Configuration> {
+async fn configuration(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Step<Configuration> {
     let region = &node.region;
     let answer = change(task, rest, node, r#"{"pointsman": null}"#).await;
     let answer = answer.map_err(|outcome| match outcome {
@@ -127,32 +190,13 @@ pub(super) async fn configuration(
     })
 }
 
-/// Whether Patroni could promote this standby, which leads its region.
-pub(super) async fn may_promote(task: &Task, rest: &PatroniRest, target: &Node) -> Step<()> {
-    let (configuration, region) = (configuration(task, rest, &target.spec).await?, target.region());
-    if configuration.paused() {
-        return Err(not_applied(paused(region), Retry::Backoff));
-    }
-    if !configuration.follows() {
-        let why =
-            format!("{region} was told to become the writer already, and Patroni has yet to promote it");
-        return Err(not_applied(why, Retry::After(PROMOTES_WITHIN)));
-    }
-    Ok(())
-}
-
-/// Why a region under a paused Patroni cannot become the writer.
-pub(super) fn paused(region: &str) -> String {
-    format!("Patroni is paused in {region}, and promotes nobody there: patronictl resume")
-}
-
 /// Tells a region's Patroni that it follows no other cluster any more.
-pub(super) async fn promote(task: &Task, rest: &PatroniRest, target: &Node) -> Step<()> {
-    change(task, rest, &target.spec, r#"{"standby_cluster": null}"#).await.map(|_| ())
+pub(super) async fn promote(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Step<()> {
+    change(task, rest, node, r#"{"standby_cluster": null}"#).await.map(|_| ())
 }
 
 /// Changes the dynamic configuration of a region.
-async fn change(task: &Task, rest: &PatroniRest, node: &DatabaseNode, what: &str) -> Step<Answer> {
+async fn change(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, what: &str) -> Step<Answer> {
     let region = &node.region;
     let answer = ask(task, rest, node, Method::PATCH, "/config", what).await;
     let answer = answer.map_err(|failure| unknown(format!("{region}: {}", failure.words)))?;
@@ -178,8 +222,8 @@ fn place(rest: &PatroniRest, node: &DatabaseNode) -> HostPort {
     HostPort { host: node.target.address.host.clone(), port: rest.port }
 }
 
-pub(super) async fn ask(
-    task: &Task,
+async fn ask(
+    task: Task<'_>,
     rest: &PatroniRest,
     node: &DatabaseNode,
     method: Method,
@@ -212,7 +256,7 @@ pub(super) async fn ask(
         body_bytes_max: CONFIGURATION_BYTES_MAX,
         ..Request::new(method, &url, &trust)
     };
-    exchange(&mut contact, &task.net, request).await
+    exchange(&mut contact, task.net(), request).await
 }
 
 #[cfg(test)]
@@ -235,9 +279,11 @@ mod tests {
 
     /// Hosts that are looked at, and regions without a leader.
     fn picked(says: &[Option<bool>]) -> (Vec<String>, Vec<String>) {
-        let Leaders { nodes, missing } = among(nodes(&["east", "east", "west", "west"]), says);
-        let hosts = nodes.into_iter().map(|node| node.target.address.host).collect();
-        (hosts, missing.into_iter().map(|missing| missing.spec.region).collect())
+        let nodes = nodes(&["east", "east", "west", "west"]);
+        let Leadership { passive, leaderless } = among(&nodes, says);
+        let active = nodes.iter().zip(passive).filter(|(_, passive)| !passive);
+        let hosts = active.map(|(node, _)| node.target.address.host.clone()).collect();
+        (hosts, leaderless.into_iter().map(|(id, _)| nodes[id].region.clone()).collect())
     }
 
     #[test]

@@ -27,7 +27,6 @@ use crate::io::etcd::messages::{Found, Operation, Put, Range, Transaction};
 
 pub use keeper::{Guard, forget};
 pub use passage::Guards;
-pub(super) use passage::Passage;
 pub use server::GuardedServer;
 
 /// How much slower than etcd's clock a guard's clock may run: one part in so many.

@@ -27,12 +27,6 @@ struct Shared {
     joined: Arc<AtomicU64>,
 }
 
-/// A region whose servers all have guards.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::agent) struct Passage {
-    pub region: String,
-}
-
 impl Guards {
     /// Guards that use the store of the sites.
     pub fn at(store: EtcdStore, joined: Arc<AtomicU64>) -> Self {
@@ -47,14 +41,9 @@ impl Guards {
     }
 
     /// Whether each server of a region has a guard. `servers`: how many there are.
-    pub(in crate::agent) async fn passage(
-        &self,
-        cluster: &str,
-        region: &str,
-        servers: usize,
-    ) -> Option<Passage> {
-        let stored = self.0.as_ref()?.read(cluster, region).await.ok()?;
-        (stored.guards.len() >= servers).then(|| Passage { region: region.to_owned() })
+    pub(in crate::agent) async fn cover(&self, cluster: &str, region: &str, servers: usize) -> bool {
+        let Some(shared) = &self.0 else { return false };
+        shared.read(cluster, region).await.is_ok_and(|stored| stored.guards.len() >= servers)
     }
 
     /// Forbids a region to have the writer, and waits until the one that it may have must have been stopped. `by`: the
@@ -62,12 +51,11 @@ impl Guards {
     pub(in crate::agent) async fn close(
         &self,
         cluster: &str,
-        passage: &Passage,
+        region: &str,
         by: &str,
         until: Deadline,
     ) -> Step<()> {
         let Some(shared) = &self.0 else { return Ok(()) };
-        let region = &passage.region;
         let lost = |why: String| {
             not_applied(
                 format!("cannot tell whether the writer in {region} has stopped: {why}"),

@@ -26,6 +26,31 @@ pub struct WriterLog {
     marks: Vec<LogMark>,
     /// When the last position was last confirmed; it stays the same while nothing is written.
     at: Timestamp,
+    /// How closely the checks have watched the writer. Release 0.1 does not note that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    watch: Option<Watch>,
+    /// The writer's position in the configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    server: Option<usize>,
+    /// The log went backwards without a new timeline, and not all standbys have replicated since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    rewound: bool,
+}
+
+/// The checks since the writer last answered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Watch {
+    /// When the last round began.
+    last: Timestamp,
+    /// The longest time between two rounds. The writer may have worked unobserved for that long.
+    gap: Duration,
+}
+
+impl Watch {
+    /// A clock that was set back may hide a gap, so its step counts as one.
+    fn until(self, now: Timestamp) -> Self {
+        Self { last: now, gap: self.gap.max(now.duration_since(self.last).unsigned_abs()) }
+    }
 }
 
 /// A position in a log.
@@ -49,7 +74,35 @@ pub struct LogGap {
 impl WriterLog {
     /// A writer of which one position is known.
     pub fn new(system: u64, timeline: u32, mark: LogMark) -> Self {
-        Self { system, timeline, marks: vec![mark], at: mark.at }
+        Self { system, timeline, marks: vec![mark], at: mark.at, watch: None, server: None, rewound: false }
+    }
+
+    /// The longest time for which the writer may have worked, after it last answered, without a check noticing.
+    pub fn unobserved(&self, now: Timestamp) -> Duration {
+        self.watch.map_or(Duration::ZERO, |watch| watch.until(now).gap)
+    }
+
+    /// This log, or `other` if that goes further. Either way it was watched as closely as this one.
+    #[must_use]
+    pub fn or_further(&self, other: &Self) -> Self {
+        let progress = |log: &Self| (log.timeline, log.last().position, log.at);
+        match other.system == self.system && progress(other) > progress(self) {
+            true if other.timeline == self.timeline => {
+                Self { watch: self.watch, rewound: self.rewound, ..other.clone() }
+            }
+            true => other.clone(),
+            false => self.clone(),
+        }
+    }
+
+    /// Whether positions of standbys cannot be compared with it, because the writer was restored or lost its log's end.
+    pub fn was_rewound(&self) -> bool {
+        self.rewound
+    }
+
+    /// Completes a log that release 0.1 has stored: it counts as watched until the writer last answered.
+    pub fn resume_watch(&mut self) {
+        self.watch.get_or_insert(Watch { last: self.at, gap: Duration::ZERO });
     }
 
     /// The last known position, and when it was last confirmed.
@@ -95,32 +148,66 @@ impl WriterLog {
     }
 
     /// Takes in the positions of one round: the writer's own, and those that standbys heard from their writer.
-    pub fn hear(known: Option<Self>, round: &Round, now: Now) -> Option<Self> {
-        let answers = || {
-            round.views.iter().filter_map(|view| match view {
-                NodeView::Answered(Facts::Database(facts)) => Some(facts),
-                _ => None,
-            })
-        };
-        let seen = answers().filter(|facts| writes(facts)).map(|facts| (facts, facts.received, now.wall));
-        let heard = answers().filter(|facts| facts.standby).filter_map(|facts| {
-            let end = facts.writer_end.as_ref()?;
-            Some((facts, end.position, now.wall.saturating_sub(end.ago).unwrap_or(now.wall)))
+    pub fn hear(mut known: Option<Self>, round: &Round, now: Now) -> Option<Self> {
+        let answers = round.views.iter().enumerate().filter_map(|(server, view)| match view {
+            NodeView::Answered(Facts::Database(facts)) => Some((server, facts)),
+            _ => None,
         });
-        seen.chain(heard).fold(known, |known, (facts, position, at)| {
-            Some(Self::joined(known, facts, LogMark { position, at }))
-        })
-    }
-
-    fn joined(known: Option<Self>, facts: &DatabaseFacts, mark: LogMark) -> Self {
-        match known {
-            Some(mut known) if known.system == facts.system && known.timeline == facts.timeline => {
-                known.note(mark);
-                known
-            }
-            // An old writer that a promotion has left behind, or a standby that still follows it.
-            Some(known) if known.system == facts.system && known.timeline > facts.timeline => known,
-            _ => Self::new(facts.system, facts.timeline, mark),
+        let before = |age: Duration| now.wall.saturating_sub(age).unwrap_or(now.wall);
+        let began = before(round.took);
+        if let Some(known) = &mut known {
+            known.watch = known.watch.map(|watch| watch.until(began));
         }
+
+        let writers = answers.clone().filter(|(_, facts)| writes(facts));
+        let alone = writers.clone().count() == 1;
+        let undisputed = alone && answers.clone().count() == round.views.len();
+        for (server, facts) in writers {
+            let mark = LogMark { position: facts.received, at: now.wall };
+            let new = Self { server: Some(server), ..Self::new(facts.system, facts.timeline, mark) };
+            let mut log = match known.take().filter(|known| known.system == facts.system) {
+                None => new,
+                Some(known) if known.timeline < facts.timeline => new,
+                Some(mut known)
+                    if known.timeline == facts.timeline && known.server.is_none_or(|own| own == server) =>
+                {
+                    known.note(mark);
+                    match mark.position < known.last().position {
+                        true => Self { rewound: true, ..new },
+                        false => Self { server: Some(server), ..known },
+                    }
+                }
+                Some(known) if undisputed || (alone && known.timeline == facts.timeline) => {
+                    Self { rewound: true, ..new }
+                }
+                // An old writer that a promotion has replaced.
+                other => {
+                    known = other;
+                    continue;
+                }
+            };
+            log.watch = Some(Watch { last: began, gap: Duration::ZERO });
+            let mut standbys = answers.clone().filter(|(_, facts)| facts.standby).peekable();
+            let follows = |standby: &DatabaseFacts| standby.streaming && standby.timeline <= facts.timeline;
+            log.rewound &= !(standbys.peek().is_some() && standbys.all(|(_, standby)| follows(standby)));
+            known = Some(log);
+        }
+
+        for (_, facts) in answers.filter(|(_, facts)| facts.standby) {
+            let Some(end) = &facts.writer_end else { continue };
+            let mark = LogMark { position: end.position, at: before(end.ago) };
+            match &mut known {
+                Some(known) if known.system == facts.system && known.timeline == facts.timeline => {
+                    known.note(mark)
+                }
+                Some(known) if known.system == facts.system && known.timeline > facts.timeline => {}
+                // The sender may be another standby, so this is no observation of the writer.
+                _ => {
+                    let watch = Some(Watch { last: began, gap: Duration::MAX });
+                    known = Some(Self { watch, ..Self::new(facts.system, facts.timeline, mark) });
+                }
+            }
+        }
+        known
     }
 }

@@ -74,6 +74,8 @@ pub struct Source {
     pub delay: u64,
     /// Grows with everything that the replica receives; MySQL does not count heartbeats here.
     pub read: u64,
+    /// The filters that keep it from applying all that it receives, as `name = value`.
+    pub filters: Vec<String>,
     /// Why it does not replicate, in the server's own words.
     pub error: Option<String>,
 }
@@ -205,6 +207,11 @@ fn source(row: &NamedRow) -> Option<Source> {
         by_gtid: text("auto_position") == "1" || !matches!(text("using_gtid"), "" | "No"),
         delay: number("sql_delay"),
         read: number("read_source_log_pos") + number("replica_received_heartbeats"),
+        filters: row
+            .iter()
+            .filter(|(name, value)| name.starts_with("replicate_") && !value.is_empty())
+            .map(|(name, value)| format!("{name} = {value}"))
+            .collect(),
         error: (!errors.is_empty()).then(|| errors.join("; ")),
     })
 }

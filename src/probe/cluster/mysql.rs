@@ -68,6 +68,10 @@ fn facts(state: ServerState, last_move: Option<&(u32, String)>) -> DatabaseFacts
         received: state.received.count(),
         replayed: state.executed.count(),
         streaming: state.source.as_ref().is_some_and(Source::runs),
+        replays_late: state
+            .source
+            .as_ref()
+            .is_some_and(|source| source.delay > 0 || !source.filters.is_empty()),
         source: state.source.filter(|_| role != ServerRole::Writer).map(|source| source.id),
         trouble,
         ..DatabaseFacts::default()

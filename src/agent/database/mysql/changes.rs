@@ -3,61 +3,45 @@
 use super::fence::{seal, unseal};
 use super::node::Node;
 use super::proof::{self, Writes};
-use super::{record, stopped};
-use crate::agent::database::node::pause;
-use crate::agent::database::record::{Entry, Notes, Stage};
-use crate::agent::database::words::{Progress, amount};
-use crate::agent::database::writer::before_promotion;
-use crate::agent::database::{Task, not_applied};
-use crate::agent::{Step, unknown};
+use super::record;
+use crate::agent::database::server::Entry;
+use crate::agent::database::task::{Task, pause, stopped};
+use crate::agent::{Step, not_applied, unknown};
 use crate::cluster::GtidSet;
 use crate::config::LagUnit;
 use crate::io::Deadline;
-use crate::io::mysql::{MysqlFailure, ServerRole, Source};
+use crate::io::mysql::{MysqlFailure, ServerRole};
+use crate::promotion::{Notes, Stage, amount};
 use crate::workflow::{Outcome, Retry};
 
-/// Waits until the target has what the writer has, and follows it closely: it has to get the fence as well. Returns
-/// whether it does; one that an earlier attempt has cut off from the writer for good may have everything all the same.
-pub(super) async fn catch_up(target: &mut Node, task: &Task, to: &GtidSet, until: Deadline) -> Step<bool> {
-    let replicates = connect(target, task).await?;
-    replay(target, task, to, until).await?;
-    while replicates && let Some(trouble) = target.state.source.as_ref().and_then(Source::trouble) {
-        let region = target.region().to_owned();
-        if !pause(until).await {
-            let why = format!("{region} would never get the writer's last writes: {trouble}.");
+/// Lets a replica continue, once. One that waits to connect again, for a minute by default, does so now. One that an
+/// earlier attempt has stopped is started; one that somebody else has stopped is left to them.
+pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> Step<()> {
+    let Some(source) = target.state.source.as_ref().filter(|_| !target.nudged) else { return Ok(()) };
+    let Some(trouble) = source.trouble() else { return Ok(()) };
+    let key = task.call.idempotency_key();
+    let stopped_by_us =
+        task.call.attempt > 1 || target.record.as_ref().is_some_and(|record| record.is_of(&key));
+    let statements: &[&str] = match (source.started && source.applies, stopped_by_us) {
+        (true, _) => &["STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD"],
+        (false, true) => &["START REPLICA"],
+        (false, false) => {
+            let why = format!("{} does not replicate: {trouble}; START REPLICA there.", target.region());
             return Err(not_applied(why, Retry::Backoff));
         }
-        target.look(task).await?;
+    };
+    target.nudged = true;
+    for statement in statements {
+        target.change(task, "cannot connect to the writer", &target.of_replica(statement)).await?;
     }
-    Ok(replicates)
-}
-
-/// Has a replica go on replicating; returns whether it can. Where an earlier attempt has stopped it, it is started; what
-/// somebody else has stopped is left to them. One that waits to connect again, for a minute by default, does so now.
-async fn connect(target: &mut Node, task: &Task) -> Step<bool> {
-    let Some(source) = &target.state.source else { return Ok(false) };
-    let Some(trouble) = source.trouble() else { return Ok(true) };
-    if source.started && source.applies {
-        for statement in ["STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD"] {
-            let statement = target.of_replica(statement);
-            target.change(task, "cannot have it connect to the writer", &statement).await?;
-        }
-        return Ok(true);
-    }
-    let stopped_by_us =
-        task.call.attempt > 1 || target.record.as_ref().is_some_and(|record| record.is_of(&task.call));
-    if !stopped_by_us {
-        let why = format!("{} does not replicate: {trouble}; START REPLICA there.", target.region());
-        return Err(not_applied(why, Retry::Backoff));
-    }
-    Ok(go_on_replicating(target, task).await)
+    Ok(())
 }
 
 /// Waits until a server has applied these transactions.
-pub(super) async fn replay(target: &mut Node, task: &Task, to: &GtidSet, until: Deadline) -> Step<()> {
+pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: &GtidSet, until: Deadline) -> Step<()> {
     let region = target.region().to_owned();
     loop {
-        let state = target.look(task).await?;
+        let state = target.current(task).await?;
         let short = state.executed.lacks(to);
         if short == 0 {
             return Ok(());
@@ -73,52 +57,68 @@ pub(super) async fn replay(target: &mut Node, task: &Task, to: &GtidSet, until: 
         }
         let trouble = source.trouble().map_or(String::new(), |why| format!(": {why}"));
         if !pause(until).await {
-            return Err(not_applied(format!("{lacks}, and has not caught up{trouble}."), Retry::Backoff));
+            let blockers = blockers(target, task).await.ok().flatten().unwrap_or_default();
+            return Err(not_applied(
+                format!("{lacks}, and has not caught up{trouble}{blockers}"),
+                Retry::Backoff,
+            ));
         }
     }
 }
 
-/// Promotes a server. Nothing is promised before it has forgotten its source; from then on only another attempt can go on.
-pub(super) async fn promote(
-    target: &mut Node,
-    task: &Task,
-    progress: &mut Progress,
-    entry: &Entry<'_>,
-) -> Step<()> {
-    let region = target.region().to_owned();
-    tracing::info!(region, "promoting");
-    if target.state.source.is_some() {
+/// If the replica waits for a lock: the sessions that may hold it, with the statements that end them.
+async fn blockers(target: &mut Node, task: Task<'_>) -> Result<Option<String>, MysqlFailure> {
+    const SESSIONS: &str = "SELECT id, user FROM information_schema.processlist \
+        WHERE user NOT IN ('system user', 'event_scheduler', SUBSTRING_INDEX(USER(), '@', 1)) \
+          AND command NOT LIKE 'Binlog Dump%' \
+          AND EXISTS (SELECT 1 FROM information_schema.processlist WHERE user = 'system user' AND state LIKE 'Waiting for%lock') \
+        ORDER BY time DESC LIMIT 5";
+    let rows = target.sql(task, SESSIONS).await?;
+    let kills = rows
+        .iter()
+        .filter_map(|row| Some(format!(" KILL {}; ({})", row.first()?.as_ref()?, row.get(1)?.as_ref()?)));
+    let (kills, region): (String, _) = (kills.collect(), target.region());
+    Ok((!kills.is_empty())
+        .then(|| format!("; it waits for a lock. To end the sessions that may hold it, on {region}:{kills}")))
+}
+
+/// Ends a replica's replication. `requested` is set once it may have forgotten its source: from then on only another
+/// attempt can continue.
+pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> Step<()> {
+    let drained = async {
         stop_replicating(target, task, "STOP REPLICA IO_THREAD").await?;
-        // What has come until now is applied as well: it would be forgotten with the source.
-        let received = target.look(task).await?.received.clone();
-        replay(target, task, &received, before_promotion(task)).await?;
-        stop_replicating(target, task, "STOP REPLICA").await?;
-        progress.promoting = true;
-        let forget = target.of_replica("RESET REPLICA ALL");
-        target
-            .change(task, "cannot forget its source", &forget)
-            .await
-            .map_err(|outcome| half(&region, outcome))?;
+        // What has arrived until now is applied too, or it would be forgotten with the source.
+        let received = target.current(task).await?.received.clone();
+        replay(target, task, &received, task.before_promotion()).await?;
+        stop_replicating(target, task, "STOP REPLICA").await
+    };
+    if let Err(outcome) = drained.await {
+        if let Err(error) = target.sql(task, &target.of_replica("START REPLICA")).await {
+            tracing::warn!(region = target.region(), %error, "a replica cannot be started again");
+        }
+        return Err(outcome);
     }
-    progress.promoting = true;
-    accept_writes(target, task, entry).await.map_err(|outcome| half(&region, outcome))
+    *requested = true;
+    let forgotten =
+        target.change(task, "cannot forget its source", &target.of_replica("RESET REPLICA ALL")).await;
+    forgotten.map_err(|outcome| half(target.region(), outcome))
 }
 
 /// Writes the record, and lets applications write. MySQL keeps the server read-only at its next start, as MariaDB's
 /// configuration does: by then another one may be the writer.
-pub(super) async fn accept_writes(target: &mut Node, task: &Task, entry: &Entry<'_>) -> Step<()> {
+pub(super) async fn accept_writes(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> Step<()> {
     seal(target, task).await?;
     unseal(target, task).await?;
-    record::write(target, task, entry).await?;
+    record::write(target, task, Stage::Writer, entry).await?;
     target.change(task, "cannot accept writes", "SET GLOBAL read_only = OFF").await?;
-    match target.look(task).await?.role() {
+    match target.current(task).await?.role() {
         ServerRole::Writer => Ok(()),
         _ => Err(not_applied(format!("{} does not accept writes", target.region()), Retry::Backoff)),
     }
 }
 
 /// The outcome of a promotion that broke off in the middle.
-fn half(region: &str, outcome: Outcome) -> Outcome {
+pub(super) fn half(region: &str, outcome: Outcome) -> Outcome {
     match outcome {
         Outcome::NotApplied { reason, .. } => unknown(format!(
             "{region} was told to become the writer, and nobody knows whether it has: {reason}"
@@ -128,16 +128,14 @@ fn half(region: &str, outcome: Outcome) -> Outcome {
 }
 
 /// Proves that a commit comes back at the new writer, and that applications may write. Returns a description.
-pub(super) async fn prove(target: &mut Node, task: &Task, owed: Option<&str>) -> Step<String> {
+pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
     let region = target.region().to_owned();
-    let timeline = target.timeline();
-    let notes = Notes { written: true, ..Notes::default() };
-    let entry = Entry { stage: Stage::Writer, region: &region, timeline, owed, notes };
+    let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
     let cannot = |why: &str| {
         let why = format!("{region} is the writer, but applications cannot write: {why}");
         not_applied(why, Retry::Backoff)
     };
-    record::write(target, task, &entry).await.map_err(|outcome| match outcome {
+    record::write(target, task, Stage::Writer, &entry).await.map_err(|outcome| match outcome {
         Outcome::NotApplied { reason, .. } => cannot(&format!(
             "a commit does not come back: {reason}; it may wait for a standby (rpl_semi_sync_…_enabled)"
         )),
@@ -151,20 +149,8 @@ pub(super) async fn prove(target: &mut Node, task: &Task, owed: Option<&str>) ->
     }
 }
 
-/// Starts the replication of a server again that was not promoted after all; returns whether it could be started.
-pub(super) async fn go_on_replicating(target: &mut Node, task: &Task) -> bool {
-    let start = target.of_replica("START REPLICA");
-    match target.sql(task, &start).await {
-        Ok(_) => true,
-        Err(error) => {
-            tracing::warn!(region = target.region(), %error, "a replica cannot be started again");
-            false
-        }
-    }
-}
-
 /// Stops a replica, or a part of it. One that has died while it was told to forget its source has none to stop.
-pub(super) async fn stop_replicating(target: &mut Node, task: &Task, statement: &str) -> Step<()> {
+pub(super) async fn stop_replicating(target: &mut Node, task: Task<'_>, statement: &str) -> Step<()> {
     /// The server is no replica; its notes of the source cannot be read.
     const NO_SOURCE: [u16; 2] = [1200, 1201];
     let stop = target.of_replica(statement);
@@ -173,13 +159,5 @@ pub(super) async fn stop_replicating(target: &mut Node, task: &Task, statement: 
         stopped_it => stopped_it
             .map(drop)
             .map_err(|error| stopped(&format!("{}: cannot stop its replication", target.region()), &error)),
-    }
-}
-
-pub(super) fn cannot_look(region: &str, error: &MysqlFailure) -> Outcome {
-    // A check that fails says nothing about the change.
-    match stopped(&format!("cannot look at {region}"), error) {
-        Outcome::NotApplied { reason, .. } => unknown(reason),
-        other => other,
     }
 }

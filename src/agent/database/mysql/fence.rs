@@ -14,14 +14,12 @@ use std::time::Duration;
 use super::node::Node;
 use super::proof::{self, Writes};
 use super::settings::starts_read_only;
-use super::{record, stopped};
-use crate::agent::Step;
-use crate::agent::database::fence::Begun;
-use crate::agent::database::record::{Entry, Notes, Stage};
-use crate::agent::database::{Task, not_applied};
-use crate::base::Timestamp;
-use crate::cluster::GtidSet;
+use super::{record, writers};
+use crate::agent::database::server::{Entry, Fence, Fencing};
+use crate::agent::database::task::{Task, stopped};
+use crate::agent::{Step, not_applied};
 use crate::io::mysql::{MysqlFailure, Product, ServerRole};
+use crate::promotion::{Notes, Stage};
 use crate::workflow::Retry;
 
 /// How long `read_only` may wait for statements that hold locks, before their sessions are ended.
@@ -40,34 +38,30 @@ const SESSIONS: &str = "SELECT id FROM information_schema.processlist \
 /// The session has ended by itself, or belongs to an administrator whom this user may not touch.
 const LEFT_ALONE: [u16; 3] = [1094, 1095, 1227];
 
-/// A fence that is up.
-#[derive(Debug)]
-pub(super) struct Fence {
-    pub region: String,
-    /// Everything that applications have written is among these transactions.
-    pub executed: GtidSet,
-    pub timeline: u32,
-    /// Since when applications have had no writer; `None` if that is not recorded.
-    pub since: Option<Timestamp>,
-    /// How the fence was proven, and what it does not cover, for operators.
-    pub words: String,
-}
+/// How long a user whose privileges are not visible is given to connect again and show that it can still write.
+const RECONNECTS_WITHIN: Duration = Duration::from_secs(1);
 
-/// Fences a server. The caller holds its lock. `recorded`: the next writer replicates from it, and gets the fence record.
-pub(super) async fn fence(node: &mut Node, task: &Task, begun: &mut Begun, recorded: bool) -> Step<Fence> {
+/// Fences a server. The caller holds its lock.
+pub(super) async fn fence(
+    node: &mut Node,
+    task: Task<'_>,
+    fencing: Fencing,
+    begun: &mut Option<Vec<String>>,
+) -> Step<Fence> {
     let region = node.region().to_owned();
-    node.may_act(task).await?;
-    let wrote = node.role() != ServerRole::Idle;
+    let (wrote, recorded) = (node.role() != ServerRole::Idle, fencing.record);
+    let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
+    let entry = Entry { number: None, owed: None, notes };
+    let may_bypass =
+        recorded && writers::sessions(node, task).await.is_ok_and(|users| !users.unknown.is_empty());
     // Once the fence has set it, nobody can tell any more what is configured.
     let comes_back = starts_read_only(node, task).await.is_ok_and(|known| known == Some(false));
     if recorded {
         unseal(node, task).await?;
-        note(node, task, Stage::Fencing).await?;
+        record::write(node, task, Stage::Fencing, &entry).await?;
     }
     // From here on applications may be without a writer, even if this program ends.
-    if wrote && !begun.nodes.iter().any(|(known, _)| *known == region) {
-        begun.nodes.push((region.clone(), Vec::new()));
-    }
+    *begun = wrote.then(Vec::new);
     shut(node, task).await?;
     tracing::info!(region, "the server refuses writes");
     end_sessions(node, task).await.map_err(|error| unfinished(&region, &error))?;
@@ -84,7 +78,7 @@ pub(super) async fn fence(node: &mut Node, task: &Task, begun: &mut Begun, recor
         Writes::Unproven { why } => format!("read_only is ON; no write was tried: {why}"),
     };
     if recorded {
-        note(node, task, Stage::Fenced).await?;
+        record::write(node, task, Stage::Fenced, &entry).await?;
     }
     seal(node, task).await?;
     if comes_back {
@@ -92,25 +86,18 @@ pub(super) async fn fence(node: &mut Node, task: &Task, begun: &mut Begun, recor
             "; it would accept writes again after a restart: write `read_only = ON` into its configuration",
         );
     }
-    let executed = node.look(task).await?.executed.clone();
+    let executed = node.current(task).await?.executed.clone();
     tracing::info!(region, %executed, proof = words, "fenced");
-    let since = node.record.as_ref().filter(|record| record.is_of(&task.call)).map(|record| record.since);
-    Ok(Fence { region, executed, timeline: node.timeline(), since, words })
-}
-
-/// Whether a fence is still up.
-pub(super) async fn stands(node: &mut Node, task: &Task) -> Result<bool, MysqlFailure> {
-    Ok(node.refresh(task).await?.read_only)
-}
-
-async fn note(node: &mut Node, task: &Task, stage: Stage) -> Step<()> {
-    let (region, timeline) = (node.region().to_owned(), node.timeline());
-    let entry = Entry { stage, region: &region, timeline, owed: None, notes: Notes::default() };
-    record::write(node, task, &entry).await
+    let position = ("fence_gtids", executed.to_string());
+    node.fenced_at = Some(executed);
+    if may_bypass {
+        let _ = task.deadline.sleep(RECONNECTS_WITHIN).await;
+    }
+    Ok(Fence { proof: words, position })
 }
 
 /// Lets administrators write, where nobody may: also the fence record is written.
-pub(super) async fn unseal(node: &mut Node, task: &Task) -> Step<()> {
+pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> Step<()> {
     if node.state.product != Product::Mysql {
         return Ok(());
     }
@@ -118,14 +105,14 @@ pub(super) async fn unseal(node: &mut Node, task: &Task) -> Step<()> {
 }
 
 /// Shuts out administrators as well, now and after every restart.
-pub(super) async fn seal(node: &mut Node, task: &Task) -> Step<()> {
+pub(super) async fn seal(node: &mut Node, task: Task<'_>) -> Step<()> {
     if node.state.product != Product::Mysql {
         return Ok(());
     }
     node.change(task, "cannot keep the fence over restarts", "SET PERSIST super_read_only = ON").await
 }
 
-async fn shut(node: &mut Node, task: &Task) -> Step<()> {
+async fn shut(node: &mut Node, task: Task<'_>) -> Step<()> {
     let region = node.region().to_owned();
     let until = task.deadline.within(SHUT_TIME_MAX);
     node.change(task, "cannot fence", COMMITS_END_WITHIN).await?;
@@ -140,7 +127,7 @@ async fn shut(node: &mut Node, task: &Task) -> Step<()> {
     }
 }
 
-async fn end_sessions(node: &mut Node, task: &Task) -> Result<(), MysqlFailure> {
+async fn end_sessions(node: &mut Node, task: Task<'_>) -> Result<(), MysqlFailure> {
     let until = task.deadline.within(SESSIONS_TIME_MAX);
     loop {
         let sessions = node.sql(task, SESSIONS).await?;

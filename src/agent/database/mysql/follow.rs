@@ -4,35 +4,17 @@ use super::changes::stop_replicating;
 use super::fence::seal;
 use super::node::Node;
 use crate::agent::Step;
-use crate::agent::database::{Task, words::amount};
-use crate::config::{HostPort, LagUnit, PostgresTls};
+use crate::agent::database::task::Task;
+use crate::config::{HostPort, PostgresTls};
 use crate::io::mysql::{Product, ServerRole, quoted};
 use crate::io::read_secret;
-
-/// Whether a replica replicates from the writer. One that an attempt has left halfway was told to, and never started.
-pub(super) fn follows(node: &Node, writer: &Node) -> bool {
-    node.state.source.as_ref().is_some_and(|source| source.id == writer.state.id && source.runs())
-}
-
-/// Whether [`follow`] has yet to change a server.
-pub(super) fn is_to_follow(node: &Node, task: &Task, writer: &Node) -> bool {
-    task.op.mysql.as_ref().is_some_and(|op| op.replication.is_some())
-        && !follows(node, writer)
-        && writer.state.executed.lacks(&node.state.executed) == 0
-}
+use crate::workflow::DatabaseNode;
 
 /// Makes a server replicate from the writer; returns what was done, or what there is to do, for operators.
-pub(super) async fn follow(node: &mut Node, task: &Task, writer: &Node) -> String {
-    let (region, new) = (task.op.name_of(&node.spec), task.op.name_of(&writer.spec));
-    let errant = writer.state.executed.lacks(&node.state.executed);
-    if errant > 0 {
-        return format!(
-            "{region} has {} that {new} lacks, and which are lost: make it a copy of {new} before it can follow",
-            amount(errant, LagUnit::Entries)
-        );
-    }
+pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNode) -> String {
+    let (region, new) = (task.op.name_of(&node.spec), task.op.name_of(writer));
     let Some((user, password)) = task.op.mysql.as_ref().and_then(|op| op.replication.as_ref()) else {
-        let statements = statements(node, &writer.spec.target.address, task, ("'…'", "'…'"));
+        let statements = statements(node, &writer.target.address, task, ("'…'", "'…'"));
         return format!("to let {region} follow {new}, there: {};", statements.join("; "));
     };
     let password = match password {
@@ -42,14 +24,14 @@ pub(super) async fn follow(node: &mut Node, task: &Task, writer: &Node) -> Strin
             Err(failure) => return format!("{region} does not follow {new} yet: {}", failure.words),
         },
     };
-    let statements = statements(node, &writer.spec.target.address, task, (&quoted(user), &quoted(&password)));
+    let statements = statements(node, &writer.target.address, task, (&quoted(user), &quoted(&password)));
     match change(node, task, &statements).await {
         Ok(()) => format!("{region} follows {new}"),
         Err(outcome) => format!("{region} does not follow {new} yet: {}", outcome.words().1),
     }
 }
 
-async fn change(node: &mut Node, task: &Task, statements: &[String]) -> Step<()> {
+async fn change(node: &mut Node, task: Task<'_>, statements: &[String]) -> Step<()> {
     for statement in statements {
         match statement.starts_with("STOP") {
             true => stop_replicating(node, task, statement).await?,
@@ -60,7 +42,7 @@ async fn change(node: &mut Node, task: &Task, statements: &[String]) -> Step<()>
 }
 
 /// `user` and `password` as they are written in SQL.
-fn statements(node: &Node, to: &HostPort, task: &Task, (user, password): (&str, &str)) -> Vec<String> {
+fn statements(node: &Node, to: &HostPort, task: Task<'_>, (user, password): (&str, &str)) -> Vec<String> {
     let encrypted = task.op.nodes.iter().any(|known| known.target.tls != PostgresTls::Disable);
     let (host, port) = (quoted(&to.host), to.port);
     let mut all = Vec::new();

@@ -7,10 +7,9 @@
 use std::time::Duration;
 
 use super::node::Node;
-use super::{record, stopped};
-use crate::agent::Step;
-use crate::agent::database::record::not_stale;
-use crate::agent::database::{Task, not_applied};
+use super::record;
+use crate::agent::database::task::{Task, stopped};
+use crate::agent::{Step, not_applied};
 use crate::io::mysql::{MysqlFailure, quoted};
 use crate::workflow::Retry;
 
@@ -21,7 +20,7 @@ const NO_SUCH_SESSION: u16 = 1094;
 
 impl Node {
     /// Takes the lock, and reads the fence record anew: what was read before may have been an intermediate state.
-    pub(super) async fn lock(&mut self, task: &Task) -> Step<()> {
+    pub(super) async fn take_lock(&mut self, task: Task<'_>) -> Step<()> {
         let until = task.deadline.within(LOCK_TIME_MAX);
         let region = self.region().to_owned();
         let failed = |error: MysqlFailure| stopped(&format!("cannot lock {region}"), &error);
@@ -43,16 +42,16 @@ impl Node {
             }
         }
         self.record = record::read(self, task).await.map_err(failed)?;
-        not_stale(self.record.as_ref(), &region, task)
+        record::not_stale(self, task)
     }
 
     /// Whether a session of another attempt holds the lock.
-    pub(super) async fn others_at_work(&mut self, task: &Task) -> Result<bool, MysqlFailure> {
+    pub(super) async fn others_at_work(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
         Ok(self.holder(task).await?.is_some())
     }
 
     /// The number of the session that holds the lock, and that of this one; `None` if no other session holds it.
-    async fn holder(&mut self, task: &Task) -> Result<Option<(u64, u64)>, MysqlFailure> {
+    async fn holder(&mut self, task: Task<'_>) -> Result<Option<(u64, u64)>, MysqlFailure> {
         let question = format!("SELECT IS_USED_LOCK({}), CONNECTION_ID()", name(task));
         let rows = self.sql(task, &question).await?;
         let mut cells = rows.into_iter().flatten().map(|cell| cell?.parse::<u64>().ok());
@@ -62,7 +61,7 @@ impl Node {
 }
 
 /// The lock's name; MySQL takes 64 characters.
-fn name(task: &Task) -> String {
+fn name(task: Task<'_>) -> String {
     let cluster: String = task.op.cluster.chars().take(50).collect();
     quoted(&format!("pointsman/{cluster}"))
 }

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use super::{record, stopped};
+use super::record;
 use crate::agent::Step;
-use crate::agent::database::Task;
-use crate::agent::database::opening::{NotOpen, Opened};
-use crate::agent::database::record::Record;
+use crate::agent::database::task::{Task, stopped};
+use crate::cluster::GtidSet;
 use crate::config::PostgresTls;
-use crate::io::mysql::{Login, MysqlFailure, Product, Row, ServerRole, ServerState, Session, quoted};
+use crate::io::mysql::{
+    Login, MysqlFailure, NamedRow, Product, Row, ServerRole, ServerState, Session, quoted,
+};
 use crate::io::{Contact, Failure, Phases, TrustFiles};
+use crate::promotion::Record;
 use crate::workflow::DatabaseNode;
 
 /// The oldest versions with all that is needed: roles in the binary log, and the rights that fence.
@@ -17,22 +19,24 @@ const MYSQL_MIN: (u32, u32, u32) = (8, 0, 0);
 const MARIADB_MIN: (u32, u32, u32) = (10, 6, 0);
 /// Until this version MySQL says "slave".
 const REPLICA_SINCE: (u32, u32, u32) = (8, 0, 22);
-/// Too many connections, of all or of this user.
-const NO_ROOM: [u16; 3] = [1040, 1203, 1226];
 
-/// A server that answers.
-pub(super) struct Node {
-    pub spec: DatabaseNode,
-    pub state: ServerState,
-    /// The fence record there, as of when the session was opened or the lock was taken.
-    pub record: Option<Record>,
+/// A session at a server.
+pub(in crate::agent::database) struct Node {
+    pub(super) spec: DatabaseNode,
+    pub(super) state: ServerState,
+    /// The fence record, as of the last time that it was read.
+    pub(super) record: Option<Record>,
+    /// The transactions that it had when this session completed a fence.
+    pub(super) fenced_at: Option<GtidSet>,
+    /// This session has asked the replica to connect.
+    pub(super) nudged: bool,
     session: Session,
     phases: Phases,
 }
 
 impl Node {
-    pub(super) async fn open(
-        task: &Task,
+    pub(super) async fn connect(
+        task: Task<'_>,
         spec: &DatabaseNode,
         budget: Duration,
     ) -> Result<Self, MysqlFailure> {
@@ -47,7 +51,7 @@ impl Node {
             return Err(Failure::rubbish(format!("{} is older than {name}", target.address)).into());
         }
         // A session that this program has left ends by itself, and a statement does not wait for a lock for ever.
-        let longest = (task.deadline.left() + Duration::from_secs(10)).as_secs();
+        let longest = (task.call.timeout + Duration::from_secs(10)).as_secs();
         let settings = format!(
             "SET SESSION autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = 5, innodb_lock_wait_timeout = 5, wait_timeout = {longest}"
         );
@@ -60,7 +64,8 @@ impl Node {
             session.query(&contact, &channel).await?;
         }
         let phases = contact.phases;
-        let mut node = Self { spec: spec.clone(), state, record: None, session, phases };
+        let mut node =
+            Self { spec: spec.clone(), state, record: None, fenced_at: None, nudged: false, session, phases };
         node.record = record::read(&mut node, task).await?;
         Ok(node)
     }
@@ -80,41 +85,40 @@ impl Node {
     }
 
     /// Runs one statement.
-    pub(super) async fn sql(&mut self, task: &Task, sql: &str) -> Result<Vec<Row>, MysqlFailure> {
+    pub(super) async fn sql(&mut self, task: Task<'_>, sql: &str) -> Result<Vec<Row>, MysqlFailure> {
         let contact = self.contact(task);
         self.session.query(&contact, sql).await
     }
 
+    /// Runs one statement, and returns its rows by the names of their columns.
+    pub(super) async fn named(&mut self, task: Task<'_>, sql: &str) -> Result<Vec<NamedRow>, MysqlFailure> {
+        let contact = self.contact(task);
+        self.session.named(&contact, sql).await
+    }
+
     /// The first cell of a statement's result; empty if there is none, or if it is NULL.
-    pub(super) async fn value(&mut self, task: &Task, sql: &str) -> Result<String, MysqlFailure> {
+    pub(super) async fn value(&mut self, task: Task<'_>, sql: &str) -> Result<String, MysqlFailure> {
         let rows = self.sql(task, sql).await?;
         Ok(rows.into_iter().flatten().next().flatten().unwrap_or_default())
     }
 
     /// Runs a statement that changes something; `doing` says what, if it fails.
-    pub(super) async fn change(&mut self, task: &Task, doing: &str, sql: &str) -> Step<()> {
+    pub(super) async fn change(&mut self, task: Task<'_>, doing: &str, sql: &str) -> Step<()> {
         let done = self.sql(task, sql).await;
         done.map(drop).map_err(|error| stopped(&format!("{}: {doing}", self.region()), &error))
     }
 
     /// Reads the server's state again.
-    pub(super) async fn refresh(&mut self, task: &Task) -> Result<&ServerState, MysqlFailure> {
+    pub(super) async fn refresh(&mut self, task: Task<'_>) -> Result<&ServerState, MysqlFailure> {
         let contact = self.contact(task);
         self.state = self.session.state(&contact).await?;
         Ok(&self.state)
     }
 
     /// The same, for a step that cannot go on without it.
-    pub(super) async fn look(&mut self, task: &Task) -> Step<&ServerState> {
+    pub(super) async fn current(&mut self, task: Task<'_>) -> Step<&ServerState> {
         let region = self.region().to_owned();
         self.refresh(task).await.map_err(|error| stopped(&format!("cannot look at {region}"), &error))
-    }
-
-    /// Reads the fence record again.
-    pub(super) async fn reread(&mut self, task: &Task) -> Step<()> {
-        let read = record::read(self, task).await;
-        self.record = read.map_err(|error| stopped(&format!("cannot look at {}", self.region()), &error))?;
-        Ok(())
     }
 
     /// A statement about replication, in the words of the server's version.
@@ -128,7 +132,7 @@ impl Node {
         self.session.version_number()
     }
 
-    fn contact(&self, task: &Task) -> Contact {
+    fn contact(&self, task: Task<'_>) -> Contact {
         let mut contact = Contact::new(task.statement().left());
         contact.phases = self.phases;
         contact
@@ -138,21 +142,12 @@ impl Node {
 /// Logs in as this user.
 pub(super) async fn log_in(
     contact: &mut Contact,
-    task: &Task,
+    task: Task<'_>,
     spec: &DatabaseNode,
     (user, password): (&str, Option<&crate::base::SecretRef>),
 ) -> Result<Session, MysqlFailure> {
     let identity = task.op.identity.as_deref().cloned();
     let trust = TrustFiles { ca: task.op.ca.as_deref().map(Into::into), identity };
     let tls = (spec.target.tls != PostgresTls::Disable).then_some(&trust);
-    Session::open(contact, &task.net, &Login { address: &spec.target.address, user, password, tls }).await
-}
-
-impl Opened for Node {
-    async fn try_open(task: &Task, spec: &DatabaseNode, budget: Duration) -> Result<Self, NotOpen> {
-        Self::open(task, spec, budget).await.map_err(|error| {
-            let soon = error.code.is_some_and(|code| NO_ROOM.contains(&code));
-            NotOpen { failure: error.failure, soon }
-        })
-    }
+    Session::open(contact, task.net(), &Login { address: &spec.target.address, user, password, tls }).await
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::node::{Node, log_in};
-use crate::agent::database::Task;
+use crate::agent::database::task::Task;
 use crate::io::Contact;
 use crate::io::mysql::MysqlFailure;
 
@@ -34,7 +34,7 @@ pub(super) enum Writes {
     },
 }
 
-pub(super) async fn writes(node: &Node, task: &Task) -> Writes {
+pub(super) async fn writes(node: &Node, task: Task<'_>) -> Writes {
     let Some((user, password)) = &task.op.application.proof else { return Writes::NotTried };
     let mut contact = Contact::new(task.deadline.left().min(TIME_MAX));
     let tried = async {
@@ -50,4 +50,14 @@ pub(super) async fn writes(node: &Node, task: &Task) -> Writes {
         Ok(_) => Writes::Accepted { user },
         Err(error) => Writes::Unproven { why: error.to_string() },
     }
+}
+
+/// The user that proves writes, if it has the privilege with which MariaDB lets it pass `read_only`.
+pub(super) async fn privileged(node: &Node, task: Task<'_>) -> Option<String> {
+    const PASSES: &str = "SELECT 1 FROM information_schema.user_privileges WHERE privilege_type = 'READ_ONLY ADMIN' \
+        AND grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')";
+    let (user, password) = task.op.application.proof.as_ref()?;
+    let mut contact = Contact::new(task.deadline.left().min(TIME_MAX));
+    let mut session = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await.ok()?;
+    session.query(&contact, PASSES).await.ok()?.first().map(|_| user.clone())
 }

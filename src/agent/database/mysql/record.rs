@@ -1,16 +1,14 @@
-//! The fence record in the server's own tables; see `record.rs` beside this folder for what it means.
-
-use std::time::Duration;
+//! The fence record in the server's own tables.
 
 use super::node::Node;
-use super::stopped;
-use crate::agent::Step;
-use crate::agent::database::record::{Entry, Notes, Record, Stage, not_stale, whose};
-use crate::agent::database::{Task, not_applied};
+use crate::agent::database::server::Entry;
+use crate::agent::database::task::{Task, stopped};
+use crate::agent::{Step, not_applied};
 use crate::base::{Timestamp, Token};
 use crate::io::mysql::{MysqlFailure, Row, quoted};
 use crate::io::{Clock, Failure};
-use crate::workflow::Retry;
+use crate::promotion::{Notes, Record, Stage, execution_of};
+use crate::workflow::{Outcome, Retry};
 
 /// There is no such database, or no such table.
 const NOT_THERE: [u16; 2] = [1049, 1146];
@@ -26,7 +24,7 @@ const CREATE: [&str; 2] = [
 ];
 
 /// Reads the record, if there is one.
-pub(super) async fn read(node: &mut Node, task: &Task) -> Result<Option<Record>, MysqlFailure> {
+pub(super) async fn read(node: &mut Node, task: Task<'_>) -> Result<Option<Record>, MysqlFailure> {
     let question = format!(
         "SELECT epoch, number, attempt, stage, region, timeline, owed, since, notes \
          FROM pointsman.fence WHERE cluster = {}",
@@ -44,13 +42,11 @@ fn record(row: &Row) -> Option<Record> {
     let text = |n: usize| row.get(n)?.as_deref();
     let number = |n: usize| text(n)?.parse::<u64>().ok();
     let key = text(2)?.to_owned();
-    let notes = serde_json::from_str::<Notes>(text(8)?).ok();
-    let notes = notes.filter(|notes| notes.of == whose(&key)).unwrap_or_default();
+    let notes = Notes::read(text(8)?, &key);
     Some(Record {
         token: Token { epoch: number(0)?, index: number(1)? },
         key,
-        // An unknown stage of a later version counts as the furthest one.
-        stage: Stage::from_word(text(3)?).unwrap_or(Stage::Writer),
+        stage: Stage::named(text(3)?),
         region: text(4)?.to_owned(),
         timeline: u32::try_from(number(5)?).ok()?,
         owed: row.get(6)?.clone(),
@@ -61,25 +57,20 @@ fn record(row: &Row) -> Option<Record> {
 
 /// Writes the record, unless a newer token was seen there. The caller holds the server's lock. While one execution
 /// continues its fence, the record keeps the time at which the fence began.
-pub(super) async fn write(node: &mut Node, task: &Task, entry: &Entry<'_>) -> Step<()> {
+pub(super) async fn write(node: &mut Node, task: Task<'_>, stage: Stage, entry: &Entry<'_>) -> Step<()> {
     let region = node.region().to_owned();
     let failed = |error: MysqlFailure| stopped(&format!("{region}: cannot write the fence record"), &error);
     let key = task.call.idempotency_key();
     // It may have replicated from another server since.
     node.record = read(node, task).await.map_err(failed)?;
-    let known = node.record.as_ref().filter(|known| whose(&known.key) == whose(&key));
-    let fences = |stage: Stage| stage != Stage::Writer;
+    let known = node.record.as_ref().filter(|known| known.is_of(&key));
     let since = match known {
-        Some(known) if fences(known.stage) && fences(entry.stage) => known.since,
+        Some(known) if known.is_fence() && stage != Stage::Writer => known.since,
         _ => Clock.now().wall,
     };
-    let before = known.map(|known| known.notes.clone()).unwrap_or_default();
-    let notes = Notes {
-        of: whose(&key).to_owned(),
-        written: entry.notes.written || before.written,
-        loss: entry.notes.loss.or(before.loss),
-        ..Notes::default()
-    };
+    let promoted = node.record.as_ref().map_or(Some(Token::default()), Record::promotion);
+    let before = Notes { promoted, ..known.map(|known| known.notes.clone()).unwrap_or_default() };
+    let notes = Notes { of: execution_of(&key).to_owned(), ..entry.notes.clone() }.over(before);
     let notes = serde_json::to_string(&notes).expect("notes are texts and numbers");
     let Token { epoch, index } = task.call.token;
     let owed = entry.owed.map_or("NULL".to_owned(), quoted);
@@ -87,9 +78,9 @@ pub(super) async fn write(node: &mut Node, task: &Task, entry: &Entry<'_>) -> St
         "epoch = {epoch}, number = {index}, attempt = {}, stage = {}, region = {}, timeline = {}, owed = {owed}, \
          since = {}, notes = {}",
         quoted(&key),
-        quoted(entry.stage.word()),
-        quoted(entry.region),
-        entry.timeline,
+        quoted(stage.name()),
+        quoted(&region),
+        entry.number.unwrap_or(node.timeline()),
         since.as_microsecond(),
         quoted(&notes)
     );
@@ -108,9 +99,9 @@ pub(super) async fn write(node: &mut Node, task: &Task, entry: &Entry<'_>) -> St
         node.sql(task, &update).await.map_err(failed)?;
     }
     node.record = read(node, task).await.map_err(failed)?;
-    not_stale(node.record.as_ref(), &region, task)?;
+    not_stale(node, task)?;
     match &node.record {
-        Some(record) if record.token == task.call.token && record.stage == entry.stage => Ok(()),
+        Some(record) if record.token == task.call.token && record.stage == stage => Ok(()),
         _ => {
             let why = format!("{region}: the fence record does not read back as it was written");
             Err(not_applied(why, Retry::Backoff))
@@ -118,7 +109,15 @@ pub(super) async fn write(node: &mut Node, task: &Task, entry: &Entry<'_>) -> St
     }
 }
 
-/// How long ago the record was written.
-pub(super) fn age(record: &Record) -> Duration {
-    Duration::try_from(Clock.now().wall.duration_since(record.since)).unwrap_or_default()
+/// Refuses to continue on a server whose record has a newer token.
+pub(super) fn not_stale(node: &Node, task: Task<'_>) -> Step<()> {
+    match node.record.as_ref().map(|record| record.token).filter(|token| *token > task.call.token) {
+        None => Ok(()),
+        Some(token) => Err(Outcome::Stale {
+            reason: format!(
+                "{} has seen {token}: another attempt owns `pointsman.fence` there",
+                node.region()
+            ),
+        }),
+    }
 }

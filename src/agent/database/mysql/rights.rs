@@ -5,14 +5,11 @@
 use std::collections::BTreeSet;
 
 use super::node::Node;
-use super::stopped;
-use crate::agent::Step;
-use crate::agent::database::{Task, not_applied};
+use crate::agent::database::task::Task;
 use crate::io::mysql::{MysqlFailure, Product};
-use crate::workflow::Retry;
 
 /// Until this version MariaDB's SUPER comprises the rights that have names of their own.
-const SUPER_IS_LESS_SINCE: (u32, u32, u32) = (10, 11, 0);
+pub(super) const SUPER_IS_LESS_SINCE: (u32, u32, u32) = (10, 11, 0);
 
 /// Each global right, what it is for, and the name by which it is granted if that is another one.
 type Right = (&'static str, &'static str);
@@ -45,7 +42,7 @@ pub(super) struct Lacking {
 
 impl Node {
     /// Every right that is missing on this server.
-    pub(super) async fn lacking(&mut self, task: &Task) -> Result<Vec<Lacking>, MysqlFailure> {
+    pub(super) async fn lacking(&mut self, task: Task<'_>) -> Result<Vec<Lacking>, MysqlFailure> {
         const RIGHTS: &str = "
             SELECT '', privilege_type FROM information_schema.user_privileges
              WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')
@@ -59,26 +56,6 @@ impl Node {
         let has: BTreeSet<(String, String)> = pairs.collect();
         let user = self.value(task, "SELECT CONCAT('`', REPLACE(CURRENT_USER(), '@', '`@`'), '`')").await?;
         Ok(missing(self.state.product, self.version(), &has, &user))
-    }
-
-    /// Refuses to continue without the rights that are needed to move the writer role.
-    pub(super) async fn may_act(&mut self, task: &Task) -> Step<()> {
-        let region = self.region().to_owned();
-        let lacking = self.lacking(task).await;
-        let lacking =
-            lacking.map_err(|error| stopped(&format!("{region}: cannot see our rights"), &error))?;
-        if lacking.is_empty() {
-            return Ok(());
-        }
-        let what: Vec<&str> = lacking.iter().map(|lacking| lacking.what.as_str()).collect();
-        let grants: Vec<&str> = lacking.iter().map(|lacking| lacking.grant.as_str()).collect();
-        let why = format!(
-            "{region}: {} may not {}; on the writer: {}",
-            self.spec.target.user,
-            what.join(", "),
-            grants.join(" ")
-        );
-        Err(not_applied(why, Retry::Backoff))
     }
 }
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::node::Node;
-use crate::agent::database::Task;
+use crate::agent::database::task::Task;
 use crate::io::mysql::{MysqlFailure, Product};
 
 /// Old and new names; each server knows some of them.
 const QUESTION: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'log_slave_updates', \
-    'log_replica_updates', 'gtid_mode', 'slave_net_timeout', 'replica_net_timeout', \
+    'log_replica_updates', 'gtid_mode', 'event_scheduler', 'slave_net_timeout', 'replica_net_timeout', \
     'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled', \
     'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout')";
 /// A commit that waits for longer than this for a standby that is not there hangs.
@@ -22,7 +22,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) async fn of(node: &mut Node, task: &Task) -> Result<Self, MysqlFailure> {
+    pub(super) async fn of(node: &mut Node, task: Task<'_>) -> Result<Self, MysqlFailure> {
         let rows = node.sql(task, QUESTION).await?;
         let pair = |row: Vec<Option<String>>| {
             let mut cells = row.into_iter().flatten();
@@ -32,7 +32,7 @@ impl Settings {
         Ok(Self { product: node.state.product, values: rows.into_iter().filter_map(pair).collect() })
     }
 
-    fn is(&self, name: &str, value: &str) -> bool {
+    pub(super) fn is(&self, name: &str, value: &str) -> bool {
         self.values.get(name).is_some_and(|known| known.eq_ignore_ascii_case(value))
     }
 
@@ -78,7 +78,7 @@ impl Settings {
 
 /// Whether a server comes back read-only when it is started; `None` if that cannot be told, because the value was set
 /// since it was started.
-pub(super) async fn starts_read_only(node: &mut Node, task: &Task) -> Result<Option<bool>, MysqlFailure> {
+pub(super) async fn starts_read_only(node: &mut Node, task: Task<'_>) -> Result<Option<bool>, MysqlFailure> {
     let question = match node.state.product {
         Product::Mariadb => {
             "SELECT global_value_origin, global_value FROM information_schema.system_variables \

@@ -1,0 +1,52 @@
+//! Decides whether applications may write at the old writer again, after a promotion that did not happen.
+
+use super::history::{Surplus, by_history, by_promotion, surplus};
+use super::request::{Case, Request};
+use super::snapshot::{Role, ServerId, Snapshot};
+
+/// The servers whose applications this execution has shut out, and that no promotion has replaced.
+pub fn shut_out(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
+    let case = Case { snapshot, request };
+    let fenced = snapshot.reachable().filter(|(id, state)| {
+        let is_own = state.record.as_ref().is_some_and(|fence| fence.region == case.region(*id));
+        let is_replaced = case.others(*id).any(|(_, other)| by_promotion(other, state).is_gt());
+        case.has_fenced_writer(state)
+            && is_own
+            && !is_replaced
+            && (state.role == Role::Fenced || !state.shut_out.is_empty())
+    });
+    fenced.map(|(id, _)| id).collect()
+}
+
+/// The server that gets the role back. No other server may be the writer, or become it through an earlier attempt: the
+/// caller holds the locks of all servers, and has waited until a promotion that was requested before would show.
+///
+/// # Errors
+/// Why the fence must stay.
+pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId, String> {
+    let case = Case { snapshot, request };
+    if let Some((id, _)) = snapshot.absent().next() {
+        return Err(format!("{} does not answer, and may be the writer", case.name(id)));
+    }
+    let fenced = snapshot.reachable().filter(|(_, state)| case.has_fenced_writer(state));
+    let mut fenced = fenced
+        .filter(|(id, state)| state.record.as_ref().is_some_and(|fence| fence.region == case.region(*id)));
+    let (id, writer) = fenced.next().ok_or("this execution has not fenced the current writer")?;
+    for (other, state) in case.others(id) {
+        let name = case.name(other);
+        if state.role == Role::Writer
+            || by_history(state, writer).is_gt()
+            || (case.is_own(other) && state.is_primary())
+        {
+            return Err(format!("{name} was promoted"));
+        }
+        if state.chosen && !state.is_primary() {
+            return Err(format!("{name} was told to become the writer"));
+        }
+        let is_beyond = by_promotion(state, writer).is_eq() && surplus(state, writer) != Surplus::None;
+        if is_beyond && case.is_own(other) {
+            return Err(format!("{name} has commits that {} lacks", case.name(id)));
+        }
+    }
+    Ok(id)
+}

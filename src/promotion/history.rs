@@ -1,0 +1,128 @@
+//! Compares the histories of servers: which one is newer, and which commits only one of them has.
+
+use std::cmp::Ordering;
+
+use super::record::Stage;
+use super::request::{Case, Seen};
+use super::snapshot::{Log, Role, Snapshot, State};
+
+/// The commits that one server has and another lacks. The variants are ordered by how much that may be.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Surplus {
+    /// There are none.
+    None,
+    /// They lie within this many bytes of log, or they are this many transactions.
+    Known(u64),
+    /// The histories have diverged at an unknown point.
+    Unknown,
+}
+
+impl Surplus {
+    fn of(amount: u64) -> Self {
+        if amount == 0 { Self::None } else { Self::Known(amount) }
+    }
+}
+
+/// Which of two servers has the later recorded promotion in its history.
+pub(super) fn by_promotion(one: &State, other: &State) -> Ordering {
+    let lacks = |one: &State, other: &State| other.promotion().is_some_and(|token| one.predates(token));
+    lacks(other, one).cmp(&lacks(one, other))
+}
+
+/// Which of two servers has the newer history. Timelines alone cannot tell: a promotion by hand, a restore and a
+/// failover of Patroni each begin a new one, also on a server that a promotion has replaced.
+pub(super) fn by_history(one: &State, other: &State) -> Ordering {
+    by_promotion(one, other).then(one.timeline().cmp(&other.timeline()))
+}
+
+/// The primary with the newest history; of equal ones, one that accepts writes.
+pub(super) fn newest_primary(snapshot: &Snapshot) -> Option<Seen<'_>> {
+    newest(snapshot.reachable().filter(|(_, state)| state.is_primary()))
+}
+
+/// The server with the newest history; of equal ones, one that accepts writes, and then the one with the longest log.
+pub(super) fn newest<'a>(servers: impl Iterator<Item = Seen<'a>>) -> Option<Seen<'a>> {
+    let rank = |state: &State| (state.role == Role::Writer, state.log.position());
+    servers.max_by(|(_, one), (_, other)| by_history(one, other).then(rank(one).cmp(&rank(other))))
+}
+
+/// Whether a standby replicates a log that `source` continues, and only has yet to replay its newest record.
+pub(super) fn lags_behind(standby: &State, source: &State) -> bool {
+    let continues = match standby.log {
+        Log::Wal { .. } => standby.timeline() == source.timeline(),
+        Log::Gtids { .. } => surplus(standby, source) == Surplus::None,
+    };
+    !standby.is_primary() && standby.stream.is_some() && continues
+}
+
+/// The commits that `server` has and `other` lacks.
+pub(super) fn surplus(server: &State, other: &State) -> Surplus {
+    match (&server.log, &other.log) {
+        (Log::Gtids { received, .. }, Log::Gtids { received: others, .. }) => {
+            Surplus::of(others.lacks(received))
+        }
+        _ if ends_at_shared_fence(server, other) => Surplus::None,
+        (
+            Log::Wal { timeline, received, forked_at, .. },
+            Log::Wal { timeline: others_timeline, received: others, forked_at: others_fork, .. },
+        ) => {
+            let beyond = |fork: &Option<u64>| match fork.filter(|_| timeline.abs_diff(*others_timeline) == 1)
+            {
+                Some(fork) => Surplus::of(received.saturating_sub(fork)),
+                None => Surplus::Unknown,
+            };
+            match timeline.cmp(others_timeline) {
+                Ordering::Less => beyond(others_fork),
+                Ordering::Greater => beyond(forked_at),
+                // Each primary writes a log of its own, whatever the number of its timeline. One that is behind
+                // its standby was restored, and has overwritten an unknown part.
+                Ordering::Equal if server.is_primary() && (other.is_primary() || received < others) => {
+                    Surplus::Unknown
+                }
+                Ordering::Equal => Surplus::of(received.saturating_sub(*others)),
+            }
+        }
+        _ => Surplus::Unknown,
+    }
+}
+
+/// Whether `candidate` has every commit of a primary that can commit no more.
+pub(super) fn has_all_of(candidate: &State, primary: &State) -> bool {
+    match primary.log {
+        Log::Wal { .. } => ends_at_shared_fence(primary, candidate),
+        Log::Gtids { .. } => primary.role == Role::Fenced && surplus(primary, candidate) == Surplus::None,
+    }
+}
+
+/// Whether the last commit of `server` is a fence that `other` has replayed. A fenced PostgreSQL server continues to
+/// write checkpoints, so its position proves nothing.
+fn ends_at_shared_fence(server: &State, other: &State) -> bool {
+    let fence = |state: &State| {
+        state.record.as_ref().filter(|record| record.stage == Stage::Fenced).map(|record| record.token)
+    };
+    server.role != Role::Writer
+        && server.late_commits == 0
+        && fence(server).is_some()
+        && fence(server) == fence(other)
+}
+
+impl Case<'_> {
+    /// Whether this execution has fenced a primary while it was the current writer.
+    pub fn has_fenced_writer(self, state: &State) -> bool {
+        let fence = state.record.as_ref().filter(|record| record.is_fence() && self.wrote(record));
+        state.is_primary() && fence.is_some_and(|fence| fence.notes.was_writer != Some(false))
+    }
+
+    /// Whether the newest record of a server is the fence of a move whose end this execution cannot know.
+    pub fn has_foreign_fence(self, state: &State) -> bool {
+        let fence = state.record.as_ref().filter(|record| record.is_fence());
+        fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
+    }
+
+    /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
+    /// answer are its standbys.
+    pub fn is_current_writer(self, state: &State) -> bool {
+        let undisputed = self.all_answer() || !(self.is_outdated(state) || self.has_foreign_fence(state));
+        undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))
+    }
+}

@@ -1,0 +1,135 @@
+//! What Patroni says of a cluster's members (`GET /cluster`), and what follows from that for a region.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+/// A Patroni cluster, as its store has it.
+#[derive(Clone, Deserialize, Debug)]
+pub struct Members {
+    members: Vec<Member>,
+    #[serde(default)]
+    pause: bool,
+}
+
+#[derive(Clone, Deserialize, PartialEq, Debug, Default)]
+#[serde(default)]
+pub(super) struct Member {
+    pub name: String,
+    role: String,
+    state: String,
+    host: String,
+    port: u16,
+    tags: Value,
+    /// Bytes, or `"unknown"`.
+    lag: Value,
+}
+
+/// How a region gets the writer.
+#[derive(PartialEq, Debug)]
+pub(super) enum Next<'a> {
+    /// This member of the region leads already.
+    Leads(&'a Member),
+    /// The leader has to hand over to the candidate.
+    Switch { leader: &'a Member, candidate: &'a Member },
+    /// Patroni is choosing a leader.
+    Wait,
+    /// It cannot, for this reason.
+    Not(String),
+}
+
+impl Member {
+    /// Where its PostgreSQL takes connections.
+    pub fn place(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    fn is_synchronous(&self) -> bool {
+        matches!(self.role.as_str(), "sync_standby" | "quorum_standby")
+    }
+
+    /// Why Patroni would not promote it. `synchronous`: the cluster has synchronous standbys.
+    fn obstacle(&self, synchronous: bool) -> Option<String> {
+        let name = &self.name;
+        if !matches!(self.state.as_str(), "running" | "streaming") {
+            return Some(format!("{name} is in state `{}`", self.state));
+        }
+        if self.tags["nofailover"] == true || self.tags["failover_priority"] == 0 {
+            return Some(format!("the tags of {name} forbid it"));
+        }
+        (synchronous && !self.is_synchronous())
+            .then(|| format!("{name} is no synchronous standby (raise `synchronous_node_count`)"))
+    }
+}
+
+impl Members {
+    /// `is_own`: whether a member is a server of the region that answers.
+    pub(super) fn next(&self, region: &str, is_own: impl Fn(&Member) -> bool) -> Next<'_> {
+        if self.members.iter().any(|member| member.role == "standby_leader") {
+            return Next::Not(format!("{region} is a standby cluster of its own: leave out `spans_regions`"));
+        }
+        let own: Vec<&Member> = self.members.iter().filter(|member| is_own(member)).collect();
+        let leader = match self.members.iter().find(|member| member.role == "leader") {
+            Some(leader) if is_own(leader) => return Next::Leads(leader),
+            _ if self.pause => return Next::Not("Patroni is paused: patronictl resume".to_owned()),
+            Some(leader) => leader,
+            None => return Next::Wait,
+        };
+        if own.is_empty() {
+            return Next::Not(format!(
+                "Patroni lists no server of {region} that answers: write hosts and ports as `patronictl list` shows them"
+            ));
+        }
+        let synchronous = self.members.iter().any(Member::is_synchronous);
+        let fit = own.iter().filter(|member| member.obstacle(synchronous).is_none());
+        match fit.min_by_key(|member| member.lag.as_u64().unwrap_or(u64::MAX)) {
+            Some(candidate) => Next::Switch { leader, candidate },
+            None => {
+                let why: Vec<String> = own.iter().filter_map(|member| member.obstacle(synchronous)).collect();
+                Next::Not(format!("Patroni can promote no server in {region}: {}", why.join("; ")))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// What west has to do, in a cluster of e1 (the leader), e2, w1 and w2 that differs from a sound one at this place.
+    fn next(changes: &[(&str, Value)]) -> String {
+        let member = |name: &str, role: &str| json!({"name": name, "role": role, "state": "running", "lag": 0, "tags": {}});
+        let members = [("e1", "leader"), ("e2", "replica"), ("w1", "replica"), ("w2", "replica")];
+        let mut said = json!({"pause": false, "members": members.map(|(name, role)| member(name, role))});
+        for (place, value) in changes {
+            *said.pointer_mut(place).unwrap() = value.clone();
+        }
+        let cluster: Members = serde_json::from_value(said).unwrap();
+        match cluster.next("west", |member| member.name.starts_with('w')) {
+            Next::Leads(member) => format!("{} leads", member.name),
+            Next::Switch { leader, candidate } => format!("{} to {}", leader.name, candidate.name),
+            Next::Wait => "wait".to_owned(),
+            Next::Not(why) => why,
+        }
+    }
+
+    #[test]
+    fn asks_only_for_what_patroni_would_do() {
+        let gone = ("/members/0/role", json!("replica"));
+        for (changes, expected) in [
+            (vec![], "e1 to w1"),
+            (vec![("/members/2/lag", json!("unknown"))], "e1 to w2"),
+            (vec![("/members/2/state", json!("starting"))], "e1 to w2"),
+            (vec![("/members/2/tags", json!({"nofailover": true}))], "e1 to w2"),
+            (vec![("/members/3/role", json!("sync_standby"))], "e1 to w2"),
+            (vec![("/members/1/role", json!("sync_standby"))], "w1 is no synchronous standby"),
+            (vec![gone.clone()], "wait"),
+            (vec![gone, ("/members/3/role", json!("leader"))], "w2 leads"),
+            (vec![("/pause", json!(true))], "patronictl resume"),
+            (vec![("/members/2/role", json!("standby_leader"))], "leave out `spans_regions`"),
+        ] {
+            assert!(next(&changes).contains(expected), "{changes:?}: {}", next(&changes));
+        }
+    }
+}
