@@ -1,9 +1,9 @@
 //! The database agent against real PostgreSQL: there is never more than one writer, whatever happens.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use pointsman::agent::Agents;
@@ -12,7 +12,8 @@ use pointsman::cluster::{LogMark, WriterLog};
 use pointsman::config::{MaximumLag, UnreachableWriter};
 use pointsman::io::{Clock, Net};
 use pointsman::workflow::{
-    Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, ExecutionId, Op, Outcome, Owed, Retry,
+    Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, ExecutionId, Hazard, Op, Outcome, Owed,
+    Retry,
 };
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -102,8 +103,12 @@ pub(crate) fn log_of(writer: &Postgres) -> WriterLog {
 /// The next attempt, after an operator has approved this question.
 pub(crate) fn approved(call: Call, question: &str) -> Call {
     let token = Token { index: call.token.index + 1, ..call.token };
-    Call { approved: true, asked: question.to_owned(), token, ..call }
+    let hazards = ASKED.lock().unwrap().get(question).cloned();
+    Call { approved: true, asked: question.to_owned(), hazards, token, ..call }
 }
+
+/// The hazards of each question that [`asks`] has seen, as the journal keeps them.
+static ASKED: Mutex<BTreeMap<String, Vec<Hazard>>> = Mutex::new(BTreeMap::new());
 
 /// A call for a stage, with a newer token than every call before.
 pub(crate) fn call(stage: &str, op: DatabaseOp) -> Call {
@@ -142,13 +147,14 @@ pub(crate) struct Applied {
     pub(crate) detail: String,
     pub(crate) outputs: std::collections::BTreeMap<String, String>,
     pub(crate) owed: Option<Box<Owed>>,
+    pub(crate) also_owed: Vec<Owed>,
 }
 
 #[track_caller]
 pub(crate) fn applied(outcome: Outcome, words: &str) -> Applied {
     match outcome {
-        Outcome::Applied { detail, outputs, owed, .. } if detail.contains(words) => {
-            Applied { detail, outputs, owed }
+        Outcome::Applied { detail, outputs, owed, also_owed } if detail.contains(words) => {
+            Applied { detail, outputs, owed, also_owed }
         }
         other => panic!("not applied with `{words}`: {other:#?}"),
     }
@@ -165,7 +171,10 @@ pub(crate) fn not_applied(outcome: Outcome, expected: Retry, words: &str) -> Str
 #[track_caller]
 pub(crate) fn asks(outcome: Outcome, words: &str) -> String {
     match outcome {
-        Outcome::Ask { question, .. } if question.contains(words) => question,
+        Outcome::Ask { question, hazards, .. } if question.contains(words) => {
+            ASKED.lock().unwrap().insert(question.clone(), hazards);
+            question
+        }
         other => panic!("does not ask with `{words}`: {other:#?}"),
     }
 }
@@ -262,7 +271,7 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
     );
 
     // The workflow's demote stage finds its work done; the old writer must be rewound before it can follow.
-    let reader = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced at");
+    let reader = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
     assert!(
         reader.detail.contains("it must be rewound (pg_rewind) before it can follow"),
         "{}",
@@ -270,7 +279,11 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
     );
     applied(observe(DEMOTE, pair.reader("east")).await, "no application can write in east");
     // Moving the writer back to a server on an older timeline is never allowed.
-    not_applied(apply("back", pair.writer("east")).await, Retry::Never, "older timeline 1");
+    not_applied(
+        apply("back", pair.writer("east")).await,
+        Retry::Never,
+        "west has a later promotion in its history",
+    );
     assert_eq!(logins(&pair.west), "app pointsman web", "refused before anything was fenced");
 }
 
@@ -315,7 +328,7 @@ async fn an_unreachable_writer_is_asked_about_and_owed_a_fence() {
     for words in [
         "what they write is lost",
         "west has replayed everything it received",
-        "the last transaction it has replayed was committed at",
+        "its last commit is",
         "Make west the writer of `petstore-db`?",
     ] {
         assert!(question.contains(words), "no `{words}` in: {question}");
@@ -353,9 +366,13 @@ async fn an_unreachable_writer_is_asked_about_and_owed_a_fence() {
     pair.east.start();
     let stray = pair.east.writer("app");
     stray.until_acknowledged(1).await;
-    not_applied(observe("owed", debt.clone()).await, Retry::Backoff, "a primary and not fenced");
-    let paid = applied(apply("owed", debt.clone()).await, "east is fenced at");
-    assert!(paid.detail.contains("on timeline 1 and the writer on 2: it must be rewound"), "{}", paid.detail);
+    not_applied(observe("owed", debt.clone()).await, Retry::Backoff, "accepts writes and is not fenced");
+    let paid = applied(apply("owed", debt.clone()).await, "east is fenced");
+    assert!(
+        paid.detail.contains("may hold the only copy") && !paid.detail.contains("rewound"),
+        "{}",
+        paid.detail
+    );
     assert_eq!(paid.owed, None);
     let fenced_at = now();
     let stray = stray.stop().await;
@@ -509,12 +526,12 @@ async fn a_log_that_ends_within_a_record_holds_nothing_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writer_lost_after_its_fence_is_asked_about_with_what_is_known() {
     let Some(mut pair) = Pair::start() else { return };
-    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced at");
+    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
     pair.east.wait_for(&pair.west);
     pair.east.kill();
     let question = asks(apply(PROMOTE, pair.writer("west")).await, "east was fenced at");
-    assert!(question.contains("west has replayed that fence"), "{question}");
-    assert!(!question.contains("nobody can say"), "what was fenced is not lost: {question}");
+    // Somebody may have removed the fence since, and no position of the writer was observed.
+    assert!(question.contains("The loss is unknown") && !question.contains("nothing is lost"), "{question}");
     let approved = Call { approved: true, ..call(PROMOTE, pair.writer("west")) };
     let done = applied(perform(approved).await, "west was promoted");
     assert_eq!(done.owed.unwrap().region, "east");
@@ -554,14 +571,10 @@ async fn what_cannot_end_well_is_refused_before_anything_is_changed() {
         op
     };
     not_applied(ask(named(&["app", "ghost"])).await, Retry::Never, "no role `ghost`");
-    not_applied(ask(named(&["app", "pointsman"])).await, Retry::Never, "would shut us out");
+    not_applied(ask(named(&["app", "pointsman"])).await, Retry::Never, "would shut Pointsman out");
     not_applied(ask(named(&["web"])).await, Retry::Never, "`app` is to prove the fence");
     // The agent must not remove a superuser's login.
-    not_applied(
-        ask(named(&["app", "postgres"])).await,
-        Retry::Never,
-        "cannot take the login of app, postgres",
-    );
+    not_applied(ask(named(&["app", "postgres"])).await, Retry::Never, "`postgres` is a superuser");
     nothing_changed(&pair);
 
     // Wrong or missing credentials.
@@ -580,32 +593,13 @@ async fn what_cannot_end_well_is_refused_before_anything_is_changed() {
     nothing_changed(&pair);
 
     // A standby that does not follow would never get the last writes.
-    let writer = pair.west.sql("SHOW primary_conninfo").replace('\'', "''");
-    let mut tries = 0;
-    loop {
-        pair.west.sql("ALTER SYSTEM SET primary_conninfo = ''");
-        pair.west.sql("SELECT pg_reload_conf()");
-        until("the stream to end", Duration::from_secs(10), || {
-            pair.west.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "0"
-        });
-        let why = not_applied(ask(pair.writer("west")).await, Retry::Backoff, "east was not fenced");
-        assert!(why.contains("and nothing was changed"), "{why}");
-        tries += 1;
-        // The writer logs something by itself now and then. If it did so just now, the standby lacks that as well.
-        if tries == 3 || !why.contains("it has no connection to the writer") {
-            assert!(why.contains("receives nothing from east"), "{why}");
-            break;
-        }
-        pair.west.sql(&format!("ALTER SYSTEM SET primary_conninfo = '{writer}'"));
-        pair.west.sql("SELECT pg_reload_conf()");
-        pair.east.wait_for(&pair.west);
-    }
-    pair.east.sql("INSERT INTO orders (note) VALUES ('more')");
-    not_applied(
-        ask(pair.writer("west")).await,
-        Retry::Backoff,
-        "east was not fenced, and nothing was changed",
-    );
+    pair.west.sql("ALTER SYSTEM SET primary_conninfo = ''");
+    pair.west.sql("SELECT pg_reload_conf()");
+    until("the stream to end", Duration::from_secs(10), || {
+        pair.west.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "0"
+    });
+    let why = not_applied(ask(pair.writer("west")).await, Retry::Backoff, "west receives nothing from east");
+    assert!(why.contains("has fenced no server"), "{why}");
     nothing_changed(&pair);
 
     // The standby is down.
@@ -633,7 +627,7 @@ async fn a_stranger_is_never_promoted_nor_an_orphaned_timeline() {
     pair.west.sql("SELECT pg_promote()");
     third.sql("SELECT pg_promote()");
     let split = op(&[("west", &pair.west), ("third", &third)], DatabaseRole::Writer, "west");
-    not_applied(apply(PROMOTE, split).await, Retry::Never, "a split brain");
+    asks(apply(PROMOTE, split).await, "has diverged from west at an unknown point, and accepts writes");
     assert_eq!(logins(&third), "app pointsman web");
 }
 
@@ -761,16 +755,22 @@ async fn who_is_not_covered_by_the_fence_is_told() {
     }
     let mut op = pair.writer("west");
     op.application.roles = vec!["app".to_owned(), "o'dd\"; --".to_owned(), "archive".to_owned()];
+    // Those who could write after the fence prevent a planned move.
+    let why =
+        not_applied(apply(PROMOTE, op.clone()).await, Retry::Backoff, "role `postgres` has client sessions");
+    assert!(why.contains("role `web` has client sessions"), "{why}");
+    assert_eq!(pair.east.sql("SELECT to_regnamespace('pointsman') IS NULL"), "t");
+    superuser.1.abort();
+    drop(superuser);
+    pair.east.sql("REVOKE INSERT, UPDATE, DELETE, TRUNCATE ON orders FROM web, PUBLIC");
     let done = applied(apply(PROMOTE, op).await, "west was promoted");
-    for words in [
-        "superusers are logged in (postgres), whom no fence shuts out",
-        "roles that were not to be shut out are logged in (web)",
-        "1 prepared transactions are open",
-    ] {
+    for words in
+        ["roles that were not to be shut out are logged in (web)", "1 prepared transactions are open"]
+    {
         assert!(done.detail.contains(words), "no `{words}` in: {}", done.detail);
     }
     assert!(web.0.execute("SELECT 1", &[]).await.is_ok(), "it was not to be shut out");
-    drop((superuser, web));
+    drop(web);
     // Exactly those roles that had a login have it again, and the prepared transaction has been replicated.
     assert_eq!(logins(&pair.west), "app o'dd\"; -- pointsman web");
     assert_eq!(logins(&pair.east), "pointsman web");
@@ -786,10 +786,10 @@ async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
     not_applied(
         observe(DEMOTE, pair.reader("east")).await,
         Retry::Backoff,
-        "east is a primary and not fenced",
+        "east accepts writes and is not fenced",
     );
-    let done = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced at");
-    assert!(done.detail.contains("no other node that answers is a writer"), "{}", done.detail);
+    let done = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
+    assert!(done.detail.contains("no other server that answers is a writer"), "{}", done.detail);
     assert_eq!(logins(&pair.east), "pointsman");
     // An older attempt is told that it is outdated, even if there is nothing left for it to do.
     pair.east.wait_for(&pair.west);
@@ -830,7 +830,7 @@ async fn data_that_another_standby_has_is_not_given_up_unasked() {
         writer_log: Some(Box::new(log.clone())),
         ..op(&nodes, DatabaseRole::Writer, region)
     };
-    asks(apply(PROMOTE, unasked("west")).await, "third has received");
+    asks(apply(PROMOTE, unasked("west")).await, "bytes of log that west lacks");
     let done = applied(apply(PROMOTE, unasked("third")).await, "third was promoted");
     assert_eq!(done.owed.unwrap().region, "east");
     assert_eq!(third.sql("SELECT count(*) FROM orders"), "100");
@@ -871,15 +871,15 @@ async fn two_regions_away_is_asked_about_and_both_are_owed() {
     let owed = done.owed.unwrap();
     assert_eq!(owed.region, "east");
     let Op::Database(debt) = owed.op else { panic!() };
-    // Once this obligation is met the next one is due.
-    pair.east.start();
-    let paid = applied(apply("owed", debt).await, "east is fenced");
-    let owed = paid.owed.expect("south is still owed");
-    assert_eq!(owed.region, "south");
+    // Each server has an obligation of its own, whichever returns first.
+    let [Owed { region, op: Op::Database(south), .. }] = done.also_owed.as_slice() else {
+        panic!("{:?}", done.also_owed)
+    };
+    assert_eq!(region, "south");
     third.start();
-    let Op::Database(debt) = owed.op else { panic!() };
-    let paid = applied(apply("owed-2", debt).await, "south is already a reader");
-    assert_eq!(paid.owed, None);
+    assert_eq!(applied(apply("owed-2", south.clone()).await, "south is already a reader").owed, None);
+    pair.east.start();
+    assert_eq!(applied(apply("owed", debt).await, "east is fenced").owed, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -925,7 +925,7 @@ async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
     });
     tokio::time::sleep(Duration::from_millis(500)).await;
     let started = now();
-    let done = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced at");
+    let done = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
     assert!(now() - started > Duration::from_secs(2), "it was waited for");
     // Everything that it wrote was written before the fence, and nothing after it.
     let written = pair.east.sql("SELECT count(*) FROM orders");
@@ -963,7 +963,7 @@ async fn a_login_that_dawdles_over_its_password_holds_nothing_up_and_is_refused(
     });
     tokio::time::sleep(Duration::from_millis(500)).await;
     let started = now();
-    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced at");
+    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
     assert!(now() - started < Duration::from_secs(10), "`authentication_timeout` is a minute");
     shown.send(true).unwrap();
     let refused = Some(tokio_postgres::error::SqlState::INVALID_AUTHORIZATION_SPECIFICATION);
@@ -1012,10 +1012,12 @@ async fn who_was_left_behind_is_not_taken_for_the_writer_again_unasked() {
     // The writer does not answer. The old one answers, but is fenced and outdated.
     pair.west.kill();
     let back = DatabaseOp { unreachable_writer: UnreachableWriter::Promote, ..pair.writer("east") };
-    let question =
-        asks(perform(later("back", back.clone())).await, "west cannot be asked: connection refused");
-    assert!(question.contains("petstore-failover-1/promote-database fenced it at"), "{question}");
-    assert!(question.contains("If west was made the writer since, east was left behind"), "{question}");
+    let question = asks(
+        perform(later("back", back.clone())).await,
+        "west cannot be reached to be fenced: connection refused",
+    );
+    assert!(question.contains("by petstore-failover-1/promote-database"), "{question}");
+    assert!(question.contains("an earlier move may have promoted an unreachable server"), "{question}");
     assert_eq!(logins(&pair.east), "pointsman", "its fence still stands");
     let approved = Call { approved: true, ..later("back", back) };
     let done = applied(perform(approved).await, "east was the writer already");

@@ -100,7 +100,7 @@ async fn moves_there_and_back(kind: &Kind) {
     applied(apply(DEMOTE, reader(&servers, "east")).await, "east is already a reader");
     // An attempt that broke off may have told it whom to follow, and no more.
     east.sql(if matches!(kind, Kind::Mariadb) { "STOP SLAVE" } else { "STOP REPLICA" });
-    applied(apply(DEMOTE, reader(&servers, "east")).await, "east is already a reader; east follows west");
+    applied(apply(DEMOTE, reader(&servers, "east")).await, "east follows west");
 
     // And back, while an application goes on writing.
     let (at_east, at_west) = (east.writer(), west.writer());
@@ -158,7 +158,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
         assert!(question.contains(words), "no `{words}` in: {question}");
     }
     assert!(!servers[1].accepts_writes(), "asking changes nothing");
-    not_applied(observe(PROMOTE, asking.clone()).await, Retry::Backoff, "accepts no writes yet");
+    not_applied(observe(PROMOTE, asking.clone()).await, Retry::Backoff, "west is still a standby");
     let done = applied(
         perform(approved(call(PROMOTE, asking.clone()), &question)).await,
         "west was promoted, by move 1",
@@ -179,7 +179,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     let paid = applied(apply("owed", debt).await, "east is fenced");
     assert_eq!(paid.outputs["lost_transactions"], "2", "{}", paid.detail);
     assert!(
-        paid.detail.contains("east has 2 transactions that west lacks, and which are lost"),
+        paid.detail.contains("2 transactions that east had committed are missing in west"),
         "{}",
         paid.detail
     );
@@ -187,7 +187,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     not_applied(
         apply("back", writer(&servers, "east")).await,
         Retry::Never,
-        "east has 2 transactions that west lacks",
+        "west has a later promotion in its history",
     );
     assert!(servers[1].accepts_writes(), "refused before anything was fenced");
 }
@@ -340,7 +340,8 @@ async fn a_writer_that_only_we_cannot_reach_is_not_promoted_past() {
     cut_off.nodes[0].target.address.port = ports::free();
     let application = east.writer();
     application.until_acknowledged(1).await;
-    let question = asks(apply(PROMOTE, cut_off).await, "so that one lives: it is we who cannot reach it");
+    let question =
+        asks(apply(PROMOTE, cut_off).await, "the old writer is alive, and only this site cannot reach it");
     assert!(question.contains("west is still connected to the old writer"), "{question}");
     application.stop().await;
     east.wait_for(west);
@@ -398,13 +399,13 @@ async fn what_could_not_end_well_is_refused_before_anything_is_changed() {
     west.sql("STOP SLAVE SQL_THREAD");
     east.sql("INSERT INTO shop.orders (note) VALUES ('x')");
     refused("START REPLICA there").await;
-    finds("west does not replicate: it applies nothing").await;
+    finds("west receives nothing from east: it applies nothing").await;
     west.sql("START SLAVE");
     east.wait_for(west);
 
     // A transaction that the writer lacks.
     west.sql("SET gtid_domain_id = 7; CREATE DATABASE stray");
-    finds("west has 1 transaction that the writer lacks").await;
+    finds("west has 1 transaction that east lacks").await;
     not_applied(apply(PROMOTE, op.clone()).await, Retry::Never, "west has 1 transaction that east lacks");
     assert!(east.accepts_writes());
     assert_eq!(
@@ -442,7 +443,7 @@ async fn one_of_several_is_promoted(kind: &Kind) {
     applied(observe(PROMOTE, promote.clone()).await, "west was promoted");
     // An attempt that was killed before its last step is not done.
     servers[1].sql("STOP REPLICA");
-    not_applied(observe(PROMOTE, promote).await, Retry::Backoff, "does not follow west yet");
+    not_applied(observe(PROMOTE, promote).await, Retry::Backoff, ") does not follow west (");
 
     let demote = in_two_regions(reader(&servers, "west"));
     not_applied(observe(DEMOTE, demote.clone()).await, Retry::Backoff, "is not fenced");

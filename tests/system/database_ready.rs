@@ -106,12 +106,12 @@ async fn what_would_stop_or_slow_a_promotion_is_found() {
     finds(&wrong, "! east: `app`, which is to prove writes, cannot log in").await;
 
     set(&pair.west, "primary_conninfo = ''");
-    finds(&op, "! west receives nothing: it has no connection to the writer").await;
+    finds(&op, "! west receives nothing from east: it has no connection to the writer").await;
     pair.east.sql("INSERT INTO orders (note) SELECT repeat('x', 700) FROM generate_series(1, 3000)");
-    finds(&op, "behind: if the writer were lost now, a person would be asked (maximum_lag_on_failover)")
+    finds(&op, "behind: if the writer were lost now, an operator would be asked (maximum_lag_on_failover)")
         .await;
     pair.west.kill();
-    finds(&op, "! west cannot be looked at: connection refused").await;
+    finds(&op, "! west cannot be inspected: connection refused").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +120,7 @@ async fn a_pooler_in_the_way_is_found_and_nothing_is_done_through_it() {
     let Some(pooler) = Pooler::before(&pair.east) else { return };
     let mut op = pair.writer("west");
     op.nodes[0].target.address.port = pooler.port;
-    let words = format!("127.0.0.1:{} is a connection pooler that hands sessions round", pooler.port);
+    let words = format!("127.0.0.1:{} is a connection pooler that shares sessions", pooler.port);
     assert!(found(&op).await.contains(&format!("! east: {words}")), "{}", found(&op).await);
     not_applied(apply(PROMOTE, op).await, Retry::Backoff, &words);
     nothing_changed(&pair);

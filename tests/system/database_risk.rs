@@ -31,15 +31,13 @@ async fn a_writer_that_its_standby_hears_is_not_promoted_past_unasked() {
     gives_up_after(&pair.west, "2s");
     let first = call(PROMOTE, out_of_our_sight(unasked(pair.writer("west"), &pair.east)));
     let question = asks(perform(first.clone()).await, "west is still connected to the old writer");
-    for words in
-        ["gets messages, the last one", "so that one lives: it is we who cannot reach it", "at least 0 bytes"]
-    {
+    for words in ["receives messages, the last one", "the old writer is alive", "at least 0 bytes"] {
         assert!(question.contains(words), "no `{words}` in: {question}");
     }
     assert!(in_recovery(&pair.west));
     // The operator approved another question, when it was not known that the old writer is alive.
     let other = approved(first.clone(), "east cannot be reached to be fenced: connection refused.");
-    assert_eq!(asks(perform(other.clone()).await, "so that one lives").len(), question.len());
+    assert_eq!(asks(perform(other.clone()).await, "the old writer is alive").len(), question.len());
     assert!(in_recovery(&pair.west));
     let done = applied(perform(approved(other, &question)).await, "west was promoted, on timeline 2");
     assert_eq!(done.owed.unwrap().region, "east");
@@ -117,10 +115,10 @@ async fn what_may_be_lost_is_bounded_and_told() {
         ..pair.writer("west")
     };
     // The old writer's log position was never seen, so the loss could be of any size.
-    asks(apply(PROMOTE, known(None)).await, "How much would be lost nobody can say");
+    asks(apply(PROMOTE, known(None)).await, "The loss is unknown");
     // A position on another timeline cannot be compared.
     let elsewhere = WriterLog::new(log.system, 7, far);
-    asks(apply(PROMOTE, known(Some(elsewhere))).await, "How much would be lost nobody can say");
+    asks(apply(PROMOTE, known(Some(elsewhere))).await, "The loss is unknown");
 
     let mut behind = log.clone();
     behind.note(far);
@@ -130,9 +128,9 @@ async fn what_may_be_lost_is_bounded_and_told() {
     let first = call(PROMOTE, known(Some(behind.clone())));
     let question = asks(perform(first.clone()).await, &format!("at least {lost} bytes"));
     for words in [
-        "That is more than may be lost without asking",
+        "That exceeds what may be lost without an approval",
         "maximum_lag_on_failover is 1MiB",
-        "old, and what it wrote since nobody knows",
+        "old, and later commits are unknown",
     ] {
         assert!(question.contains(words), "no `{words}` in: {question}");
     }
@@ -142,7 +140,7 @@ async fn what_may_be_lost_is_bounded_and_told() {
     slow.note(far);
     let mut late = known(Some(slow));
     late.maximum_lag = MaximumLag { log: u64::MAX, ..late.maximum_lag };
-    asks(apply(PROMOTE, late).await, "west being at least 2h");
+    asks(apply(PROMOTE, late).await, "west is at least 2h");
     assert!(in_recovery(&pair.west));
 
     // After the approval the promotion goes ahead, and the report repeats the loss.
@@ -219,7 +217,7 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
     });
     let said = daemon.cli(&["workflow", "show", "move"]).out;
     assert!(
-        said.contains("of the old writer's log are lost") && said.contains("That is more than may be lost"),
+        said.contains("of the old writer's log are lost") && said.contains("That exceeds what may be lost"),
         "{said}"
     );
     assert!(in_recovery(&pair.west));

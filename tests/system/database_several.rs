@@ -88,7 +88,9 @@ async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
     e1.sql("INSERT INTO orders (note) VALUES ('last')");
     e1.wait_for(&w2);
     let done = applied(apply(PROMOTE, promote.clone()).await, "synchronous_commit = on comes back");
-    let left_over = |server: &Postgres| done.detail.contains(&format!("{}) follows it once", server.port));
+    let left_over = |server: &Postgres| {
+        done.detail.contains(&format!("{}) does not replicate directly from the writer", server.port))
+    };
     assert!(left_over(&e2) && !left_over(&w2), "{}", done.detail);
     assert!(!in_recovery(&w1) && in_recovery(&w2) && notes(&w1).contains("last"));
     assert_eq!(w1.sql("SELECT application_name, sync_state FROM pg_stat_replication"), "w2|sync");
@@ -100,7 +102,7 @@ async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_server_beside_the_new_writer_is_asked_about_and_never_owed_a_fence() {
+async fn a_lost_server_beside_the_new_writer_is_owed_a_fence_that_spares_its_region() {
     let Some(mut east) = Postgres::primary("east") else { return };
     let (w1, mut w2) = (east.standby("w1"), east.standby("w2"));
     east.wait_for(&w1);
@@ -111,7 +113,7 @@ async fn a_lost_server_beside_the_new_writer_is_asked_about_and_never_owed_a_fen
     assert!(matches!(apply(PROMOTE, of_w2).await, Outcome::Unreachable { .. }) && in_recovery(&w1));
 
     east.kill();
-    let question = asks(apply(PROMOTE, promote.clone()).await, "will never be fenced");
+    let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached to be fenced");
     let done =
         applied(perform(approved(call(PROMOTE, promote.clone()), &question)).await, "west was promoted");
     let again = applied(apply(PROMOTE, promote).await, "by an earlier attempt");
@@ -121,6 +123,15 @@ async fn a_lost_server_beside_the_new_writer_is_asked_about_and_never_owed_a_fen
     east.start();
     assert!(applied(apply(DEMOTE, fence).await, "east is fenced").owed.is_none());
     assert_eq!([&east, &w1].map(logins), ["pointsman", "app pointsman web"]);
+
+    // The other server of the writer's region returns as a primary.
+    let [own] = done.also_owed.as_slice() else { panic!("{:?}", done.also_owed) };
+    assert_eq!(own.fence().unwrap().within.as_deref(), Some("west"));
+    assert_ne!(own.region, "west", "the writer's region must not be quarantined");
+    w2.start();
+    w2.sql("SELECT pg_promote()");
+    applied(apply(DEMOTE, own.op.database().unwrap().clone()).await, ") is fenced");
+    assert_eq!([&w2, &w1].map(logins), ["pointsman", "app pointsman web"]);
 }
 
 #[test]
@@ -163,10 +174,12 @@ async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns(
     let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached");
 
     e2.start();
-    let question =
-        asks(perform(approved(call(PROMOTE, promote.clone()), &question)).await, "more of the log");
+    let question = asks(
+        perform(approved(call(PROMOTE, promote.clone()), &question)).await,
+        "bytes of log that west lacks",
+    );
     assert!(in_recovery(&west) && !question.contains("at least 0 bytes"), "{question}");
-    applied(perform(approved(call(PROMOTE, promote), &question)).await, "must be rewound");
+    applied(perform(approved(call(PROMOTE, promote), &question)).await, ") had committed is missing in west");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,9 +197,9 @@ async fn another_server_takes_over_once_the_candidate_is_lost_behind_the_fence()
     let writer_log = Some(Box::new(WriterLog::new(log.system, log.timeline + 1, log.last())));
     let refused = apply(PROMOTE, DatabaseOp { writer_log, ..promote.clone() }).await;
     not_applied(refused, Retry::Backoff, "may be the writer and does not answer");
-    let question = asks(apply(PROMOTE, promote.clone()).await, "will never be fenced");
+    let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached to be fenced");
     let done = applied(perform(approved(call(PROMOTE, promote), &question)).await, "west was promoted");
-    assert!(done.owed.is_none() && notes(&w2).contains("last"));
+    assert!(done.owed.is_none() && done.also_owed.len() == 1 && notes(&w2).contains("last"));
     assert_eq!([&east, &w2].map(logins), ["pointsman", "app pointsman web"]);
 }
 
@@ -205,10 +218,13 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
     for _timeline in [2, 3] {
         begin_timeline(&mut east);
         let refused = perform(Call { execution: execution.clone(), ..call(PROMOTE, back.clone()) }).await;
-        not_applied(refused, Retry::Never, "west was made the writer, and east has not followed it");
+        not_applied(refused, Retry::Never, "which east has not followed");
         applied(apply(DEMOTE, demote.clone()).await, "because pg_rewind may corrupt them");
         let found = Agents::new(Net::new()).ready(&Op::Database(back.clone())).await;
-        assert!(found.iter().any(|found| found.what.starts_with("east is no standby")), "{found:?}");
+        assert!(
+            found.iter().any(|found| found.stops && found.what.contains("which east has not followed")),
+            "{found:?}"
+        );
         assert_eq!([&east, &west].map(logins), ["pointsman", "app pointsman web"]);
     }
 
@@ -217,14 +233,18 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
         server.sql("UPDATE pointsman.fence SET notes = notes - 'promoted'");
     }
     let later = |stage, op: &DatabaseOp| Call { execution: execution.clone(), ..call(stage, op.clone()) };
-    not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "east has not followed it");
+    not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "which east has not followed");
 
     // An operator who has let applications in at east by hand decides by fencing the other one.
     east.sql("ALTER ROLE app LOGIN; ALTER ROLE web LOGIN");
-    not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "only a person can judge");
+    not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "which east has not followed");
     let fence_west = DatabaseOp { region: "west".to_owned(), ..demote };
-    applied(perform(later(DEMOTE, &fence_west)).await, "east is a primary too");
-    applied(perform(later(PROMOTE, &back)).await, "east was the writer already");
+    for (stage, op, done) in
+        [(DEMOTE, &fence_west, "west is fenced"), (PROMOTE, &back, "east was the writer already")]
+    {
+        let question = asks(perform(later(stage, op)).await, "has diverged from east");
+        applied(perform(approved(later(stage, op), &question)).await, done);
+    }
     assert_eq!([&east, &west].map(logins), ["app pointsman web", "pointsman"]);
 }
 
@@ -255,7 +275,7 @@ async fn the_role_is_not_taken_from_a_writer_that_nobody_follows() {
     std::fs::write(log.join("000000070000000000000004"), "").unwrap();
     // A file that pg_rewind has left over changes nothing.
     let short = || Call { timeout: Duration::from_secs(9), ..call(PROMOTE, pair.writer("west")) };
-    not_applied(perform(short()).await, Retry::Backoff, "has not caught up");
+    not_applied(perform(short()).await, Retry::Backoff, "west receives nothing from east");
     // As if the writer had been restored from a backup.
     std::fs::write(log.join("00000007.history"), "").unwrap();
     not_applied(perform(short()).await, Retry::Backoff, "west does not follow it (timeline 7)");
@@ -286,6 +306,6 @@ fn what_the_writer_wrote_during_an_execution_counts_as_lost() {
     until("a question about the loss", PATIENCE, || {
         assert!(in_recovery(&w1) && in_recovery(&w2));
         let decisions = daemon.executions().remove(0).decisions;
-        decisions.iter().any(|decision| decision.what.contains("more than may be lost without asking"))
+        decisions.iter().any(|decision| decision.what.contains("exceeds what may be lost"))
     });
 }

@@ -70,15 +70,14 @@ async fn whoever_was_shut_out_in_vain_is_let_in_again() {
     let why = not_applied(perform(short).await, Retry::Backoff, "and has not caught up");
     assert!(why.contains("Applications were without a writer for"), "{why}");
     assert!(why.contains("app, web can log in at east again, which is the writer as before"), "{why}");
-    assert!(!why.contains("nothing was changed"), "{why}");
+    assert!(!why.contains("has fenced no server"), "{why}");
     assert_eq!((logins(&pair.east).as_str(), in_recovery(&pair.west)), (ALL, true));
     let so_far = writer.acknowledged();
     writer.until_acknowledged(so_far + WRITES).await;
     writer.stop().await;
     // The next attempt knows beforehand that replication is broken, and locks nobody out.
     let again = Call { attempt: 2, timeout: Duration::from_secs(6), ..call(PROMOTE, pair.writer("west")) };
-    let why =
-        not_applied(perform(again).await, Retry::Backoff, "east was not fenced, and nothing was changed");
+    let why = not_applied(perform(again).await, Retry::Backoff, "has fenced no server");
     assert!(!why.contains("without a writer"), "{why}");
     assert_eq!(logins(&pair.east), ALL);
 }
@@ -101,11 +100,11 @@ async fn who_stays_shut_out_is_named_with_the_way_back() {
         pair.east.port
     );
     assert!(why.contains("app, web cannot log in at east") && why.contains(&statement), "{why}");
-    assert!(why.contains("They were not let in again where they were: south does not answer"), "{why}");
+    assert!(why.contains("They were not let in again: south does not answer"), "{why}");
     assert_eq!(logins(&pair.east), "pointsman");
     // The next attempt has changed nothing, and repeats what the first one did.
     let why = attempt(2).await;
-    assert!(why.contains(&statement) && !why.contains("nothing was changed"), "{why}");
+    assert!(why.contains(&statement) && !why.contains("has fenced no server"), "{why}");
     // The statements from the message restore the logins.
     pair.east.sql(statement.split_once(": ").unwrap().1);
     assert_eq!(logins(&pair.east), ALL);
@@ -141,7 +140,7 @@ async fn a_promotion_is_not_done_before_a_commit_has_come_back() {
     until_async("the setting to hold", Duration::from_secs(10), async || {
         let outcome = apply(PROMOTE, pair.writer("west")).await;
         matches!(&outcome, Outcome::NotApplied { reason, .. } if reason.contains("its commits wait for ever")
-            && reason.contains("east was not fenced, and nothing was changed"))
+            && reason.contains("has fenced no server"))
     })
     .await;
     nothing_changed(&pair);
@@ -171,7 +170,7 @@ async fn a_promotion_is_not_done_before_a_commit_has_come_back() {
     not_applied(
         observe(PROMOTE, pair.writer("west")).await,
         Retry::Backoff,
-        "nobody has seen a commit come back",
+        "no commit has been acknowledged",
     );
 
     // A role whose commits do not wait for a standby can write. Its own settings count, and those for this
@@ -218,7 +217,7 @@ async fn a_login_that_dawdles_holds_up_no_fence() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_shut_out_is_named_also_while_the_new_one_is_away() {
     let Some(mut pair) = Pair::start() else { return };
-    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced at");
+    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
     pair.west.kill();
     let outcome = apply(PROMOTE, pair.writer("west")).await;
     let Outcome::Unreachable { reason, .. } = outcome else { panic!("{outcome:?}") };

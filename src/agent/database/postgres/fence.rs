@@ -37,7 +37,8 @@ pub(super) struct Role {
 /// roles and the role of this session; and those that an earlier fence has recorded.
 pub(super) async fn roles(node: &Node, task: Task<'_>) -> Result<Vec<Role>, SqlFailure> {
     const ROLES: &str = "
-        SELECT rolname::text, rolcanlogin, rolname IN (SELECT usename FROM pg_stat_activity), rolname = ANY ($2::text[])
+        SELECT rolname::text, rolcanlogin, EXISTS (SELECT FROM pg_stat_activity WHERE usename = rolname),
+               rolname = ANY ($2::text[])
           FROM pg_roles
          WHERE rolname = ANY ($1::text[] || $2::text[])
             OR (cardinality($1::text[]) = 0 AND rolcanlogin AND NOT rolsuper AND NOT rolreplication

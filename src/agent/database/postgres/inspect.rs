@@ -80,7 +80,7 @@ async fn unfit_roles(node: &Node, task: Task<'_>, roles: &[String]) -> Result<Ve
     // Before PostgreSQL 16 only a superuser may alter a replication role.
     const UNFIT: &str = "
         SELECT role.rolname::text, role.rolname IN (session_user, current_user),
-               role.rolname IN (SELECT usename FROM pg_stat_replication),
+               EXISTS (SELECT FROM pg_stat_replication WHERE usename = role.rolname),
                role.rolcanlogin AND role.rolsuper AND NOT me.rolsuper,
                role.rolcanlogin AND role.rolreplication AND NOT me.rolsuper
                    AND current_setting('server_version_num')::int < $2
