@@ -20,6 +20,7 @@ mod leave;
 mod notices;
 mod order;
 mod obey;
+pub mod oversight;
 mod positions;
 mod publisher;
 mod ready;
