@@ -120,8 +120,32 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Region {{ $labels.region }} is quarantined: it owes {{ $value }} obligation(s)"
-          description: "`pointsman workflow list` names them. Most are paid by themselves once the region can be reached."
+          summary: "Region {{ $labels.region }} has {{ $value }} open obligation(s), such as an old writer that is not fenced"
+          description: "`pointsman workflow list` names them. They are retried automatically. The region is quarantined meanwhile, unless it has the new writer."
+      - alert: PointsmanDatabaseNoWriter
+        expr: max by (cluster) (pointsman_database_alert{kind="no_writer"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Applications cannot write to {{ $labels.cluster }}: no server accepts writes"
+          description: "`pointsman status` shows the cause and the command that fixes it."
+      - alert: PointsmanDatabaseSeveralWriters
+        expr: max by (cluster) (pointsman_database_alert{kind="several_writers"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Writes to {{ $labels.cluster }} can be lost: more than one server accepts them"
+          description: "`pointsman status` shows the cause and the command that fixes it."
+      - alert: PointsmanDatabaseReplacedWriter
+        expr: max by (cluster) (pointsman_database_alert{kind="replaced_writer"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Writes to {{ $labels.cluster }} can be lost: a server that a promotion replaced accepts them"
+          description: "`pointsman status` shows the cause and the command that fixes it."
+      - alert: PointsmanClientsMisdirected
+        expr: max by (cluster) (pointsman_database_alert{kind="misdirected_clients"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients cannot write to {{ $labels.cluster }}: DNS points to a region without its writer"
+          description: "`pointsman status` shows the cause and the command that fixes it."
       - alert: PointsmanWorkflowPaused
         expr: max by (workflow) (pointsman_executions{state="paused"}) > 0
         labels: {severity: critical}

@@ -31,6 +31,9 @@ const MODE: u32 = 0o660;
 /// not.
 const ORDER_WAIT: Duration = Duration::from_secs(30);
 
+/// How long to wait for a readiness test. It continues after that.
+const TEST_WAIT: Duration = Duration::from_secs(30);
+
 /// Result of an order, a reload or an upgrade.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OrderAnswer {
@@ -95,6 +98,7 @@ pub fn serve(
     let orders = Router::new()
         .route("/v1/orders", post(order))
         .route("/v1/upgrade", post(upgrade))
+        .route("/v1/readiness", post(test_readiness))
         .route("/v1/zone", get(zone))
         .with_state(handle.clone())
         .route("/v1/reload", post(reload))
@@ -121,6 +125,24 @@ async fn zone(
     let setup = within(handle.look(|daemon, _| Arc::clone(daemon.setup()))).await?;
     let text = tokio::task::spawn_blocking(move || setup.zone_text(&name)).await;
     text.map_err(|_| Problem::Stuck)?.map(Json).map_err(Problem::NotFound)
+}
+
+/// The workflow to test, or all if there is none.
+#[derive(Deserialize)]
+struct Test {
+    workflow: Option<String>,
+}
+
+/// Tests readiness now, and answers whether the test has ended in time. A test logs in to databases, so the HTTP port,
+/// which has no authentication, does not offer it.
+async fn test_readiness(
+    State(handle): State<Handle>,
+    Query(test): Query<Test>,
+) -> Result<Json<bool>, Problem> {
+    match tokio::time::timeout(TEST_WAIT, handle.test_readiness(test.workflow)).await {
+        Ok(tested) => tested.map(|()| Json(true)).map_err(|_| Problem::Gone),
+        Err(_) => Ok(Json(false)),
+    }
 }
 
 async fn order(

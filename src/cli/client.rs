@@ -68,6 +68,12 @@ pub(super) fn reload(common: &Common, zone: Option<&str>) -> Result<String, Exit
     Ok(answer.said)
 }
 
+/// Has the daemon test a workflow, or all, and waits for that. Returns whether the test has ended in time.
+pub(super) fn test_readiness(common: &Common, workflow: Option<&str>) -> Result<bool, Exit> {
+    let query: Vec<_> = workflow.iter().map(|workflow| ("workflow", *workflow)).collect();
+    ask(common, Method::POST, "/v1/readiness", &query, None::<&()>)
+}
+
 /// Asks the daemon to hand over to a new process, and returns its answer.
 pub(super) fn upgrade(common: &Common) -> Result<String, Exit> {
     let answer: OrderAnswer = ask_for(UPGRADE_WAIT, common, Method::POST, "/v1/upgrade", &[], None::<&()>)?;

@@ -11,9 +11,10 @@ use super::{Done, Exit, client};
 use crate::base::{RegionId, show_span};
 use crate::config::Config;
 use crate::control;
+use crate::decide::view::Status;
 use crate::io::Clock;
 use crate::sys;
-use crate::workflow::{ExecutionView, Plan, PlannedStage, Wish, Workflow};
+use crate::workflow::{ExecutionView, Plan, PlannedStage, StageState, Wish, Workflow};
 
 /// How long a stage took in earlier executions.
 struct Earlier {
@@ -43,7 +44,9 @@ pub(super) fn run(
     let earlier: Vec<Option<Earlier>> =
         plan.all_stages().map(|stage| earlier(&executions, &workflow.name, &stage.name)).collect();
     let whole = whole(&plan, &earlier);
+    super::ready::refresh(common, Some(&plan.workflow));
     let obstacles = obstacles(common, &plan, parameters);
+    let notes = notes(common, &plan);
     if common.output == Output::Json {
         let json = |stages: &[PlannedStage], earlier: &[Option<Earlier>]| -> Vec<serde_json::Value> {
             let each = stages.iter().zip(earlier);
@@ -60,6 +63,7 @@ pub(super) fn run(
             "median_seconds": whole.map(|whole| whole.as_secs_f64()),
             "timeout_seconds": plan.timeout.as_secs_f64(),
             "obstacles": obstacles.ok(),
+            "notes": notes,
         }));
     } else {
         print(&text(&plan, &earlier, whole));
@@ -72,6 +76,9 @@ pub(super) fn run(
                 "Whether it could start now, only a running daemon that knows it can tell.\n".to_owned()
             }
         });
+        if !notes.is_empty() {
+            print(&format!("\nNotes that do not stop it:\n  {}\n", notes.join("\n  ")));
+        }
     }
     Ok(())
 }
@@ -115,6 +122,15 @@ fn obstacles(
     client::get(common, &format!("/v1/workflows/{}/obstacles", plan.workflow), &query)
 }
 
+/// The findings of the last readiness test that concern this move and do not stop it.
+fn notes(common: &Common, plan: &Plan) -> Vec<String> {
+    let readiness =
+        client::get(common, "/v1/status", &[]).map(|status: Status| status.readiness).unwrap_or_default();
+    let own = readiness.iter().filter(|of| of.workflow == plan.workflow);
+    let notes = own.flat_map(|of| of.towards(plan.writer_target())).filter(|finding| !finding.stops);
+    notes.map(|finding| format!("{}: {}", finding.stage, finding.what)).collect()
+}
+
 /// What ran before, from the daemon or else from its journal. Without either, nothing is known of earlier runs.
 fn executions(common: &Common, config: &Config) -> Vec<ExecutionView> {
     let asked: Result<Vec<ExecutionView>, Exit> = client::get(common, "/v1/executions", &[]);
@@ -126,7 +142,7 @@ fn executions(common: &Common, config: &Config) -> Vec<ExecutionView> {
 fn earlier(executions: &[ExecutionView], workflow: &str, stage: &str) -> Option<Earlier> {
     let of_workflow = executions.iter().filter(|execution| execution.workflow == workflow);
     let stages = of_workflow.flat_map(|execution| &execution.stages);
-    let done = stages.filter(|known| known.name == stage && known.state == "applied");
+    let done = stages.filter(|known| known.name == stage && known.state == StageState::Applied);
     let took = done.filter_map(|known| Duration::try_from(known.ended?.duration_since(known.began?)).ok());
     let mut took: Vec<Duration> = took.collect();
     took.sort_unstable();

@@ -1,14 +1,28 @@
 //! `workflow ready`: shows whether workflows could be carried out now, and what to do if not.
 
 use super::args::{Common, Output};
-use super::text::{Paint, ago, colour, paint, painted, print, print_json, table};
+use super::text::{Paint, ago, colour, complain, paint, painted, print, print_json, table};
 use super::{Done, Exit, client};
 use crate::base::Timestamp;
 use crate::config::Mode;
 use crate::decide::view::Status;
 use crate::workflow::{Readiness, script};
 
+/// Has the daemon test now, and warns if the result that it has is an earlier one.
+pub(super) fn refresh(common: &Common, workflow: Option<&str>) {
+    match client::test_readiness(common, workflow) {
+        Ok(false) => complain("the test has not ended in time; this is the result of the previous one"),
+        // Daemons of release 0.1 do not know the request.
+        Err(Exit::No(_)) => {
+            complain("this daemon cannot test on request; this is the result of its last test")
+        }
+        // The next request reports a daemon that cannot be reached.
+        Ok(true) | Err(Exit::Missing(_)) => {}
+    }
+}
+
 pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
+    refresh(common, workflow);
     let status: Status = client::get(common, "/v1/status", &[])?;
     let known = status.workflows.iter().map(|workflow| workflow.name.as_str());
     if let Some(name) = workflow
@@ -28,7 +42,7 @@ pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
     } else {
         print(&show(&ready, status.at, status.mode));
     }
-    match ready.iter().all(Readiness::is_ready) {
+    match ready.iter().all(|of| of.is_ready() && of.postponed.is_none()) {
         true => Ok(()),
         false => Err(Exit::No(String::new())),
     }
@@ -38,10 +52,12 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
     let mut out = String::new();
     for of in ready {
         let state = match of.is_ready() {
+            _ if of.postponed.is_some() => paint("busy", Paint::Warn, colour(false)),
             true => paint("ready", Paint::Good, colour(false)),
             false => paint("not ready", Paint::Bad, colour(false)),
         };
         out.push_str(&format!("{}  {state}  tried {} ago\n", of.workflow, ago(of.at, now)));
+        out.extend(of.postponed.iter().map(|why| format!("  it cannot be tested now: {why}\n")));
     }
     if mode != Mode::Act {
         out.push_str("no workflow runs yet: that takes `mode: act` in the configuration\n");

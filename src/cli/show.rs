@@ -112,6 +112,10 @@ fn show_status(status: &Status, under_way: &str) -> String {
         let why = format!("automation is held: {}", status.automation.because.join("; "));
         out.push_str(&format!("{}\n", paint(&why, Paint::Warn, colour)));
     }
+    for alert in &status.database_alerts {
+        out.push_str(&format!("{}\n", paint(&alert.what, Paint::Bad, colour)));
+        out.extend(alert.command.iter().map(|command| format!("  {command}\n")));
+    }
     out.push_str(&super::ready::lines(&status.readiness));
     out.push_str(&sites(status));
     out.push_str(&paint(under_way, Paint::Warn, colour));

@@ -299,6 +299,9 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
     if let Some(why) = &view.stays_because {
         out.push_str(&format!("  but      {why}\n"));
     }
+    for loss in &view.losses {
+        out.push_str(&format!("  counted  {}\n           {}\n", loss.summary(), loss.detail));
+    }
     if !view.decisions.is_empty() {
         out.push_str(&format!("\n{}", decisions(view)));
     }
@@ -338,7 +341,8 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
 }
 
 fn steer_guarded(common: &Common, guarded: Guarded, word: Word) -> Done {
-    steer_if(common, guarded.steered, word, guarded.even_if.into())
+    let even_if = EvenIf { contradictory: guarded.even_if_contradictory, ..guarded.even_if.into() };
+    steer_if(common, guarded.steered, word, even_if)
 }
 
 fn steer(common: &Common, steered: Steered, word: Word) -> Done {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::ready::TestRequest;
 use crate::base::{Now, Timestamp};
 use crate::decide::{Daemon, Event, Lookup, Order, Setup};
 use crate::dns::Counts;
@@ -127,6 +128,7 @@ pub struct Handle {
     pub(super) messages: mpsc::Sender<ControlMessage>,
     pub(super) inbox: Inbox,
     pub(super) serving: watch::Receiver<bool>,
+    pub(super) tests: mpsc::Sender<TestRequest>,
 }
 
 impl Handle {
@@ -180,6 +182,14 @@ impl Handle {
     /// Reports what resolvers say of alias targets.
     pub(super) async fn resolved(&self, lookups: Vec<Lookup>) -> Result<(), DaemonStopped> {
         self.messages.send(ControlMessage::Resolved(lookups)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Tests now whether a workflow, or with `None` every workflow, could be carried out. Returns once the status has
+    /// the result.
+    pub async fn test_readiness(&self, workflow: Option<String>) -> Result<(), DaemonStopped> {
+        let (done, tested) = oneshot::channel();
+        self.tests.send(TestRequest { workflow, done }).await.map_err(|_| DaemonStopped)?;
+        tested.await.map_err(|_| DaemonStopped)
     }
 
     /// Reports whether workflows could be carried out now.

@@ -21,6 +21,7 @@ use tracing::{error, info, warn};
 
 use super::handle::{ControlMessage, Handle};
 use super::parent::ask_parent;
+use super::ready::TestRequest;
 use super::shared_keys::Sharing;
 use crate::base::{Mono, Now, Timestamp};
 use crate::config::{Config, Dnssec, Mode, ZoneFile};
@@ -52,18 +53,19 @@ pub(super) struct Way {
     messages: mpsc::WeakSender<ControlMessage>,
     inbox: Inbox,
     serving: watch::Receiver<bool>,
+    tests: mpsc::Sender<TestRequest>,
 }
 
 impl Way {
     /// Keeps only a weak sender, so that the channel closes when the last real handle is dropped.
     pub(super) fn of(handle: Handle) -> Self {
-        let Handle { messages, inbox, serving } = handle;
-        Self { messages: messages.downgrade(), inbox, serving }
+        let Handle { messages, inbox, serving, tests } = handle;
+        Self { messages: messages.downgrade(), inbox, serving, tests }
     }
 
     pub(super) fn handle(&self) -> Option<Handle> {
         let (inbox, serving) = (self.inbox.clone(), self.serving.clone());
-        Some(Handle { messages: self.messages.upgrade()?, inbox, serving })
+        Some(Handle { messages: self.messages.upgrade()?, inbox, serving, tests: self.tests.clone() })
     }
 }
 

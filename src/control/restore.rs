@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::base::{Now, Timestamp};
+use crate::decide::oversight::add_stored_losses;
 use crate::decide::{Ahead, Restored};
 use crate::store::{self, Reader, Replayed, Store, StoreError};
 use crate::workflow::{Engine, ExecutionView};
@@ -143,6 +144,9 @@ pub fn executions_on_disk(directory: &Path, now: Now) -> Result<Vec<ExecutionVie
     let engine = Engine::restore(head.epoch + 1, [], records, now.mono).map_err(|why| why.to_string())?;
     let mut views: Vec<ExecutionView> = engine.settled().cloned().collect();
     views.extend(engine.executions(now));
+    let state = reader.state().map_err(|why| why.to_string())?.into_iter();
+    let state = state.filter_map(|(key, text)| Some((key, serde_json::from_str(&text).ok()?)));
+    add_stored_losses(&state.collect(), &mut views);
     Ok(views)
 }
 

@@ -97,10 +97,11 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
     let (sender, mut messages) = mpsc::channel(MESSAGES_MAX);
     let (serving, is_serving) = watch::channel(false);
     let inbox = Inbox::default();
-    let handle = Handle { messages: sender, inbox: inbox.clone(), serving: is_serving };
+    let (tests, test_requests) = mpsc::channel(ready::REQUESTS_MAX);
+    let handle = Handle { messages: sender, inbox: inbox.clone(), serving: is_serving, tests };
     tokio::spawn(aliases::look_after(handle.clone()));
     tokio::spawn(keys::look_after(handle.clone()));
-    tokio::spawn(ready::look_after(handle.clone()));
+    tokio::spawn(ready::look_after(handle.clone(), test_requests));
     tokio::spawn(schedules::look_after(handle.clone()));
     let (updates, requests) = mpsc::channel(UPDATES_MAX);
     tokio::spawn(updates::look_after(handle.clone(), requests));

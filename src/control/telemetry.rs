@@ -9,6 +9,7 @@ use super::handle::Running;
 use crate::base::{CheckId, GroupId, Health, Named};
 use crate::cluster::{Round, Standing};
 use crate::config::{CheckKind, Config, Mode, SystemFamily};
+use crate::decide::oversight::AlertKind;
 use crate::decide::{AliasState, Daemon, Event};
 use crate::dns::Counter;
 use crate::health::{Sample, Verdict};
@@ -106,7 +107,14 @@ pub(super) fn describe() {
         "When the last drill of a workflow has passed; without a value if none has."
     );
     describe_gauge!("pointsman_executions", "Executions that are not over, by state.");
-    describe_gauge!("pointsman_obligations_open", "What a region still owes before it may serve.");
+    describe_gauge!(
+        "pointsman_obligations_open",
+        "Open obligations in a region, such as an old writer to fence."
+    );
+    describe_gauge!(
+        "pointsman_database_alert",
+        "1 while a database that a workflow moves has this kind of problem, else 0."
+    );
     describe_gauge!("pointsman_automation_enabled", "1 while workflows may start and go on.");
     describe_gauge!(
         "pointsman_roles_armed",
@@ -497,8 +505,14 @@ fn workflows(daemon: &Daemon, running: &Running) {
             .set(ended.as_second() as f64);
     }
     for region in daemon.setup().config.regions.names() {
-        let owed = obligations.iter().filter(|obligation| obligation.region == region).count();
+        let owed = obligations.iter().filter(|obligation| obligation.place() == region).count();
         gauge!("pointsman_obligations_open", "region" => region.to_owned()).set(owed as f64);
+    }
+    for cluster in daemon.watched_databases() {
+        for kind in AlertKind::ALL {
+            let labels = [("cluster", cluster), ("kind", kind.word())];
+            set("pointsman_database_alert", &labels, daemon.has_database_alert(cluster, kind));
+        }
     }
 }
 

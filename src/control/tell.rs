@@ -3,6 +3,7 @@
 use tracing::{error, info, warn};
 
 use crate::decide::Event;
+use crate::decide::oversight::DatabaseEvent;
 
 /// Most services named in the log for one table; the journal has all of them.
 const NAMED_MAX: usize = 10;
@@ -121,6 +122,20 @@ pub(super) fn log(event: &Event) {
         }
         Event::Adopted { epoch, owner, reason, words } => {
             warn!(event = kind, epoch, %owner, %reason, "what the databases remember is taken over: {words}");
+        }
+        Event::Database { cluster, what, words } => {
+            let words = words.replace('\n', " ");
+            match what {
+                DatabaseEvent::Alert(alert) => {
+                    error!(event = kind, %cluster, alert = alert.word(), "{words}")
+                }
+                DatabaseEvent::Resolved(alert) => {
+                    info!(event = kind, %cluster, alert = alert.word(), "{words}")
+                }
+                DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
+                    warn!(event = kind, %cluster, "{words}");
+                }
+            }
         }
         Event::Trigger { workflow, state, words } => match state.as_str() {
             "blocked" => warn!(event = kind, %workflow, %state, "{workflow} must not start: {words}"),

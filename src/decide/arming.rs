@@ -218,6 +218,7 @@ impl Daemon {
             self.epoch = highest + 1;
             self.engine.raise(self.epoch);
         }
+        self.adopt_promotions(found);
         self.remember(AHEAD, Some(&ahead));
         self.remember(DISARMED, None::<&()>);
         let mut said = vec![format!("role changes are armed; their tokens go on at {}", self.epoch)];

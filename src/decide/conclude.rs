@@ -46,6 +46,7 @@ impl Daemon {
                 now,
             ));
             let waits = self.pull_triggers(now);
+            self.oversee(now);
             if !self.drive_engine(now, &mut effects) && !waits {
                 break;
             }
@@ -257,6 +258,7 @@ impl Daemon {
                         let mut call = *call;
                         if let Op::Database(op) = call.op.itself_mut() {
                             self.positions.inform(op);
+                            self.add_last_promotion(op);
                         }
                         effects.calls.push(call);
                     }

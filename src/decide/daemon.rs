@@ -41,6 +41,7 @@ use super::aliases::{Aliases, Changed, Lookup};
 use super::arming::Arming;
 use super::journal::{Outbox, Write};
 use super::notices::Notices;
+use super::oversight::Oversight;
 use super::positions::Positions;
 use super::publisher::Publisher;
 use super::seen::Nodes;
@@ -147,6 +148,7 @@ pub struct Daemon {
     pub(super) senses: HealthTracker,
     pub(super) positions: Positions,
     pub(super) nodes: Nodes,
+    pub(super) oversight: Oversight,
     pub(super) notices: Notices,
     pub(super) arming: Arming,
     pub(super) traffic: Traffic,
@@ -193,7 +195,7 @@ pub struct Daemon {
     pub(super) was_failing: bool,
     pub(super) stopping: bool,
     /// Whether workflows could be carried out now, as last tried.
-    pub(super) readiness: Vec<Readiness>,
+    pub(super) readiness: BTreeMap<String, Readiness>,
     /// Why newer data on where clients are cannot be taken over; `None` if they were.
     pub(super) geo_trouble: Option<String>,
     /// Why a reload was refused, and when: by zone, or `None` for the whole configuration.
@@ -240,7 +242,8 @@ impl Daemon {
         for (key, version) in sites.iter().flat_map(Sites::versions) {
             publisher.zones.share(key, version);
         }
-        let updates = updates::restored(&sites.as_ref().map_or_else(|| state.clone(), Sites::state));
+        let shared = sites.as_ref().map_or_else(|| state.clone(), Sites::state);
+        let (updates, oversight) = (updates::restored(&shared), Oversight::new(&setup, &shared));
         let aliases = Aliases::new(&setup, &state);
         let parked = state.into_iter().filter(|(key, _)| is_unknown_to(config, key)).collect();
         let mut daemon = Self {
@@ -255,6 +258,7 @@ impl Daemon {
             senses,
             writers,
             nodes,
+            oversight,
             notices,
             arming,
             traffic,
@@ -278,7 +282,7 @@ impl Daemon {
             replies: Vec::new(),
             was_failing: false,
             stopping: false,
-            readiness: Vec::new(),
+            readiness: BTreeMap::new(),
             geo_trouble: None,
             refused_reloads: BTreeMap::new(),
             settled: Vec::new(),
@@ -318,6 +322,7 @@ impl Daemon {
         {
             self.outbox.put(key, nodes);
         }
+        self.oversee_round(&round, now);
         let changes = self.senses.round(&config, &round, now);
         self.senses.groups[group].round = Some(round);
         self.changes(changes);
@@ -359,6 +364,7 @@ impl Daemon {
         {
             self.promoted.push((op.cluster.clone(), op.region.clone()));
         }
+        self.oversee_outcome(call, &outcome);
         self.engine_moved = true;
         if matches!((&outcome, call.op.itself()), (Outcome::Stale { .. }, Op::Database(_))) {
             self.doubt_fences();
@@ -579,6 +585,7 @@ impl Daemon {
         self.kept_places = kept_places(&self.senses);
         self.publisher.reconfigured(&setup, self.storeless.is_some());
         self.aliases.reconfigured(&setup);
+        self.oversight.reconfigure(&setup);
         if let Some(sites) = &mut self.sites {
             sites.reconfigured(&setup, Some(&old));
         }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::AliasState;
+use super::oversight::DatabaseEvent;
 use crate::base::{Generation, Health, Timestamp};
 use crate::cluster::{Evidence, Standing};
 use crate::health::Verdict;
@@ -199,6 +200,15 @@ pub enum Event {
         /// What the databases remember, and what follows from it.
         words: String,
     },
+    /// Something has happened to a database that a workflow moves. It is not journaled: release 0.1 does not know it.
+    Database {
+        /// Name of the cluster.
+        cluster: String,
+        /// What has happened.
+        what: DatabaseEvent,
+        /// The same for operators.
+        words: String,
+    },
     /// A trigger of a workflow changed its state.
     Trigger {
         /// Name of the workflow.
@@ -276,7 +286,7 @@ impl Event {
     /// The journal records of this event. Long lists of answers are split. Answers with only a new TTL are left out,
     /// and so are alias targets with only new addresses.
     pub fn records(&self) -> Vec<Self> {
-        if matches!(self, Self::Alias { only_addresses: true, .. }) {
+        if matches!(self, Self::Alias { only_addresses: true, .. } | Self::Database { .. }) {
             return Vec::new();
         }
         let Self::Answers { table, services } = self else { return vec![self.clone()] };
@@ -316,6 +326,7 @@ impl Event {
             Self::Released { .. } => "region.released",
             Self::Automation { .. } => "automation",
             Self::Adopted { .. } => "store.adopted",
+            Self::Database { what, .. } => what.kind(),
             Self::Trigger { .. } => "trigger",
             Self::Blind { .. } => "site.blind",
             Self::Leader { .. } => "site.leader",

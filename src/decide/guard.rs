@@ -11,7 +11,9 @@ use crate::base::{ClusterId, Now, RegionId, ServiceId, listed};
 use crate::config::{CheckKind, LayerChecks, SwitchedBy};
 use crate::health::Verdict;
 use crate::region::{OverrideKind, UNKNOWN};
-use crate::workflow::{Contradiction, DatabaseRole, ObligationId, Op, Plan, StageView, Subject, Word};
+use crate::workflow::{
+    Contradiction, DatabaseRole, ObligationId, Op, Plan, StageState, StageView, Subject, Word,
+};
 
 /// A reason to refuse an order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +56,17 @@ impl<'a> Stages<'a> {
         });
         promoted.next()
     }
+}
+
+/// The order with the flags that override these objections.
+///
+/// # Errors
+/// An obligation that must be settled first, because no flag overrides it.
+pub(super) fn overriding_all(what: What, objections: Vec<Objection>) -> Result<What, ObligationId> {
+    objections.into_iter().try_fold(what, |what, objection| match objection.cure {
+        Cure::Flag(guard) => Ok(what.overriding(guard)),
+        Cure::Paid(obligation) => Err(obligation),
+    })
 }
 
 impl Daemon {
@@ -223,7 +236,7 @@ impl Daemon {
         let named = |is: fn(&StageView) -> bool| {
             view.stages.iter().filter(|stage| is(stage)).map(|stage| stage.name.clone()).collect()
         };
-        let skipped = named(|stage| stage.state == "skipped");
+        let skipped = named(|stage| stage.state == StageState::Skipped);
         let mut stages = Stages { plan, skipped, over: named(|stage| stage.ended.is_some()) };
         match (word, of) {
             (Word::Skip, Subject::Stage { stage, .. }) => {
@@ -261,7 +274,9 @@ impl Daemon {
             None => self.traffic.eligibility_of(region),
         }?;
         let why = target_objection(config, region, eligibility)?;
-        if let Some(owed) = self.engine.obligations(now).find(|owed| owed.region == **name) {
+        if let Some(owed) =
+            self.engine.obligations(now).find(|owed| owed.region == **name && owed.within.is_none())
+        {
             let why = format!("{name} owes, and must not serve before that is done: {}", owed.what);
             return Some(Objection { why, cure: Cure::Paid(owed.id) });
         }

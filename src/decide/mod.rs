@@ -49,7 +49,7 @@ pub use event::{Answer, Event};
 pub use journal::Write;
 pub use leave::WayOut;
 pub use order::{EvenIf, Guard, OVERRIDE_SPAN_MAX, Order, What};
-pub use ready::Prospect;
+pub use ready::{Prospect, ReadinessBasis};
 pub use report::{Report, Step, Written, report, report_begins};
 pub use sense::{Change, GroupState, HealthTracker};
 pub use setup::{Setup, in_place_of_refused};

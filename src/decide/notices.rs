@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Daemon;
@@ -18,11 +19,13 @@ use crate::base::{Mono, Now, Token, stable_hash};
 use crate::config::Channel;
 use crate::workflow::{
     Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Jitter, NotifyOp, Op, Outcome,
-    Receiver, RetryPolicy, State, spans,
+    Receiver, RetryPolicy, State, Word, spans,
 };
 
 /// Prefix of the state keys that hold which messages were sent; the execution follows.
 const KEY: &str = "told/";
+/// Prefix of the state keys that hold announcements until every channel has accepted them; the incident follows.
+const ANNOUNCED: &str = "announcement/";
 /// Used in place of an execution's id when the state directory itself needs an operator.
 const STATE: &str = "state directory";
 /// Subject of the last message about an execution: it is over.
@@ -56,8 +59,18 @@ pub(super) struct Notices {
     /// Messages about something that is no execution, such as a trigger that waits. The key is what they are about,
     /// and its state; beside the text stands whether nobody has to do anything about it any more.
     said: BTreeMap<(String, String), (String, bool)>,
+    /// Those of them that are stored; see [`Daemon::announce`].
+    announced: BTreeSet<String>,
     /// Executions or messages have changed since it was last worked out what must be sent.
     pub(super) stale: bool,
+}
+
+/// A stored message about something that is no execution.
+#[derive(Serialize, Deserialize)]
+struct Announcement {
+    state: String,
+    message: String,
+    settled: bool,
 }
 
 /// A message that a channel has not accepted yet.
@@ -77,7 +90,19 @@ impl Notices {
         let told = state.iter().filter_map(|(key, value)| {
             Some((key.strip_prefix(KEY)?.to_owned(), serde_json::from_value(value.clone()).ok()?))
         });
-        Self { told: told.collect(), pending: BTreeMap::new(), said: BTreeMap::new(), stale: true }
+        let said = state.iter().filter_map(|(key, value)| {
+            let incident = key.strip_prefix(ANNOUNCED)?.to_owned();
+            let Announcement { state, message, settled } = Announcement::deserialize(value).ok()?;
+            Some(((incident, state), (message, settled)))
+        });
+        let said: BTreeMap<(String, String), _> = said.collect();
+        let announced = said.keys().map(|(incident, _)| incident.clone()).collect();
+        Self { told: told.collect(), pending: BTreeMap::new(), said, announced, stale: true }
+    }
+
+    /// Whether a message about an execution was sent, or is being sent.
+    pub(super) fn has_asked(&self, execution: &ExecutionId) -> bool {
+        self.told.contains_key(&execution.0) || self.pending.keys().any(|(of, ..)| *of == execution.0)
     }
 
     /// Sends every channel a message about something that is no execution, once. It replaces an older message about
@@ -115,6 +140,17 @@ impl Notices {
 }
 
 impl Daemon {
+    /// Like [`Notices::tell`], but the message is stored until every channel has it, so that the next process or the
+    /// next leading site sends it if this one does not.
+    pub(super) fn announce(&mut self, incident: &str, state: &str, message: &str, settled: bool) {
+        if !self.setup.config.channels.is_empty() {
+            self.notices.tell(incident, state, message, settled);
+            self.notices.announced.insert(incident.to_owned());
+            let announcement = Announcement { state: state.to_owned(), message: message.to_owned(), settled };
+            self.remember(&format!("{ANNOUNCED}{incident}"), Some(&announcement));
+        }
+    }
+
     /// Has the end of executions reported to the channels, if they failed, have moved something for a flip, or if a
     /// question about them was sent; and to the collector of traces.
     pub(super) fn note_ends(&mut self, ended: &[ExecutionView]) {
@@ -216,6 +252,9 @@ impl Daemon {
             if told.get(about).is_some_and(|told| channels.keys().all(|channel| told.contains(channel))) {
                 self.notices.said.remove(&said);
                 self.notices.told.remove(execution);
+                if self.notices.announced.remove(execution) {
+                    self.remember(&format!("{ANNOUNCED}{execution}"), None::<&()>);
+                }
             }
             return;
         }
@@ -294,10 +333,16 @@ impl Daemon {
     }
 }
 
-/// Identifies a question. It stays the same if the question is asked again with other numbers in it.
+/// Identifies a question by the kinds of its hazards, or else by its text. Other numbers do not make it a new one.
 fn subject(decision: &Decision) -> String {
     let stage = decision.stage.as_deref().unwrap_or("whole");
-    format!("{stage}/asked-{:08x}", stable_hash(numberless(&decision.what).as_bytes()) >> 32)
+    let kinds = decision.hazards.iter().map(|hazard| serde_json::json!(hazard)["kind"].to_string());
+    let identity = match kinds.collect::<BTreeSet<_>>() {
+        kinds if kinds.is_empty() => numberless(&decision.what),
+        // A question that can no longer be approved needs another answer.
+        kinds => format!("{} {}", String::from_iter(kinds), decision.choices.contains(&Word::Approve)),
+    };
+    format!("{stage}/asked-{:08x}", stable_hash(identity.as_bytes()) >> 32)
 }
 
 /// The text with every word that contains a digit replaced by `#`.
@@ -347,10 +392,23 @@ mod tests {
                 what: what.to_owned(),
                 choices: Vec::new(),
                 commands: Vec::new(),
+                hazards: Vec::new(),
             })
         };
         let asked = about("asking: 23s ago fra was 57480 bytes ahead. Promote?");
         assert_eq!(asked, about("asking: 1m4s ago fra was 0 bytes ahead. Promote?"));
         assert_ne!(asked, about("asking: 23s ago ams was 57480 bytes ahead. Promote?"));
+    }
+
+    #[test]
+    fn a_question_with_hazards_is_identified_by_their_kinds() {
+        use crate::workflow::Hazard;
+        let about = |what: &str, hazards: &[Hazard]| {
+            let (what, hazards) = (what.to_owned(), hazards.to_vec());
+            subject(&Decision { stage: None, what, choices: Vec::new(), commands: Vec::new(), hazards })
+        };
+        let loss = |amount| Hazard::Loss { at_least: Some(amount) };
+        assert_eq!(about("one text", &[loss(1)]), about("another text", &[loss(2)]));
+        assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(1), Hazard::WriterAlive]));
     }
 }

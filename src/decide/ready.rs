@@ -1,13 +1,13 @@
 //! Plans what each workflow would do if it started now, so that it can be tried whether that is possible, and keeps
 //! the results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Daemon;
 use super::guard::Stages;
 use crate::base::Now;
 use crate::config::WorkflowUse;
-use crate::workflow::{Gate, Plan, Readiness, State, Wish, Workflow};
+use crate::workflow::{DatabaseRole, Gate, Plan, Readiness, Wish, Workflow};
 
 /// What a workflow would do if it started now.
 #[derive(Clone, Debug)]
@@ -16,39 +16,81 @@ pub struct Prospect {
     pub workflow: String,
     /// A plan for each direction that it can take, or why there is none.
     pub plans: Result<Vec<Plan>, String>,
+    /// The regions that it can move a database to.
+    pub targets: BTreeSet<String>,
+}
+
+/// The state that the result of a readiness test depends on. When it changes, the test is repeated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReadinessBasis {
+    newest_ended: Option<u64>,
+    open: usize,
+    moving: usize,
+    role_changes: u64,
 }
 
 impl Daemon {
-    /// What each workflow would do if it started now. `None` while a workflow is running, which must not be
-    /// disturbed.
-    pub fn prospects(&self, now: Now) -> Option<Vec<Prospect>> {
-        if self.engine.executions(now).any(|view| view.state == State::Running) {
-            return None;
-        }
+    /// What the workflows that are `wanted` would do if they started now. Those whose database is being moved are left
+    /// out: a test would disturb the move, and show only its intermediate state.
+    pub fn prospects(&self, wanted: impl Fn(&str) -> bool) -> Vec<Prospect> {
         let uses = self.setup.workflows.iter().zip(&self.setup.config.workflows);
-        let each = uses.map(|(workflow, use_)| Prospect {
-            workflow: workflow.name.clone(),
-            plans: self.plans(workflow, use_),
+        let uses = uses.filter(|(workflow, _)| wanted(&workflow.name) && self.postponed(workflow).is_none());
+        let each = uses.map(|(workflow, use_)| {
+            let plans = self.plans(workflow, use_);
+            let targets = self.targets(workflow, use_, plans.as_deref().unwrap_or_default());
+            Prospect { workflow: workflow.name.clone(), plans, targets }
         });
-        Some(each.collect())
+        each.collect()
     }
 
-    /// Plans for the directions of the workflow's triggers; one that only operators start may leave any region.
+    /// The present basis of readiness tests.
+    pub fn readiness_basis(&self) -> ReadinessBasis {
+        let moving = self.watched_databases().filter_map(|cluster| self.engine.holder(cluster));
+        ReadinessBasis {
+            newest_ended: self.engine.settled().next_back().and_then(|view| view.id.number()),
+            open: self.engine.len(),
+            moving: moving.filter(|holder| holder.changes_roles).count(),
+            role_changes: self.oversight.role_changes(),
+        }
+    }
+
+    /// Why a workflow cannot be tested now.
+    fn postponed(&self, workflow: &Workflow) -> Option<String> {
+        workflow.clusters().into_iter().find_map(|cluster| {
+            let cluster = self.setup.config.clusters.name(cluster);
+            let holder = self.engine.holder(cluster).filter(|holder| holder.changes_roles)?;
+            Some(format!("{} is changing roles in `{cluster}`", holder.id))
+        })
+    }
+
+    /// The directions of the workflow's triggers; one that only operators start may leave any region.
+    fn wishes(&self, use_: &WorkflowUse) -> Vec<Wish> {
+        if !use_.when.is_empty() {
+            return use_.when.iter().map(Wish::of).collect();
+        }
+        let regions =
+            self.setup.config.regions.ids().filter(|region| use_.deactivate.is_none_or(|of| of == *region));
+        regions.map(|region| Wish { activate: use_.activate, deactivate: Some(region) }).collect()
+    }
+
+    /// The regions that these plans promote, and those that the workflow would choose if they alone were fit.
+    fn targets(&self, workflow: &Workflow, use_: &WorkflowUse, plans: &[Plan]) -> BTreeSet<String> {
+        let config = &self.setup.config;
+        let ops = plans.iter().flat_map(|plan| &plan.stages).filter_map(|stage| stage.op.database());
+        let mut targets: BTreeSet<String> =
+            ops.filter(|op| op.role == DatabaseRole::Writer).map(|op| op.region.clone()).collect();
+        for wish in self.wishes(use_).into_iter().filter(|_| !workflow.clusters().is_empty()) {
+            let ends =
+                config.regions.ids().filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
+            targets.extend(ends.map(|ends| config.regions.name(ends.activate).to_string()));
+        }
+        targets
+    }
+
+    /// A plan for each direction of the workflow.
     fn plans(&self, workflow: &Workflow, use_: &WorkflowUse) -> Result<Vec<Plan>, String> {
         let config = &self.setup.config;
-        let wishes: Vec<Wish> = match use_.when.is_empty() {
-            false => use_.when.iter().map(Wish::of).collect(),
-            true => {
-                let leaving = |region| Wish { activate: use_.activate, deactivate: Some(region) };
-                config
-                    .regions
-                    .ids()
-                    .filter(|region| use_.deactivate.is_none_or(|of| of == *region))
-                    .map(leaving)
-                    .collect()
-            }
-        };
-        let plans = wishes.into_iter().map(|wish| {
+        let plans = self.wishes(use_).into_iter().map(|wish| {
             // Fitness is not checked here, because region health shows it already.
             let ends = workflow.ends(config, wish, &|_| true)?;
             workflow.plan(config, ends).map(|plan| self.informed(plan))
@@ -80,22 +122,29 @@ impl Daemon {
         let refused = self.engine.admits(&plan, &gate).err().map(|refusal| refusal.to_string());
         let objections =
             self.against_plan(&Stages::of(&plan), now).into_iter().map(|objection| objection.why);
-        let tested = self.readiness().find(|readiness| readiness.workflow == workflow);
+        let tested = self.readiness.get(workflow);
         let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
-        let found = tested.iter().flat_map(|readiness| &readiness.findings).filter(|finding| finding.stops);
+        let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
+        let found = found.filter(|finding| finding.stops);
         let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
         Ok(refused.into_iter().chain(objections).chain(untested).chain(found).collect())
     }
 
-    /// Keeps the results of trying whether workflows could be carried out.
+    /// Keeps the results of testing some workflows, in place of their earlier ones.
     pub fn note_readiness(&mut self, readiness: Vec<Readiness>) {
-        self.readiness = readiness;
+        let known: BTreeSet<&str> =
+            self.setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
+        self.readiness.extend(readiness.into_iter().map(|of| (of.workflow.clone(), of)));
+        self.readiness.retain(|workflow, _| known.contains(workflow.as_str()));
     }
 
     /// The newest results for the workflows of the present configuration.
-    pub fn readiness(&self) -> impl Iterator<Item = &Readiness> {
-        let known =
-            |of: &&Readiness| self.setup.workflows.iter().any(|workflow| workflow.name == of.workflow);
-        self.readiness.iter().filter(known)
+    pub fn readiness(&self) -> impl Iterator<Item = Readiness> {
+        self.setup.workflows.iter().filter_map(|workflow| {
+            Some(Readiness {
+                postponed: self.postponed(workflow),
+                ..self.readiness.get(&workflow.name)?.clone()
+            })
+        })
     }
 }

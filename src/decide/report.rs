@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::Event;
 use crate::base::{Health, Timestamp, show_span};
 use crate::health::Verdict;
-use crate::workflow::{Act, Cause, ExecutionView, Moved, Order, Record, Subject, Then};
+use crate::workflow::{Act, Cause, ExecutionView, LOST_TRANSACTIONS, Moved, Order, Record, Subject, Then};
 
 /// How long before its start the reason for an execution is looked for.
 const BEFORE: Duration = Duration::from_secs(15 * 60);
@@ -83,6 +83,9 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Writte
     if !story.has_stages {
         story.stages();
     }
+    for loss in &execution.losses {
+        story.tell(loss.at, &loss.cluster, format!("{}: {}", loss.summary(), loss.detail));
+    }
     let Story { broke, known, ttl, mut steps, .. } = story;
     let moves = execution.moves.iter().filter(|moved| matches!(moved.what, Moved::Service(_)));
     let moved =
@@ -101,7 +104,10 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Writte
     ];
     let outputs = execution.stages.iter().flat_map(|stage| &stage.outputs);
     let measured = outputs.filter(|(key, _)| figures.contains(&key.as_str()));
-    let measured = measured.map(|(key, value)| (key.clone(), value.clone())).collect();
+    let mut measured: BTreeMap<_, _> = measured.map(|(key, value)| (key.clone(), value.clone())).collect();
+    // Replaced servers may have the same transactions, so their counts cannot be added up.
+    let counted = execution.losses.iter().map(|loss| loss.transactions).max();
+    measured.extend(counted.map(|count| (LOST_TRANSACTIONS.to_owned(), count.to_string())));
     Report { execution, broke, known, moved, ttl, measured, steps }
 }
 
@@ -158,7 +164,11 @@ impl<'e> Story<'e> {
                 self.tell(began, &stage.name, "begins".to_owned());
             }
             if let Some(ended) = stage.ended {
-                self.tell(ended, &stage.name, format!("{}: {}", stage.state.replace('_', " "), stage.why));
+                self.tell(
+                    ended,
+                    &stage.name,
+                    format!("{}: {}", stage.state.as_str().replace('_', " "), stage.why),
+                );
             }
         }
     }
@@ -348,6 +358,7 @@ mod tests {
             ended: Some(at(60)),
             stages: Vec::new(),
             drill: None,
+            losses: Vec::new(),
             moves: [("shop", Some(at(50))), ("blog", None)]
                 .map(|(service, done)| Move {
                     what: Moved::Service(service.to_owned()),
@@ -356,6 +367,7 @@ mod tests {
                     shut: None,
                     unfenced: None,
                     gap: None,
+                    promotion: None,
                 })
                 .into(),
         };

@@ -97,7 +97,7 @@ impl Nodes {
 }
 
 /// The role of a node for applications. A node that cannot be asked may have any role, whatever the reason.
-fn role(view: &NodeView) -> NodeRole {
+pub(super) fn role(view: &NodeView) -> NodeRole {
     match view {
         NodeView::Answered(Facts::Database(facts)) => match facts {
             DatabaseFacts { standby: true, .. } => NodeRole::Standby,
@@ -134,6 +134,7 @@ impl Daemon {
         for view in views.iter_mut() {
             view.headline = headline(view, &seen);
         }
+        self.show_losses(views);
     }
 
     /// The present facts about every region, every database, and these services.

@@ -184,7 +184,7 @@ impl Daemon {
         let config: &Config = &self.setup.config;
         let owed: Vec<ObligationView> = self.obligations(now);
         let obligations = |region: &str| -> Vec<String> {
-            let here = owed.iter().filter(|obligation| obligation.region == region);
+            let here = owed.iter().filter(|obligation| obligation.place() == region);
             here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id)).collect()
         };
         let mut regions = view::regions(config, &self.senses, &self.traffic, obligations, now);
@@ -214,6 +214,7 @@ impl Daemon {
             disarmed: self.disarmed(),
             state_new_since: self.new_since(),
             refused_reloads: self.refused_reloads().collect(),
+            database_alerts: self.database_alerts(now),
             regions,
             groups: view::groups(config, &self.senses, now),
             services: config.services.ids().map(|id| self.service_view(id, None, now)).collect(),
@@ -246,7 +247,7 @@ impl Daemon {
                     view::WorkflowView { name: workflow.name.clone(), trigger, state, words }
                 })
                 .collect(),
-            readiness: self.readiness().cloned().collect(),
+            readiness: self.readiness().collect(),
             zones: self.zones(),
             signed_zones: self.signed_zones.clone(),
             geo: self.geo(),

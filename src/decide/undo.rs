@@ -18,7 +18,10 @@ impl Daemon {
     /// region that is left, and how the services are dialled that it dials.
     pub(super) fn informed(&self, plan: Plan) -> Plan {
         let mut plan = self.positions.informed(plan);
-        plan.databases_mut().for_each(|database| self.choose_candidate(database));
+        for database in plan.databases_mut() {
+            self.add_last_promotion(database);
+            self.choose_candidate(database);
+        }
         let region = self.setup.config.regions.id(&plan.deactivate);
         let known = region.and_then(|region| self.senses.regions[region].known());
         plan.note_health(known.map_or(Health::Unknown, |known| known.health));

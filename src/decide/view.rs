@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::oversight::AlertView;
 use super::{AliasView, HealthTracker, Setup, Traffic};
 use crate::base::{
     CheckId, Generation, Health, Index, Now, Prefix, RegionId, ServiceId, Timestamp, legible, listed,
@@ -52,6 +53,9 @@ pub struct Status {
     /// Reloads that were refused; what ran before goes on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_reloads: Vec<RefusedReload>,
+    /// Alerts about the databases that workflows move.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub database_alerts: Vec<AlertView>,
     /// State of each region.
     pub regions: Vec<RegionView>,
     /// State of each group of voters.

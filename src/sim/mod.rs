@@ -5,6 +5,7 @@
 //! [`crate::decide`].
 
 mod kept;
+mod reported;
 mod run;
 mod scenario;
 mod world;

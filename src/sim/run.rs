@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::kept::Kept;
+use super::reported::Reported;
 use super::scenario::{Act, Scenario};
 use super::world::{World, show};
 use crate::base::{CheckId, Mono, Now, Timestamp};
 use crate::config::CheckKind;
+use crate::decide::oversight::DatabaseEvent;
 use crate::decide::{Daemon, EvenIf, Event, Guard, Order, OrderResult, Setup, What, Write, command};
 use crate::health::{Look, Target};
 use crate::region::OverrideKind;
@@ -57,6 +59,7 @@ struct Run<'a> {
     load: Load<'a>,
     setup: Arc<Setup>,
     world: World,
+    reported: Reported,
     kept: Kept,
     /// Why the store takes no writes; `None` if it does.
     store_fails: Option<String>,
@@ -80,6 +83,7 @@ impl<'a> Run<'a> {
             load,
             setup: Arc::clone(setup),
             world: World::default(),
+            reported: Reported::default(),
             kept,
             store_fails: None,
             daemon,
@@ -192,11 +196,14 @@ impl<'a> Run<'a> {
                 crate::workflow::Act::Observe => "look",
             };
             let approved = if call.approved { ", approved" } else { "" };
+            let promoted = call.op.database().and_then(|op| op.promoted);
+            let after = promoted.map_or_else(String::new, |token| format!(", last promotion {token}"));
             self.line(
                 what,
-                &format!("{} ({}), attempt {}{approved}", call.stage, call.op.agent(), call.attempt),
+                &format!("{} ({}), attempt {}{approved}{after}", call.stage, call.op.agent(), call.attempt),
             );
-            if let Some((takes, outcome)) = self.world.call(&call) {
+            if let Some((takes, mut outcome)) = self.world.call(&call) {
+                self.reported.add_to(&mut outcome, &call);
                 self.plan(self.now.mono + takes, Due::Outcome(Box::new(call), Box::new(outcome)));
             }
         }
@@ -207,7 +214,10 @@ impl<'a> Run<'a> {
             }
         }
         let aftermath = self.daemon.aftermath(self.now);
-        for event in aftermath.events {
+        let shows_all = self.scenario.database_events;
+        for event in
+            aftermath.events.into_iter().filter(|it| shows_all || !matches!(it, Event::Database { .. }))
+        {
             if let Some((what, words)) = event_words(&event) {
                 self.line(what, &words);
             }
@@ -266,6 +276,7 @@ impl<'a> Run<'a> {
         for (stage, ends) in &act.agents {
             self.world.agent(stage, ends);
         }
+        self.reported.set(act);
         if let Some(why) = &act.store_fails {
             self.store_fails = (!why.is_empty()).then(|| why.clone());
             self.line(
@@ -286,16 +297,41 @@ impl<'a> Run<'a> {
         if let Some(order) = &act.order {
             self.line("order", order);
             let order = self.order(order, act.by.as_deref().unwrap_or("alice"))?;
-            match self.daemon.order(order, self.now) {
-                Ok(OrderResult::Done { words, ticket }) => {
-                    let said = self.daemon.answer(&words, ticket, self.now.mono).unwrap_or(words);
-                    self.line("reply", &said);
-                }
-                Ok(OrderResult::Later(_) | OrderResult::Asked(_)) => {}
-                Err(why) => self.line("refused", &why),
-            }
+            self.give(order);
+        }
+        if act.fix {
+            let alerts = self.daemon.database_alerts(self.now).into_iter();
+            let fix = alerts.filter_map(|alert| alert.command.zip(alert.order)).next();
+            let (command, what) = fix.ok_or("no alert recommends an order")?;
+            self.line("order", &command);
+            self.give(Order { owner: "alice".to_owned(), reason: "scenario".to_owned(), what });
+        }
+        if act.show {
+            self.show();
         }
         Ok(())
+    }
+
+    fn give(&mut self, order: Order) {
+        match self.daemon.order(order, self.now) {
+            Ok(OrderResult::Done { words, ticket }) => {
+                let said = self.daemon.answer(&words, ticket, self.now.mono).unwrap_or(words);
+                self.line("reply", &said);
+            }
+            Ok(OrderResult::Later(_) | OrderResult::Asked(_)) => {}
+            Err(why) => self.line("refused", &why),
+        }
+    }
+
+    fn show(&mut self) {
+        for region in self.daemon.status(true, self.now).regions {
+            region.obligations.iter().for_each(|owed| self.line("owed", &format!("{}: {owed}", region.name)));
+        }
+        for view in self.daemon.executions(self.now, usize::MAX) {
+            view.losses
+                .iter()
+                .for_each(|loss| self.line("counted", &format!("{}: {}", view.id, loss.summary())));
+        }
     }
 
     fn restart(&mut self) {
@@ -463,6 +499,9 @@ fn event_words(event: &Event) -> Option<(&'static str, String)> {
             ("trigger", format!("{workflow} {state}"))
         }
         Event::Trigger { workflow, state, words } => ("trigger", format!("{workflow} {state}: {words}")),
+        // The channels get the same text.
+        Event::Database { what: DatabaseEvent::Loss, .. } => return None,
+        Event::Database { words, .. } => ("database", words.clone()),
         Event::Store { healthy: true, .. } => ("store", "takes everything again".to_owned()),
         Event::Store { healthy: false, reason } => ("store", format!("takes nothing: {reason}")),
         // The simulated world has no secondary servers and no resolvers.

@@ -34,6 +34,10 @@ pub struct Scenario {
     pub about: String,
     /// The configuration that it uses, relative to the scenario's file.
     pub config: PathBuf,
+    /// Whether the trace shows events about databases. The script must then set the roles after each promotion,
+    /// because simulated agents change no server.
+    #[serde(default)]
+    pub database_events: bool,
     /// What happens, and when.
     pub script: Vec<Placed<Act>>,
     /// Time at which the run ends.
@@ -57,6 +61,14 @@ pub struct Act {
     /// Stages or channels by name, and how their next calls end: `applied`, `retry`, `never`, `unknown`, `unreachable`,
     /// `ask`, `hangs`. The last one applies to all further calls.
     pub agents: BTreeMap<String, Vec<String>>,
+    /// Stages by name, and the outputs of their next calls that are applied. `STAGE/owed` stands for its obligations.
+    pub outputs: BTreeMap<String, BTreeMap<String, String>>,
+    /// Promotion stages by name, and the hosts of the servers that they cannot fence.
+    pub unfenced: BTreeMap<String, Vec<String>>,
+    /// Gives the order that the first alert about a database recommends.
+    pub fix: bool,
+    /// Writes the open obligations and the counted losses to the trace.
+    pub show: bool,
     /// From now on the store fails for this reason; an empty text makes it work again.
     pub store_fails: Option<String>,
     /// Kills the process and starts it again, with what the store has kept.

@@ -13,7 +13,7 @@ use super::prompt::{quoted, run};
 use super::reason::moment;
 use super::seen::{NodeRole, Seen, SeenDatabase, SeenService};
 use super::stage::{Phase, Settled, Stage};
-use super::{DatabaseOp, DatabaseRole, ExecutionView, Op, Outcome, State};
+use super::{DatabaseOp, DatabaseRole, ExecutionView, Op, Outcome, Promotion, State};
 use crate::base::Timestamp;
 
 /// What an execution moves, and what all its attempts have achieved so far.
@@ -35,6 +35,9 @@ pub struct Move {
     /// For how many seconds nobody could write, as the agent reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<String>,
+    /// The last promotion that was completed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Promotion>,
 }
 
 /// What is moved.
@@ -149,6 +152,7 @@ impl Execution {
                             shut: None,
                             unfenced,
                             gap: None,
+                            promotion: None,
                         });
                         moves.len() - 1
                     });
@@ -159,11 +163,24 @@ impl Execution {
                     let to: Vec<String> = to.map(|(region, _)| region.clone()).collect();
                     moves.extend(op.services().map(|service| {
                         let what = Moved::Service(service.to_owned());
-                        Move { what, to: to.clone(), done, shut: None, unfenced: None, gap: None }
+                        Move {
+                            what,
+                            to: to.clone(),
+                            done,
+                            shut: None,
+                            unfenced: None,
+                            gap: None,
+                            promotion: None,
+                        }
                     }));
                 }
                 _ => {}
             }
+        }
+        for (cluster, promotion) in self.promotions() {
+            let own =
+                moves.iter_mut().find(|each| matches!(&each.what, Moved::Database(name) if name == cluster));
+            own.into_iter().for_each(|each| each.promotion = Some(promotion.clone()));
         }
         moves
     }

@@ -16,6 +16,7 @@ mod file;
 mod hazard;
 mod headline;
 mod judge;
+mod loss;
 mod model;
 mod obligation;
 mod op;
@@ -23,6 +24,7 @@ mod orders;
 mod part;
 mod plan;
 mod ready;
+mod promoted;
 mod prompt;
 mod reason;
 mod record;
@@ -35,14 +37,15 @@ pub use call::{Act, Call, ExecutionId, Outcome, Owed, Retry, Token};
 pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;
 pub use engine::{
-    DialStep, Done, EXECUTIONS_MAX, Engine, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal,
-    SETTLED_MAX, Step, WaitId,
+    Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, Entry, Gate, Heard, Holder, Implausible, Mark, Receipt,
+    Refusal, SETTLED_MAX, Step, WaitId,
 };
 pub use fence::{Fence, Memory};
 pub use file::parse;
 pub use hazard::{Approval, Hazard, text::with_phrases};
 pub use headline::{LOST_TRANSACTIONS, Move, Moved, PROMOTION, STOPPED_BY_GUARD, Shut, headline};
 pub use judge::{DEFER_AFTER, Recovery, recovery};
+pub use loss::CountedLoss;
 pub use model::{
     Form, Jitter, OnFailure, RetryPolicy, Shares, Side, Spec, Stage, StagePolicy, Target, Workflow,
 };
@@ -53,6 +56,7 @@ pub use op::{
     TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
 };
 pub use plan::{Drill, Ends, Plan, PlannedStage, Undo, Unplannable, Wish, databases};
+pub use promoted::Promotion;
 pub use prompt::{quoted, with_options};
 pub use ready::{Finding, Readiness, Statement, script};
 pub use record::{
@@ -61,4 +65,4 @@ pub use record::{
 };
 pub use seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService};
 pub use trace::{spans, traceparent};
-pub use view::{Decision, ExecutionView, ObligationView, StageView, State};
+pub use view::{Decision, ExecutionView, ObligationView, StageState, StageView, State};

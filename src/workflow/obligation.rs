@@ -43,6 +43,8 @@ pub(super) struct Obligation {
     /// The newest text about it.
     pub words: String,
     phase: Phase,
+    /// Its target came back while an attempt was under way, so the next attempt does not wait.
+    hurried: bool,
     pub in_flight: InFlight,
     /// When it must be looked at again.
     pub look_at: Mono,
@@ -60,6 +62,7 @@ impl Obligation {
             attempts: 0,
             words: String::new(),
             phase: Phase::Idle { act: Act::Apply, until: now },
+            hurried: false,
             in_flight: InFlight::default(),
             look_at: now,
         }
@@ -157,9 +160,10 @@ impl Obligation {
 
     /// Retries it now. This is no decision, so nothing goes to the journal.
     pub fn nudge(&mut self) {
-        if let Phase::Idle { until, .. } = &mut self.phase {
-            *until = Mono::default();
-            self.look_at = Mono::default();
+        match &mut self.phase {
+            Phase::Idle { until, .. } => (*until, self.look_at) = (Mono::default(), Mono::default()),
+            Phase::Running { .. } => self.hurried = true,
+            Phase::Unresolved => {}
         }
     }
 
@@ -210,6 +214,9 @@ impl Obligation {
                         return Err(Illegal(format!("{} is only ever tried again", self.subject())));
                     }
                 };
+                if std::mem::take(&mut self.hurried) {
+                    self.nudge();
+                }
             }
             Record::Order(Order { what, .. }) => {
                 self.may(*what).map_err(Illegal)?;

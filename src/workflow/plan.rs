@@ -182,6 +182,12 @@ impl Plan {
         }
     }
 
+    /// The region that it promotes, or else the one that it moves to.
+    pub fn writer_target(&self) -> &str {
+        let mut ops = self.stages.iter().filter_map(|stage| stage.op.database());
+        ops.find(|op| op.role == DatabaseRole::Writer).map_or(&self.activate, |op| &op.region)
+    }
+
     /// The clusters whose roles it changes.
     pub fn clusters(&self) -> impl Iterator<Item = &str> {
         self.stages.iter().filter_map(|stage| Some(stage.op.database()?.cluster.as_str()))

@@ -27,7 +27,7 @@ pub(super) fn run(workflow: &str, from: &str, to: &str) -> String {
 /// Adds options to every `pointsman` command in a text.
 pub fn with_options(words: &str, options: &str) -> String {
     /// Subcommands that talk to the daemon.
-    const VERBS: [&str; 4] = ["workflow", "store", "dial", "region"];
+    const VERBS: [&str; 5] = ["workflow", "store", "dial", "region", "automation"];
     let with = |words: String, verb: &&str| {
         words.replace(&format!("pointsman {verb} "), &format!("pointsman {options}{verb} "))
     };

@@ -1,6 +1,8 @@
 //! Whether a workflow could be carried out now. Everything it needs is checked continuously, without changing anything,
 //! so that obstacles are known before the outage in which it must run.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::base::Timestamp;
@@ -15,6 +17,13 @@ pub struct Readiness {
     /// What was found; empty if it is ready and nothing can be improved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
+    /// Findings about regions that the workflow's configuration never moves to. They concern only a move that an
+    /// operator directs there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_targets: Vec<Finding>,
+    /// Why the check cannot be repeated now, so that the findings may be out of date.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub postponed: Option<String>,
 }
 
 /// Something that stands in a workflow's way, or makes it slower or less certain.
@@ -48,6 +57,25 @@ pub struct Statement {
 }
 
 impl Readiness {
+    /// The result of a check. `targets`: the regions that the workflow can move to.
+    pub fn new(
+        workflow: String,
+        at: Timestamp,
+        mut findings: Vec<Finding>,
+        targets: &BTreeSet<String>,
+    ) -> Self {
+        findings.sort_by_key(|finding| !finding.stops);
+        let concerns = |finding: &Finding| finding.to.as_ref().is_none_or(|to| targets.contains(to));
+        let (findings, other_targets) = findings.into_iter().partition(concerns);
+        Self { workflow, at, findings, other_targets, postponed: None }
+    }
+
+    /// The findings that concern a move to this region.
+    pub fn towards<'a>(&'a self, region: &'a str) -> impl Iterator<Item = &'a Finding> {
+        let all = self.findings.iter().chain(&self.other_targets);
+        all.filter(move |finding| finding.to.as_deref().is_none_or(|to| to == region))
+    }
+
     /// Whether nothing would stop the workflow.
     pub fn is_ready(&self) -> bool {
         !self.findings.iter().any(|finding| finding.stops)
@@ -133,8 +161,20 @@ mod tests {
              -- us, db:5432, database shop, as a superuser\nALTER c;\n"
         );
         let at = Timestamp::UNIX_EPOCH;
-        let all = Readiness { workflow: "w".into(), at, findings: findings.to_vec() };
+        let all = Readiness::new("w".into(), at, findings.to_vec(), &BTreeSet::new());
         assert!(!all.is_ready() && all.words() == ": rights");
         assert!(Readiness { findings: findings[1..].to_vec(), ..all }.is_ready());
+    }
+
+    #[test]
+    fn a_finding_about_one_target_concerns_only_moves_there() {
+        let only = |to: &str| Finding { to: Some(to.to_owned()), ..Finding::stops(to) };
+        let findings = vec![only("eu"), only("asia"), Finding::advice("all")];
+        let of = |target: &str| {
+            Readiness::new("w".into(), Timestamp::UNIX_EPOCH, findings.clone(), &[target.to_owned()].into())
+        };
+        assert!(of("us").is_ready() && !of("eu").is_ready());
+        let towards = |region| of("eu").towards(region).map(|it| it.what.clone()).collect::<Vec<_>>();
+        assert_eq!((towards("us"), towards("asia")), (vec!["all".into()], vec!["all".into(), "asia".into()]));
     }
 }

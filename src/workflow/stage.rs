@@ -29,7 +29,7 @@ use super::in_flight::InFlight;
 use super::judge::{self, Case, DEFER_AFTER, deferrable};
 use super::part::Part;
 use super::record::{Answer, By, Order, Record, Subject, Then, Word};
-use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, Token};
+use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, StageState, Token};
 use crate::base::{Mono, Timestamp};
 
 /// The state of a stage.
@@ -122,6 +122,8 @@ pub(super) struct Stage {
     pub left_unfenced: Option<String>,
     /// Applications that an attempt has shut out of their database and that were not let in again.
     pub shut: Option<Shut>,
+    /// The agent has reported that as data, not only in its text.
+    shut_is_data: bool,
     /// It was given up, but may still take effect.
     pub doubtful: bool,
     /// Since when it has waited for an operator.
@@ -155,6 +157,7 @@ impl Stage {
             touched: false,
             left_unfenced: None,
             shut: None,
+            shut_is_data: false,
             doubtful: false,
             waits_since: None,
             settled_itself: None,
@@ -391,7 +394,8 @@ impl Stage {
         if let Outcome::Applied { outputs, owed, also_owed, .. } = &answer.outcome {
             self.unfenced.clone_from(also_owed);
             self.outputs.clone_from(outputs);
-            self.left_unfenced = owed.as_ref().map(|owed| owed.region.clone());
+            let mut all = owed.as_deref().into_iter().chain(also_owed);
+            self.left_unfenced = all.find(|owed| owed.within().is_none()).map(|owed| owed.region.clone());
         }
         self.touched = match (&answer.outcome, self.plan.op.itself()) {
             // A node that already was a reader has not changed, unless it was fenced.
@@ -406,7 +410,14 @@ impl Stage {
             (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => self.touched,
         };
         let told = Shut::told(&answer.outcome, &self.plan.op, &self.words, at);
+        // Agents that report a fence as data do so in every answer while it stands. Those of release 0.1 do not.
+        let reports = matches!(answer.outcome, Outcome::NotApplied { .. } | Outcome::Ask { .. });
+        let is_lifted = self.shut_is_data && reports && act == Act::Apply && !answer.lost;
+        if told.is_some() {
+            self.shut_is_data = answer.outcome.shut().is_some();
+        }
         self.shut = match (self.shut.take(), told) {
+            (_, None) if is_lifted => None,
             (Some(earlier), Some(later)) => Some(Shut { since: earlier.since, ..later }),
             (earlier, later) => later.or(earlier),
         };
@@ -485,22 +496,22 @@ impl Stage {
     }
 
     /// The state in one word, as [`super::StageView`] shows it.
-    pub fn state(&self) -> &'static str {
+    pub fn state(&self) -> StageState {
         match &self.phase {
-            Phase::Waiting => "waiting",
-            Phase::Running { .. } => "running",
-            Phase::Backoff { .. } => "backing_off",
-            Phase::Uncertain { .. } => "uncertain",
-            Phase::Looking { .. } => "looking",
-            Phase::Unresolved { .. } => "unresolved",
-            Phase::Asking { .. } => "asking",
-            Phase::Declined => "declined",
-            Phase::Fenced => "fenced",
-            Phase::Failed | Phase::Settled(Settled::Failed) => "failed",
-            Phase::Settled(Settled::Applied) => "applied",
-            Phase::Settled(Settled::Vouched) => "vouched",
-            Phase::Settled(Settled::Skipped | Settled::LeftOut) => "skipped",
-            Phase::Settled(Settled::Deferred) => "deferred",
+            Phase::Waiting => StageState::Waiting,
+            Phase::Running { .. } => StageState::Running,
+            Phase::Backoff { .. } => StageState::BackingOff,
+            Phase::Uncertain { .. } => StageState::Uncertain,
+            Phase::Looking { .. } => StageState::Looking,
+            Phase::Unresolved { .. } => StageState::Unresolved,
+            Phase::Asking { .. } => StageState::Asking,
+            Phase::Declined => StageState::Declined,
+            Phase::Fenced => StageState::Fenced,
+            Phase::Failed | Phase::Settled(Settled::Failed) => StageState::Failed,
+            Phase::Settled(Settled::Applied) => StageState::Applied,
+            Phase::Settled(Settled::Vouched) => StageState::Vouched,
+            Phase::Settled(Settled::Skipped | Settled::LeftOut) => StageState::Skipped,
+            Phase::Settled(Settled::Deferred) => StageState::Deferred,
         }
     }
 

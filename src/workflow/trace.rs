@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{ExecutionId, ExecutionView, StageView, State};
+use super::{ExecutionId, ExecutionView, StageState, StageView, State};
 use crate::base::{Timestamp, stable_hash};
 
 /// The context of a stage, for who carries it out (W3C Trace Context, `traceparent`).
@@ -43,7 +43,7 @@ pub fn spans(view: &ExecutionView, site: &str) -> Value {
         let times = (stage.began?, stage.ended.unwrap_or(ended));
         let mut span = span(view, &stage.name, &stage.name, times, of_stage(stage));
         span["parentSpanId"] = span_id(&view.id, "").into();
-        span["status"] = status((stage.state == "failed").then_some(&stage.why));
+        span["status"] = status((stage.state == StageState::Failed).then_some(&stage.why));
         Some(span)
     });
     let spans: Vec<Value> = std::iter::once(whole).chain(stages).collect();
@@ -63,7 +63,7 @@ fn of_stage(stage: &StageView) -> Vec<Value> {
         stage.outputs.iter().map(|(name, value)| (format!("pointsman.output.{name}"), value)).collect();
     let mut attributes = vec![
         text("pointsman.agent", &stage.agent),
-        text("pointsman.state", &stage.state),
+        text("pointsman.state", stage.state.as_str()),
         json!({"key": "pointsman.attempts", "value": {"intValue": stage.attempts.to_string()}}),
         text("pointsman.why", &stage.why),
     ];

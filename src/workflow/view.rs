@@ -14,7 +14,7 @@ use super::reason::moment;
 use super::record::{Cause, ObligationId, Word};
 use super::seen::Seen;
 use super::stage::{Phase, Stage};
-use super::{Drill, ExecutionId};
+use super::{CountedLoss, Drill, ExecutionId, Hazard};
 use crate::base::{Now, Timestamp};
 
 /// The state of an execution.
@@ -105,6 +105,9 @@ pub struct ExecutionView {
     /// Its part in a whole drill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
+    /// Lost transactions that agents have counted, also after its end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<CountedLoss>,
 }
 
 /// Something that an operator must decide.
@@ -120,6 +123,75 @@ pub struct Decision {
     /// The same orders as commands, the most likely one first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<String>,
+    /// The risks that an approval accepts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hazards: Vec<Hazard>,
+}
+
+/// The state of a stage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StageState {
+    /// Not begun yet.
+    Waiting,
+    /// A call is under way.
+    Running,
+    /// Waits for the next attempt.
+    BackingOff,
+    /// An attempt may have taken effect, and will be checked.
+    Uncertain,
+    /// That check is under way.
+    Looking,
+    /// Only an operator can tell whether it was done.
+    Unresolved,
+    /// Waits for an approval.
+    Asking,
+    /// An operator has declined.
+    Declined,
+    /// Another owner controls the target.
+    Fenced,
+    /// Given up.
+    Failed,
+    /// Done, according to its agent.
+    Applied,
+    /// Done, according to an operator.
+    Vouched,
+    /// Skipped by an operator, or because of its condition.
+    Skipped,
+    /// Not done, and owed as an obligation.
+    Deferred,
+    /// A state that a later release has introduced.
+    #[serde(other)]
+    Other,
+}
+
+impl StageState {
+    /// The state as written in JSON and tables.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+            Self::BackingOff => "backing_off",
+            Self::Uncertain => "uncertain",
+            Self::Looking => "looking",
+            Self::Unresolved => "unresolved",
+            Self::Asking => "asking",
+            Self::Declined => "declined",
+            Self::Fenced => "fenced",
+            Self::Failed => "failed",
+            Self::Applied => "applied",
+            Self::Vouched => "vouched",
+            Self::Skipped => "skipped",
+            Self::Deferred => "deferred",
+            Self::Other => "other",
+        }
+    }
+}
+
+impl std::fmt::Display for StageState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.as_str())
+    }
 }
 
 /// One stage, as shown.
@@ -129,10 +201,8 @@ pub struct StageView {
     pub name: String,
     /// Name of its agent.
     pub agent: String,
-    /// The state: `waiting`, `running`, `backing_off`, `uncertain`, `looking`, `unresolved`,
-    /// `asking`, `declined`, `fenced`, `failed`, `applied`, `vouched` (done, according to an
-    /// operator), `skipped`, `deferred`.
-    pub state: String,
+    /// The state of the stage.
+    pub state: StageState,
     /// How often it was tried.
     pub attempts: u32,
     /// The newest text about it.
@@ -160,8 +230,11 @@ pub struct StageView {
 pub struct ObligationView {
     /// Number of the obligation.
     pub id: ObligationId,
-    /// Region that is kept out until the obligation is settled.
+    /// Region that is kept out until the obligation is settled; with `within`, the name of a server.
     pub region: String,
+    /// The region of that server, if it is the new writer's. This region is not kept out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub within: Option<String>,
     /// What is owed.
     pub what: String,
     /// The execution that left it.
@@ -211,6 +284,7 @@ impl Execution {
                 .collect(),
             moves: self.moves(),
             drill: self.plan.drill.clone(),
+            losses: Vec::new(),
         };
         view.headline = headline(&view, &Seen::default());
         view
@@ -268,7 +342,7 @@ impl Execution {
         let whole = self.hold.as_ref().map(|hold| {
             let choices = vec![Word::Resume, Word::Cancel];
             let commands = choices.iter().map(|word| command(*word, &self.id.0, None)).collect();
-            Decision { stage: None, what: format!("paused ({hold})"), choices, commands }
+            Decision { stage: None, what: format!("paused ({hold})"), choices, commands, hazards: Vec::new() }
         });
         let ending = self.ending.is_some() || self.main_is_over();
         // Of the stages that are left behind, only one whose outcome is unknown still needs an order.
@@ -287,7 +361,14 @@ impl Execution {
                 choices.push(Word::Cancel);
             }
             let commands = choices.iter().map(|word| self.command(*word, stage)).collect();
-            Decision { stage: Some(stage.plan.name.clone()), what, choices, commands }
+            let hazards = stage.hazards.clone().filter(|_| matches!(stage.phase, Phase::Asking { .. }));
+            Decision {
+                stage: Some(stage.plan.name.clone()),
+                what,
+                choices,
+                commands,
+                hazards: hazards.unwrap_or_default(),
+            }
         });
         whole.into_iter().chain(stages).collect()
     }
@@ -314,7 +395,7 @@ impl Execution {
         StageView {
             name: stage.plan.name.clone(),
             agent: stage.plan.op.agent().to_owned(),
-            state: stage.state().to_owned(),
+            state: stage.state(),
             attempts: stage.attempts,
             why: stage.words.clone(),
             waits_for,
@@ -339,6 +420,7 @@ impl Obligation {
         ObligationView {
             id: self.id,
             region: self.owed.region.clone(),
+            within: self.owed.within().map(str::to_owned),
             what: self.owed.what.clone(),
             execution: self.execution.clone(),
             stage: self.stage.clone(),
@@ -348,6 +430,13 @@ impl Obligation {
             next,
             waits_for_operator: self.waits_for_operator(),
         }
+    }
+}
+
+impl ObligationView {
+    /// The region in which something is owed.
+    pub fn place(&self) -> &str {
+        self.within.as_deref().unwrap_or(&self.region)
     }
 }
 

@@ -40,6 +40,7 @@ expect: |
   10m5s      answers  table 7: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   10m5s      tell     on-call: failover does not start by itself: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   10m20s     flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
+  10m30s     tell     on-call: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections. To make fra the writer:
   12m        world    the process is killed and started again
   12m        trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   12m        answers  table 1001: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
@@ -58,6 +59,7 @@ expect: |
   15m1s30ms  answers  table 1003: shop = fra for 10s (dialled by failover-54-g7zp/dial: a workflow's stage)
   15m1s30ms  tell     on-call: failover waits for nobody any more: nothing of what it moves is in ams
   15m2s      world    shop-db is wx
+  15m10s     tell     on-call: The alert no_writer for `shop-db` is resolved: fra accepts writes, ams refuses connections.
   16m        world    ams/reach/tcp finds pass
   16m        world    shop-db is ws
   16m10s     flip     fra degraded -> healthy (generation 4): every layer passes

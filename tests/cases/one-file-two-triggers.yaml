@@ -5,7 +5,7 @@ script:
   - {at: 80s, voters: {shop-db: "xw"}}
   - {at: 2m, checks: {fra/reach/tcp: pass}, voters: {shop-db: "sw"}}
   - {at: 70m, checks: {ams/reach/tcp: "fail: refused"}, voters: {shop-db: "sx"}}
-  - {at: 71m, voters: {shop-db: "wx"}}
+  - {at: 70m17s, voters: {shop-db: "wx"}}
 until: 72m
 expect: |
   0s         answers  table 1: shop = fra for 10s (not dialled yet: the policy's first choice)
@@ -42,5 +42,5 @@ expect: |
   1h10m16s25ms answers  table 9: shop = fra for 10s (dialled by failover-39-a325/dial: a workflow's stage)
   1h10m16s30ms over     failover succeeded
   1h10m16s30ms tell     on-call: failover-39-a325 (from ams to fra) is over, succeeded
-  1h10m20s   flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
-  1h11m      world    shop-db is wx
+  1h10m17s   world    shop-db is wx
+  1h10m20s   flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is the writer; no standby follows

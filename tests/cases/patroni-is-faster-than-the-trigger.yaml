@@ -29,3 +29,4 @@ expect: |
   3m         order    dial ledger-api eu-west=100 --even-if-standby
   3m         reply    ledger-api is dialled: eu-west 100
   3m         answers  table 8: ledger-api = eu-west for 10s (dialled by alice: scenario (--even-if-standby: `ledger-db` in eu-west is a standby; its writer is in us-east))
+  5m         tell     on-call: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432). To send them to us-east:

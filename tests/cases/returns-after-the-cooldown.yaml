@@ -6,6 +6,7 @@ script:
   - {at: 10m, checks: {fra/reach/tcp: "fail: refused"}, voters: {shop-db: "xs"}}
   - {at: 10m17s, voters: {shop-db: "xw"}}
   - {at: 11m, checks: {fra/reach/tcp: pass}, voters: {shop-db: "sw"}}
+  - {at: 70m19s, voters: {shop-db: "ws"}}
 until: 71m
 expect: |
   0s         answers  table 1: shop = fra for 10s (not dialled yet: the policy's first choice)
@@ -53,3 +54,4 @@ expect: |
   1h10m18s25ms answers  table 11: shop = fra for 10s (dialled by failover-50-a325/dial: a workflow's stage)
   1h10m18s30ms over     failover succeeded
   1h10m18s30ms tell     on-call: failover-50-a325 (from ams to fra) is over, succeeded
+  1h10m19s   world    shop-db is ws

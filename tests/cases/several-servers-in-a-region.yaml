@@ -5,6 +5,7 @@ script:
   - {at: 1m, order: "dial ledger-api us-east=100"}
   - {at: 2m, order: "dial ledger-api eu-west=100"}
   - {at: 3m, order: "run move eu-west us-east"}
+  - {at: 3m2s, voters: {ledger-db: "sssws"}}
 until: 4m
 expect: |
   0s         answers  table 1: ledger-api = eu-west for 10s (not dialled yet: the policy's first choice)
@@ -24,3 +25,4 @@ expect: |
   3m1s20ms   answers  table 3: ledger-api = us-east for 5s (dialled by move-10-xth3/dial: a workflow's stage)
   3m1s25ms   answers  table 4: ledger-api = us-east for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   3m1s30ms   over     move succeeded
+  3m2s       world    ledger-db is sssws

@@ -15,6 +15,7 @@ mod layers;
 mod manual;
 mod mistakes;
 mod oracle;
+mod oversight;
 mod policy;
 mod readme;
 mod reference;

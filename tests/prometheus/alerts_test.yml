@@ -133,8 +133,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, region: eu-west}
             exp_annotations:
-              summary: "Region eu-west is quarantined: it owes 1 obligation(s)"
-              description: "`pointsman workflow list` names them. Most are paid by themselves once the region can be reached."
+              summary: "Region eu-west has 1 open obligation(s), such as an old writer that is not fenced"
+              description: "`pointsman workflow list` names them. They are retried automatically. The region is quarantined meanwhile, unless it has the new writer."
 
   - name: a paused workflow pages at once, a running one does not
     interval: 15s
@@ -370,3 +370,44 @@ tests:
             exp_annotations:
               summary: "fra1 cannot look up lb-3.test., and answers with its last known addresses"
               description: "If they change meanwhile, clients are sent to the old ones. Look at the resolvers under `dns: resolvers`, or in /etc/resolv.conf."
+
+  - name: each problem of a database pages at once, and only while it lasts
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_database_alert{cluster="db",kind="no_writer"}', values: '0 1 0 0 0 0'}
+      - {series: 'pointsman_database_alert{cluster="db",kind="several_writers"}', values: '0 0 1 0 0 0'}
+      - {series: 'pointsman_database_alert{cluster="db",kind="replaced_writer"}', values: '0 0 0 1 0 0'}
+      - {series: 'pointsman_database_alert{cluster="db",kind="misdirected_clients"}', values: '0 0 0 0 1 0'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: PointsmanDatabaseNoWriter
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: db}
+            exp_annotations:
+              summary: "Applications cannot write to db: no server accepts writes"
+              description: "`pointsman status` shows the cause and the command that fixes it."
+      - {eval_time: 2m, alertname: PointsmanDatabaseNoWriter, exp_alerts: []}
+      - eval_time: 2m
+        alertname: PointsmanDatabaseSeveralWriters
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: db}
+            exp_annotations:
+              summary: "Writes to db can be lost: more than one server accepts them"
+              description: "`pointsman status` shows the cause and the command that fixes it."
+      - {eval_time: 3m, alertname: PointsmanDatabaseSeveralWriters, exp_alerts: []}
+      - eval_time: 3m
+        alertname: PointsmanDatabaseReplacedWriter
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: db}
+            exp_annotations:
+              summary: "Writes to db can be lost: a server that a promotion replaced accepts them"
+              description: "`pointsman status` shows the cause and the command that fixes it."
+      - {eval_time: 4m, alertname: PointsmanDatabaseReplacedWriter, exp_alerts: []}
+      - eval_time: 4m
+        alertname: PointsmanClientsMisdirected
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: db}
+            exp_annotations:
+              summary: "Clients cannot write to db: DNS points to a region without its writer"
+              description: "`pointsman status` shows the cause and the command that fixes it."
+      - {eval_time: 5m, alertname: PointsmanClientsMisdirected, exp_alerts: []}

@@ -215,7 +215,7 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
     pair.east.kill();
     daemon.start();
     until("a question", Duration::from_secs(60), || {
-        daemon.executions().iter().any(|view| view.stages[0].state == "asking")
+        daemon.executions().iter().any(|view| view.stages[0].state.as_str() == "asking")
     });
     let said = daemon.cli(&["workflow", "show", "move"]).out;
     assert!(

@@ -324,7 +324,7 @@ impl Database {
 #[track_caller]
 fn one_after_the_other(view: &ExecutionView, stages: &[&str]) {
     let mut order: Vec<&StageView> = view.stages.iter().collect();
-    assert!(order.iter().all(|stage| stage.state == "applied"), "{view:#?}");
+    assert!(order.iter().all(|stage| stage.state.as_str() == "applied"), "{view:#?}");
     order.sort_by_key(|stage| stage.began);
     let names: Vec<_> = order.iter().map(|stage| stage.name.as_str()).collect();
     assert_eq!(names, stages, "{view:#?}");
@@ -596,7 +596,7 @@ async fn a_killed_daemon_goes_on_where_it_was() {
     until("the hook to be asked", PATIENCE, || world.us_shop.times_asked_for_room() == 1);
     assert_eq!(world.answers(), [Some(UsEast), Some(EuWest)]);
     world.daemon.kill();
-    assert!(show(&world.daemon).stages.iter().all(|stage| stage.state != "applied"));
+    assert!(show(&world.daemon).stages.iter().all(|stage| stage.state.as_str() != "applied"));
     world.us_shop.set_stalled(false);
     restart(&mut world, [UsEast, EuWest]);
 

@@ -47,6 +47,7 @@ mod primaries;
 mod prometheus_check;
 mod push;
 mod questions;
+mod readiness;
 mod released;
 mod remote_agents;
 mod route53;

@@ -322,7 +322,7 @@ fn a_stage_that_only_waits_ends_with_its_execution() {
     assert!(said.succeeded(), "{said}");
     until("the stage to wait", PATIENCE, || {
         world.daemon.log().contains("petstore-failover")
-            && world.daemon.executions()[0].stages[0].state == "running"
+            && world.daemon.executions()[0].stages[0].state.as_str() == "running"
     });
     let said = world.daemon.cli(&["workflow", "cancel", "petstore-failover", "--reason", "test"]);
     assert!(said.succeeded(), "{said}");

@@ -143,6 +143,12 @@ const decisions = (view) => (view.decisions || []).map((decision) =>
     make("p", {}, decision.what),
     make("pre", {}, make("code", {}, (decision.commands || []).join("\n")))));
 
+const databaseAlert = (alert) =>
+  make("article", { class: "bad" },
+    make("h3", {}, `${alert.cluster}: ${plain(alert.kind)}`),
+    make("p", {}, alert.what),
+    alert.command ? make("pre", {}, make("code", {}, alert.command)) : null);
+
 function site(site) {
   const kind = site.away_since || site.blind || !site.connected ? "bad" : site.differs?.length ? "odd" : "good";
   const words = site.away_since ? "away" : site.blind ? "blind" : !site.connected ? "without the store" : "connected";
@@ -159,6 +165,7 @@ function summary(status, executions) {
   if (status.blind) said.push(`this site is blind: ${status.blind}`);
   if (bad.length) said.push(bad.map(({ name, health }) => `${name} is ${plain(health)}`).join(", "));
   else said.push(status.regions.length ? `All ${count(status.regions.length, "region")} healthy` : "No region is configured");
+  for (const { cluster, kind } of status.database_alerts || []) said.push(`${cluster}: ${plain(kind)}`);
   if (waits) said.push(`${waits} workflow${waits > 1 ? "s wait" : " waits"} for a person`);
   if (!status.serving && status.mode !== "observe") said.push("DNS is not served");
   if (status.mode === "act" && !status.automation.enabled) said.push("automation is off");
@@ -178,7 +185,7 @@ async function look() {
     tell(summary(status, executions));
     document.getElementById("site").textContent = `${status.site} · ${status.mode} · ${status.version}`;
     map(status.regions);
-    fill("decisions", newest.flatMap(decisions));
+    fill("decisions", [...(status.database_alerts || []).map(databaseAlert), ...newest.flatMap(decisions)]);
     const worst = (one) => ["bad", "odd", "good"].indexOf(HEALTH[one.health] || "bad");
     fill("regions", status.regions.slice().sort((a, b) => worst(a) - worst(b)).map(region));
     fill("services", status.services.map(service));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::base::{Timestamp, show_span};
 use crate::decide::Report;
-use crate::workflow::ExecutionView;
+use crate::workflow::{ExecutionView, LOST_TRANSACTIONS};
 
 /// The figures that people ask for first: what they are, and their values.
 pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
@@ -38,6 +38,7 @@ pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
     for (key, value) in &report.measured {
         let (what, unit) = match key.as_str() {
             "seconds_without_writer" => ("nobody could write", "s"),
+            LOST_TRANSACTIONS => ("lost, as counted", "transactions"),
             "lost_bytes_at_least" => ("lost at least", "bytes of the old writer's log"),
             "lost_transactions_at_least" => ("lost at least", "transactions"),
             _ => ("lost at least", "s of what was written"),

@@ -137,6 +137,9 @@ pub struct Guarded {
     pub steered: Steered,
     #[command(flatten)]
     pub even_if: EvenIf,
+    /// Even if regions named in the workflow's file contradict the direction of the move.
+    #[arg(long)]
+    pub even_if_contradictory: bool,
 }
 
 /// What became of a stage.

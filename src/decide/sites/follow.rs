@@ -297,7 +297,7 @@ impl Daemon {
                 self.events.push(Event::Automation { enabled: off.is_none(), owner, reason });
                 self.off = off;
             }
-            _ => {}
+            _ => self.oversight.follow(key, text),
         }
     }
 

@@ -89,6 +89,7 @@ impl Daemon {
             self.remember(AHEAD, Some(&ahead));
         }
         self.notices = Notices::new(&state);
+        self.oversight.reread(&state);
         if doubtful {
             self.reads_fences(false, now);
         }

@@ -36,6 +36,7 @@ pub use self::evidence::Sighting;
 pub use self::journal::Changes;
 use self::journal::{Journal, is_journal, replay};
 use super::journal::Outbox;
+use super::oversight::{LOSS_KEY, PROMOTION_KEY};
 use super::zones::SharedVersion;
 use super::{Order, Setup, What};
 use crate::base::{Generation, Mono, Named, Now, RegionId, Timestamp, stable_hash};
@@ -427,7 +428,10 @@ fn embedded(
     for (key, value) in state {
         let key = match key.split_once('/') {
             Some(("region", region)) => format!("{STATE}health/{region}"),
-            _ if key.starts_with(Mark::PREFIX) || key.starts_with(super::updates::KEY) => {
+            _ if [Mark::PREFIX, super::updates::KEY, PROMOTION_KEY, LOSS_KEY]
+                .iter()
+                .any(|it| key.starts_with(it)) =>
+            {
                 format!("{STATE}{key}")
             }
             _ => continue,

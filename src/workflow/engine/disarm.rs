@@ -42,10 +42,10 @@ impl Engine {
         self.executions.values().map(|execution| execution.id.clone()).collect()
     }
 
-    /// Fences that are owed, each with its database cluster and region.
+    /// Fences that quarantine a region, each with its database cluster and region.
     pub fn owed_fences(&self) -> Vec<(ObligationId, String, String)> {
         let fences = self.obligations.values().filter_map(|open| match &open.owed.op {
-            Op::Database(op) if op.role == DatabaseRole::Reader => {
+            Op::Database(op) if op.role == DatabaseRole::Reader && open.owed.within().is_none() => {
                 Some((open.id, op.cluster.clone(), op.region.clone()))
             }
             _ => None,

@@ -67,6 +67,12 @@ impl Engine {
                 match self.executions.get_mut(&number) {
                     Some(execution) if execution.id == id => {
                         execution.fold(stamp, &record, now).map_err(|illegal| illegal.to_string())?;
+                        let promotions = execution.promotions().into_iter();
+                        let promotions: Vec<_> =
+                            promotions.map(|(cluster, made)| (cluster.to_owned(), made)).collect();
+                        for (cluster, promotion) in promotions {
+                            self.note_promotion(cluster, promotion);
+                        }
                         self.watch(number);
                         Ok(())
                     }
@@ -91,6 +97,9 @@ impl Engine {
             }
         }
         self.watch(number);
+        for (cluster, promotion) in view.promotions() {
+            self.note_promotion(cluster.to_owned(), promotion);
+        }
         view.ended = Some(at);
         self.settled.insert(number, view);
         while self.settled.len() > SETTLED_MAX {

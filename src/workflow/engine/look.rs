@@ -9,7 +9,7 @@ use crate::workflow::obligation::Obligation;
 use crate::workflow::reason::still_writes;
 use crate::workflow::seen::Seen;
 use crate::workflow::stage::{Phase, Settled};
-use crate::workflow::{Moved, Op};
+use crate::workflow::{Moved, Op, StageState};
 
 /// When an owed fence is to be put up. Fencing a writer is right only if another one is or will be promoted.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -81,6 +81,9 @@ impl Engine {
     }
 
     fn due(&self, open: &Obligation, now: Mono) -> Due {
+        if let Some(due) = self.restoring_due(&open.owed) {
+            return due;
+        }
         let Op::Database(fence) = &open.owed.op else { return Due::Now };
         let Some(left) = self.left(open, &fence.cluster) else { return Due::Now };
         // Another region takes writes, whoever promoted it: the old writer must be fenced.
@@ -113,7 +116,8 @@ impl Engine {
             });
         }
         let view = self.settled.get(&number)?;
-        let deferred = view.stages.iter().any(|stage| stage.name == open.stage && stage.state == "deferred");
+        let deferred =
+            view.stages.iter().any(|stage| stage.name == open.stage && stage.state == StageState::Deferred);
         let moved = view.moves.iter().find(|each| each.what == Moved::Database(cluster.to_owned()))?;
         let to = moved.to.first().filter(|_| deferred && moved.done.is_none())?;
         Some(Left { over: true, may_have_moved: true, to: Some(to.clone()) })

@@ -13,6 +13,7 @@
 //! - What is to be done is computed from the state; a restart computes the same.
 
 mod advance;
+mod databases;
 mod disarm;
 mod fold;
 mod look;
@@ -28,11 +29,12 @@ use super::obligation::Obligation;
 use super::record::{By, Cause, ObligationId, Order, Owes, Record, Replayed, Started, Subject, Word};
 use super::seen::Seen;
 use super::view::ExecutionView;
-use super::{Call, ExecutionId, Outcome, Plan};
+use super::{Call, ExecutionId, Outcome, Plan, Promotion, Token};
 use crate::base::{Mono, Timestamp};
 
+pub use databases::Holder;
 use terms::clipped;
-pub use terms::{Done, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal, Step};
+pub use terms::{Claimed, Done, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal, Step};
 pub use waits::{DialStep, WaitId};
 
 /// Most executions that may be open at once.
@@ -48,16 +50,19 @@ pub struct Engine {
     settled: BTreeMap<u64, ExecutionView>,
     obligations: BTreeMap<ObligationId, Obligation>,
     ran: BTreeMap<(String, String), u64>,
-    /// Workflows and clusters that are taken, as in "cluster `petstore`", each with the execution
-    /// that holds it.
-    claims: BTreeMap<String, Claim>,
+    /// Workflows and clusters that are taken, each with the execution that holds it.
+    claims: BTreeMap<Claimed, Claim>,
+    /// The last completed promotion of each cluster.
+    promotions: BTreeMap<String, Promotion>,
+    /// For each cluster, the promotion whose undone fences may be restored; see [`Engine::allow_restoring`].
+    restorable: BTreeMap<String, Option<Token>>,
     /// Numbers of the executions that are compared with observations.
     watched: BTreeSet<u64>,
     seen: Seen,
     /// Why no database role may be changed, if the engine's own state is the reason.
     disarmed: Option<String>,
     disarmed_since: Option<Mono>,
-    /// Obligations that late answers left and that are not in the journal yet.
+    /// Obligations that late answers left or the daemon asked for, and that are not in the journal yet.
     late: Vec<Owes>,
     /// Starts and orders that the store has not been given yet, in order of arrival.
     asked: VecDeque<(Receipt, Record)>,
@@ -117,6 +122,8 @@ impl Engine {
             mute: false,
             advanced: Mono::default(),
             claims: BTreeMap::new(),
+            promotions: BTreeMap::new(),
+            restorable: BTreeMap::new(),
             watched: BTreeSet::new(),
             seen: Seen::default(),
             disarmed: None,
@@ -352,7 +359,7 @@ impl Engine {
             return Err(Refusal::Busy { what, execution, waits });
         }
         for region in plan.uses() {
-            if let Some(open) = self.obligations.values().find(|open| open.owed.region == region) {
+            if let Some(open) = self.obligations.values().find(|open| open.owed.quarantines(region)) {
                 let (region, what) = (region.to_owned(), open.owed.what.clone());
                 return Err(Refusal::Owes { region, what, obligation: open.id });
             }
@@ -365,10 +372,10 @@ impl Engine {
 const TAG_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
 
 /// The workflow and the clusters that an execution of a plan holds until it is over.
-fn claimed(plan: &Plan) -> Vec<String> {
+fn claimed(plan: &Plan) -> Vec<Claimed> {
     let clusters: BTreeSet<&str> = plan.clusters().collect();
-    let clusters = clusters.into_iter().map(|cluster| format!("cluster `{cluster}`"));
-    std::iter::once(format!("workflow `{}`", plan.workflow)).chain(clusters).collect()
+    let clusters = clusters.into_iter().map(|cluster| Claimed::Cluster(cluster.to_owned()));
+    std::iter::once(Claimed::Workflow(plan.workflow.clone())).chain(clusters).collect()
 }
 
 /// The execution or obligation that an order is about: each takes one order per batch. `None` for

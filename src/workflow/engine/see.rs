@@ -1,6 +1,6 @@
 //! Queries about executions and obligations.
 
-use super::Engine;
+use super::{Claimed, Engine};
 use crate::base::{Now, Timestamp};
 use crate::workflow::execution::Execution;
 use crate::workflow::view::{ExecutionView, ObligationView};
@@ -87,7 +87,7 @@ impl Engine {
 
     /// Whether an execution of a workflow is not over.
     pub fn runs(&self, workflow: &str) -> bool {
-        self.claims.contains_key(&format!("workflow `{workflow}`"))
+        self.claims.contains_key(&Claimed::Workflow(workflow.to_owned()))
     }
 
     /// Open obligations, oldest first.
@@ -103,14 +103,16 @@ impl Engine {
         })
     }
 
-    /// Whether a region has an open obligation.
+    /// Whether an open obligation quarantines a region.
     pub fn owes(&self, region: &str) -> bool {
-        self.obligations.values().any(|obligation| obligation.owed.region == region)
+        self.obligations.values().any(|obligation| obligation.owed.quarantines(region))
     }
 
     /// Retries all obligations of a region now, because it seems to be back.
     pub fn nudge(&mut self, region: &str) {
-        for obligation in self.obligations.values_mut().filter(|open| open.owed.region == region) {
+        let obligations = self.obligations.values_mut();
+        for obligation in obligations.filter(|open| open.owed.within().unwrap_or(&open.owed.region) == region)
+        {
             obligation.nudge();
         }
     }

@@ -117,6 +117,24 @@ pub struct Done {
     pub execution: Option<ExecutionId>,
 }
 
+/// What an execution holds until it is over.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Claimed {
+    /// Its workflow.
+    Workflow(String),
+    /// A cluster whose roles it changes.
+    Cluster(String),
+}
+
+impl fmt::Display for Claimed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Workflow(name) => write!(f, "workflow `{name}`"),
+            Self::Cluster(name) => write!(f, "cluster `{name}`"),
+        }
+    }
+}
+
 /// Why a request is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
@@ -137,7 +155,7 @@ pub enum Refusal {
     )]
     Busy {
         /// The workflow or cluster that is taken.
-        what: String,
+        what: Claimed,
         /// The other execution, or its workflow's name while it has no id yet.
         execution: String,
         /// Whether the other execution waits for an operator.

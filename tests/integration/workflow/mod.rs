@@ -15,6 +15,7 @@ mod article;
 mod auditor;
 mod chance;
 mod exceptions;
+mod fences;
 mod flows;
 mod killed;
 mod matrix;

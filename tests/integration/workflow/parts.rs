@@ -68,7 +68,7 @@ fn a_failure_undoes_what_was_done_the_last_change_first() {
     let over = run.engine.settled().next().unwrap();
     assert!(over.moves.iter().all(|moved| moved.done.is_none()), "the clients were not moved: {over:?}");
     let announce = over.stages.iter().find(|stage| stage.name == "announce").unwrap();
-    assert_eq!(announce.state, "waiting");
+    assert_eq!(announce.state.as_str(), "waiting");
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub fn view(run: &Run) -> ExecutionView {
 
 pub fn state(run: &Run, stage: &str) -> String {
     let view = view(run);
-    view.stages.into_iter().find(|view| view.name == stage).unwrap().state
+    view.stages.into_iter().find(|view| view.name == stage).unwrap().state.to_string()
 }
 
 pub fn of(run: &Run, stage: &str) -> Subject {
@@ -308,7 +308,7 @@ fn a_failed_stage_holds_aborts_or_is_passed_over() {
     perform(&mut run, "two", Fate::Honest);
     let over = run.engine.settled().next().unwrap();
     assert_eq!((over.state, over.why.as_deref()), (State::Failed, Some("stage `one` failed: not now")));
-    assert_eq!(over.stages[2].state, "waiting");
+    assert_eq!(over.stages[2].state.as_str(), "waiting");
 }
 
 #[test]

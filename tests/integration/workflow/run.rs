@@ -343,11 +343,17 @@ impl Run {
             match view.state {
                 State::Succeeded => {
                     assert!(unmet.is_none(), "S11: {unmet:?} was never done");
-                    let done = |stage: &StageView| stage.state == "applied" || stage.state == "vouched";
+                    let done = |stage: &StageView| {
+                        stage.state.as_str() == "applied" || stage.state.as_str() == "vouched"
+                    };
                     assert!(view.stages.iter().filter(needed).all(done));
                 }
                 State::SucceededWithExceptions => {
-                    for stage in view.stages.iter().filter(|s| s.state == "applied" || s.state == "vouched") {
+                    for stage in view
+                        .stages
+                        .iter()
+                        .filter(|s| s.state.as_str() == "applied" || s.state.as_str() == "vouched")
+                    {
                         assert!(self.world.has(&view.id.0, &stage.name), "S11: {stage:?} was never done");
                     }
                     assert!(view.why.is_some());

@@ -1,0 +1,62 @@
+//! Values that outlive the process and that all sites share, under one prefix of the state keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// A state key and its new value; `None` removes the key.
+pub(super) type StateChange = (String, Option<Value>);
+
+/// The values under one prefix, by the rest of their key. A value that cannot be read counts as missing.
+#[derive(Debug)]
+pub(super) struct Stored<T> {
+    prefix: &'static str,
+    values: BTreeMap<String, T>,
+    changed: BTreeSet<String>,
+}
+
+impl<T: Serialize + DeserializeOwned> Stored<T> {
+    pub(super) fn read(prefix: &'static str, state: &BTreeMap<String, Value>) -> Self {
+        let values = state.iter().filter_map(|(key, value)| {
+            Some((key.strip_prefix(prefix)?.to_owned(), T::deserialize(value).ok()?))
+        });
+        Self { prefix, values: values.collect(), changed: BTreeSet::new() }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&T> {
+        self.values.get(name)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
+        self.values.iter().map(|(name, value)| (name.as_str(), value))
+    }
+
+    /// Sets or removes a value, and queues that for the store.
+    pub(super) fn set(&mut self, name: &str, value: Option<T>) {
+        self.replace(name, value);
+        self.changed.insert(name.to_owned());
+    }
+
+    /// Applies a change that the leading site has written, if its key has this prefix.
+    pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
+        if let Some(name) = key.strip_prefix(self.prefix) {
+            self.replace(name, text.and_then(|text| serde_json::from_str(text).ok()));
+        }
+    }
+
+    /// The changes that the store has not been given yet.
+    pub(super) fn take_changes(&mut self) -> Vec<StateChange> {
+        let json = |value| serde_json::to_value(value).expect("keys are texts and numbers are finite");
+        let changed = std::mem::take(&mut self.changed).into_iter();
+        changed.map(|name| (format!("{}{name}", self.prefix), self.values.get(&name).map(json))).collect()
+    }
+
+    fn replace(&mut self, name: &str, value: Option<T>) {
+        match value {
+            Some(value) => self.values.insert(name.to_owned(), value),
+            None => self.values.remove(name),
+        };
+    }
+}

@@ -1,0 +1,46 @@
+about: A restart of the writer raises no alert. Its loss does, and each recommended command is accepted - automation on, the move to an unfit region with its flag, and the approval.
+config: watched/pointsman.yaml
+database_events: true
+script:
+  - {at: 10s, voters: {db: xtt}}
+  - {at: 20s, voters: {db: wss}}
+  - {at: 30s, order: automation off 1h, agents: {promote: [ask]}, checks: {ams/reach/tcp: "fail: refused"}}
+  - {at: 40s, voters: {db: xtt}}
+  - {at: 70s, fix: true}
+  - {at: 75s, fix: true}
+  - {at: 80s, fix: true}
+  - {at: 81s, voters: {db: xws}}
+until: 3m
+expect: |
+  0s         answers  table 1: shop = fra for 5s (not dialled yet: the policy's first choice)
+  10s        world    db is xtt
+  20s        world    db is wss
+  30s        world    ams/reach/tcp finds fail: refused
+  30s        order    automation off 1h
+  30s        reply    automation is off until 1970-01-01T01:00:30Z: no workflow starts or goes on; answers still follow health
+  30s        automation off: scenario
+  32s        flip     ams healthy -> unreachable (generation 1): ams/reach/tcp: refused
+  40s        world    db is xtt
+  58s        database Applications cannot write to `db`: fra refuses connections, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby. Automation is off. First turn it on:
+                      pointsman automation on --reason no_writer
+  58s        tell     on-call: Applications cannot write to `db`: fra refuses connections, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby. Automation is off. First turn it on:
+  1m10s      order    pointsman automation on --reason no_writer
+  1m10s      reply    automation is on
+  1m10s      automation on: scenario
+  1m15s      order    pointsman workflow run move --from fra --to ams --even-if-unfit --reason no_writer
+  1m15s5ms   reply    move-15-xth3
+  1m15s10ms  call     promote (database), attempt 1
+  1m16s10ms  outcome  promote: asks: may it be done?
+  1m16s15ms  tell     on-call: move-15-xth3 (from fra to ams) waits for a word: promote is asking: may it be done?
+  1m20s      order    pointsman workflow approve move-15-xth3 promote --even-if-unfit --reason no_writer
+  1m20s5ms   reply    move-15-xth3
+  1m20s10ms  call     promote (database), attempt 2, approved
+  1m21s      world    db is xws
+  1m21s10ms  outcome  promote: applied, done
+  1m21s20ms  answers  table 2: shop = ams for 5s (dialled by move-15-xth3/dial: a workflow's stage)
+  1m21s30ms  call     announce (notify), attempt 1
+  1m22s30ms  outcome  announce: applied, done
+  1m22s40ms  over     move succeeded
+  1m22s40ms  tell     on-call: move-15-xth3 (from fra to ams) is over, succeeded
+  1m26s      database The alert no_writer for `db` is resolved: fra refuses connections, ams (192.0.2.2:5432) accepts writes, ams (192.0.2.3:5432) is a standby.
+  1m26s      tell     on-call: The alert no_writer for `db` is resolved: fra refuses connections, ams (192.0.2.2:5432) accepts writes, ams (192.0.2.3:5432) is a standby.

@@ -1,0 +1,156 @@
+//! What sites share about the databases that they watch, when the lead changes.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman::base::{Mono, Now, Timestamp};
+use pointsman::decide::oversight::AlertKind;
+use pointsman::decide::{Daemon, EvenIf, Order, Restored, Setup, SharedEvent, What};
+use pointsman::sim::World;
+use pointsman::sys;
+use pointsman::workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, Outcome, PROMOTION};
+
+/// Two daemons that share a store which takes every write at once.
+struct Sites {
+    setup: Arc<Setup>,
+    daemons: [Daemon; 2],
+    leader: usize,
+    world: World,
+    now: Now,
+    calls: Vec<Call>,
+    messages: Vec<String>,
+}
+
+impl Sites {
+    fn new() -> Self {
+        let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases/watched");
+        let text = std::fs::read_to_string(cases.join("pointsman.yaml")).unwrap();
+        let text = text.replace("file: ", &format!("file: {}/", cases.display()));
+        let text =
+            text.replace("{embedded: {path: state}}", r#"{etcd: {endpoints: ["http://127.0.0.1:2379"]}}"#);
+        let file = std::env::temp_dir().join(format!("pointsman-oversight-{}.yaml", std::process::id()));
+        std::fs::write(&file, text).unwrap();
+        let loaded = sys::load(&file);
+        std::fs::remove_file(&file).unwrap();
+        let (setup, _) = loaded.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+        let now = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
+        let daemons = [1, 2].map(|seed| {
+            let mut daemon =
+                Daemon::new(Arc::clone(&setup), Restored::nothing(), None, fastrand::Rng::with_seed(seed));
+            daemon.shared(SharedEvent::Joined(BTreeMap::new()), now);
+            daemon
+        });
+        let mut sites = Self {
+            setup,
+            daemons,
+            leader: 0,
+            world: World::default(),
+            now,
+            calls: Vec::new(),
+            messages: Vec::new(),
+        };
+        sites.lead(0, 1);
+        sites
+    }
+
+    fn lead(&mut self, site: usize, epoch: u64) {
+        self.daemons[self.leader].shared(SharedEvent::Deposed("its lease has ended".to_owned()), self.now);
+        self.leader = site;
+        self.daemons[site].shared(SharedEvent::Elected { epoch, resumed: false }, self.now);
+        self.daemons[site].remembered(&[], self.now);
+    }
+
+    /// Lets time pass while the servers have these roles.
+    fn run(&mut self, servers: &str, seconds: u32) {
+        let config = Arc::clone(&self.setup.config);
+        self.world.group("db", servers);
+        for _ in 0..seconds {
+            self.now = self.now.after(Duration::from_secs(1));
+            for daemon in &mut self.daemons {
+                config
+                    .checks
+                    .ids()
+                    .for_each(|check| daemon.sample(&self.world.sample(&config, check), self.now));
+                config
+                    .groups
+                    .ids()
+                    .for_each(|id| daemon.round(self.world.round(&config, id, self.now.mono), self.now));
+            }
+            (0..10).for_each(|turn| self.conclude(turn % 2));
+        }
+    }
+
+    fn conclude(&mut self, site: usize) {
+        let (daemon, now) = (&mut self.daemons[site], self.now);
+        for call in daemon.conclude(now).calls {
+            let (_, mut outcome) = self.world.call(&call).unwrap();
+            if let (Outcome::Applied { outputs, .. }, Some(op)) = (&mut outcome, call.op.database()) {
+                let (key, value) = match op.role {
+                    DatabaseRole::Writer => (PROMOTION, call.token.to_string()),
+                    _ => (LOST_TRANSACTIONS, "3".to_owned()),
+                };
+                outputs.insert(key.to_owned(), value);
+                self.calls.push(call.clone());
+            }
+            daemon.outcome(&call, outcome);
+        }
+        let aftermath = daemon.aftermath(now);
+        for notice in aftermath.notices {
+            let Op::Notify(op) = &notice.op else { continue };
+            self.messages.push(op.message.clone());
+            daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
+        }
+        if aftermath.write.is_some() {
+            daemon.stored(1, now);
+        }
+        if let Some(changes) = aftermath.shared.unwrap().write {
+            daemon.shared(SharedEvent::Written, now);
+            self.daemons.iter_mut().for_each(|it| it.shared(SharedEvent::Changed(changes.clone()), now));
+        }
+    }
+
+    fn sent(&self, text: &str) -> usize {
+        self.messages.iter().filter(|message| message.contains(text)).count()
+    }
+}
+
+#[test]
+fn the_next_leader_restores_fences_and_resolves_alerts_without_repeating_them() {
+    let mut sites = Sites::new();
+    sites.run("wss", 5);
+    let what = What::Run {
+        workflow: "move".to_owned(),
+        activate: Some("ams".to_owned()),
+        deactivate: "fra".to_owned(),
+        parameters: BTreeMap::new(),
+        even_if: EvenIf::default(),
+    };
+    sites.daemons[0]
+        .order(Order { owner: "alice".to_owned(), reason: "test".to_owned(), what }, sites.now)
+        .unwrap();
+    sites.run("fws", 5);
+    sites.run("w-t", 20);
+    assert!(sites.daemons.iter().all(|daemon| daemon.has_database_alert("db", AlertKind::ReplacedWriter)));
+
+    sites.lead(1, 2);
+    sites.run("w-t", 20);
+    assert_eq!(
+        (sites.sent("the last promotion replaced it"), sites.calls.len()),
+        (1, 1),
+        "{:#?}",
+        sites.messages
+    );
+    sites.run("wws", 1);
+    sites.run("fws", 10);
+    let [promotion, fence] = &sites.calls[..] else { panic!("{:#?}", sites.calls) };
+    let op = fence.op.database().unwrap();
+    let owed = op.owed.as_deref().unwrap();
+    assert_eq!((&*op.region, owed.undone), ("fra", true));
+    assert_eq!((owed.promotion, op.promoted), (Some(promotion.token), Some(promotion.token)));
+    assert_eq!((sites.sent("replaced_writer for `db` is resolved"), sites.sent("3 transactions")), (1, 1));
+    let shown = sites.daemons[0].execution("move", sites.now).unwrap();
+    assert_eq!(shown.losses[0].transactions, 3, "the site that follows shows the count too");
+}

@@ -1,0 +1,105 @@
+//! Promotions that leave several fences owed, and what the journal says about the last promotion.
+
+use std::collections::BTreeMap;
+
+use pointsman::workflow::{Cause, Engine, Outcome, OwedFence, PROMOTION, Record, Retry, Shut, Token, Word};
+
+use crate::workflow::flows::{RIVAL, by, plan};
+use crate::workflow::rules::{begun, of, perform, say, settle, view};
+use crate::workflow::run::Run;
+use crate::workflow::world::Fate;
+
+const TOKEN: Token = Token { epoch: 1, index: 1 };
+
+/// Answers the promotion with three fences owed: the first beside the new writer, two in the region that is left.
+fn promote_past_three_servers(run: &mut Run) {
+    let call = run.calls.remove(0);
+    run.world.take(&call, Fate::Honest);
+    let mut op = call.op.database().unwrap().clone();
+    let old = op.nodes.iter().find(|node| node.region != op.region).unwrap().clone();
+    let mut unreachable = [op.candidate().unwrap().clone(), old.clone(), old];
+    unreachable[0].target.address.port += 100;
+    unreachable[2].target.address.port += 100;
+    op.nodes.extend([unreachable[0].clone(), unreachable[2].clone()]);
+    let [first, rest @ ..] = unreachable.map(|node| op.fence_of(&node, OwedFence::default()));
+    let outputs = BTreeMap::from([(PROMOTION.to_owned(), TOKEN.to_string())]);
+    let (owed, also_owed) = (Some(Box::new(first)), rest.into());
+    run.answer(call, Outcome::Applied { detail: "promoted".to_owned(), outputs, owed, also_owed });
+}
+
+#[test]
+fn each_server_gets_one_obligation_wherever_the_daemon_crashes() {
+    for written in 1..=4 {
+        let mut run = begun(RIVAL);
+        run.engine.limit_batches(1, usize::MAX);
+        promote_past_three_servers(&mut run);
+        for _ in 0..written {
+            run.advance();
+            run.stored();
+        }
+        run.crash(0, |_| Fate::Honest);
+        settle(&mut run);
+        let mut owed: Vec<_> = run.engine.obligations(run.now).map(|owed| owed.what).collect();
+        assert_eq!(owed.len(), 3, "after {written} records: {owed:#?}");
+        owed.dedup();
+        assert_eq!(owed.len(), 3, "after {written} records: {owed:#?}");
+    }
+}
+
+#[test]
+fn a_fence_beside_the_new_writer_does_not_keep_its_region_out() {
+    let mut run = begun(RIVAL);
+    promote_past_three_servers(&mut run);
+    settle(&mut run);
+    let (shown, owed) = (view(&run), run.engine.obligations(run.now).next().unwrap());
+    assert_eq!((owed.place(), shown.moves[0].unfenced.as_ref()), (&*shown.activate, Some(&shown.deactivate)));
+    assert!(run.engine.owes(&shown.deactivate) && !run.engine.owes(&shown.activate));
+    assert_eq!(run.engine.owed_fences().len(), 2, "`store adopt` must not drop the third");
+    perform(&mut run, "dial", Fate::Honest);
+    run.start(&plan(RIVAL), Cause::Person(by("again"))).unwrap();
+}
+
+#[test]
+fn the_last_promotion_is_read_back_also_from_a_journal_of_the_first_release() {
+    let mut run = begun(RIVAL);
+    promote_past_three_servers(&mut run);
+    settle(&mut run);
+    perform(&mut run, "dial", Fate::Honest);
+    let last = |records| {
+        let engine = Engine::restore(9, [], records, run.now.mono).unwrap();
+        engine.last_promotion("petstore").map(|last| (last.region.clone(), last.token))
+    };
+    let mut records = run.journal.replay();
+    assert_eq!(last(records.clone()), Some(("region-a".to_owned(), Some(TOKEN))));
+    for replayed in &mut records {
+        if let Record::Settled(view) = &mut replayed.record {
+            view.moves[0].promotion = None;
+        }
+    }
+    assert_eq!(last(records), Some(("region-a".to_owned(), None)));
+}
+
+#[test]
+fn a_fence_that_a_later_attempt_has_lifted_leaves_the_headline() {
+    let mut run = begun(RIVAL);
+    let shut = Shut { since: run.now.wall, region: Some("region-b".to_owned()), way_back: String::new() };
+    let mut answer = |outcome| {
+        let call = run.calls.remove(0);
+        run.answer(call, outcome);
+        settle(&mut run);
+        let is_shut = view(&run).headline.starts_with("Applications were shut out");
+        match view(&run).decisions.is_empty() {
+            true => drop(run.sleep_till_woken()),
+            false => {
+                let stage = of(&run, "promote");
+                say(&mut run, stage, Word::Retry);
+            }
+        }
+        settle(&mut run);
+        is_shut
+    };
+    let failed = |shut| Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut };
+    assert!(answer(failed(Some(Box::new(shut)))));
+    assert!(answer(Outcome::Unreachable { reason: "no answer".to_owned(), shut: None }));
+    assert!(!answer(failed(None)));
+}
