@@ -129,7 +129,7 @@ channels:
             assert!(executions.len() <= 1, "one flip, one execution: {executions:#?}");
             let view =
                 executions.first().and_then(|view| view.stages.iter().find(|s| s.name == stage).cloned());
-            view.is_some_and(|view| view.state == state)
+            view.is_some_and(|view| view.state.as_str() == state)
         });
     }
 
