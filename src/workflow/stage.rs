@@ -411,7 +411,12 @@ impl Stage {
         };
         let told = Shut::told(&answer.outcome, &self.plan.op, &self.words, at);
         // Agents that report a fence as data do so in every answer while it stands. Those of release 0.1 do not.
-        let reports = matches!(answer.outcome, Outcome::NotApplied { .. } | Outcome::Ask { .. });
+        let reports = match &answer.outcome {
+            Outcome::NotApplied { .. } => true,
+            // The server that the agent cannot reach may be the one that is fenced.
+            Outcome::Ask { hazards, .. } => !hazards.iter().any(|it| matches!(it, Hazard::Unfenced { .. })),
+            _ => false,
+        };
         let is_lifted = self.shut_is_data && reports && act == Act::Apply && !answer.lost;
         if told.is_some() {
             self.shut_is_data = answer.outcome.shut().is_some();

@@ -1,6 +1,7 @@
 //! When the daemon tests whether workflows could be carried out.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use pointsman::base::Timestamp;
@@ -9,7 +10,7 @@ use tokio::net::TcpStream;
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::servers::Server;
-use crate::common::until;
+use crate::common::{ports, until};
 
 /// A daemon with the workflow `check`, which needs the program `hook`, and the workflow `idle`, which only waits.
 async fn started(name: &str) -> (Daemon, Server) {
@@ -20,7 +21,10 @@ async fn started(name: &str) -> (Daemon, Server) {
     let config = format!(
         "mode: act\nregions: {{eu: {region}, us: {region}}}\nworkflows: [{{file: check.yaml}}, {{file: idle.yaml}}]\n"
     );
-    daemon.write("pointsman.yaml", &complete(&config));
+    let http = SocketAddr::from(([127, 0, 0, 1], ports::free()));
+    let listen = format!("listen: {{dns: [\"127.0.0.1:0\"], http: \"{http}\", control: control.sock}}\n");
+    daemon.write("pointsman.yaml", &complete(&(config + &listen)));
+    daemon.http = Some(http);
     let hook = daemon.directory().join("hook");
     std::os::unix::fs::symlink("/bin/true", &hook).unwrap();
     daemon.write(
