@@ -90,18 +90,22 @@ rest=''
 cat "$log/integration" "$log/cases" "$log/lib"
 
 # A real server that did not get its share of a busy machine looks like one that is broken: what failed beside all
-# others counts if it fails alone, too.
+# others counts if it fails alone, too. Unit, integration and scenario tests get no second try.
 code=0
 for failed in "$log"/*.failed; do
     [ -e "$failed" ] || continue
     program=$(basename "$failed" .failed)
     names=$(sed -n 's/^test \(.*\) \.\.\. FAILED$/\1/p' "$log/$program")
-    echo "tests: failed beside others, and run again alone:" $names
+    # shellcheck disable=SC2086 # a list of words
     case $program in
-        lib) selection=--lib ;;
-        *) selection="--test $program" ;;
+        clusters | system)
+            echo "tests: failed beside others, and run again alone:" $names
+            [ -n "$names" ] && cargo test --locked --test "$program" -- --exact --test-threads 1 $names || code=1
+            ;;
+        *)
+            echo "tests: failed in $program:" $names
+            code=1
+            ;;
     esac
-    # shellcheck disable=SC2086 # lists of words
-    [ -n "$names" ] && cargo test --locked $selection -- --exact --test-threads 1 $names || code=1
 done
 exit $code
