@@ -312,9 +312,19 @@ impl fmt::Display for Said {
     }
 }
 
+/// Path of the binary to test: `POINTSMAN_TEST_BINARY`, or else the one that was built with the tests.
+pub fn tested() -> PathBuf {
+    std::env::var_os("POINTSMAN_TEST_BINARY").map_or_else(|| BINARY.into(), PathBuf::from)
+}
+
 /// The binary with an empty environment.
 pub fn binary() -> Command {
-    let mut command = Command::new(BINARY);
+    command_of(&tested())
+}
+
+/// A binary of any version with an empty environment.
+pub fn command_of(program: &Path) -> Command {
+    let mut command = Command::new(program);
     command.env_clear().current_dir("/").stdin(Stdio::null());
     command
 }

@@ -93,6 +93,19 @@ impl Etcd {
         Some(etcd.start_all())
     }
 
+    /// Starts a single member with the keys and revisions of a file that `etcdctl snapshot save` wrote.
+    pub fn restore(snapshot: &Path) -> Option<Self> {
+        let etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[])?, None, &[])?;
+        let (peer, data) = (etcd.members[0].peer_url(), etcd.directory(0).join("data"));
+        let mut restore = etcd.etcdctl(0);
+        restore.args(["snapshot", "restore"]).arg(snapshot).arg("--data-dir").arg(data);
+        restore.args(["--name", "m0", "--initial-cluster", &format!("m0={peer}")]);
+        restore.args(["--initial-advertise-peer-urls", &peer, "--initial-cluster-token", &etcd.token()]);
+        let output = restore.output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Some(etcd.start_all())
+    }
+
     fn start_with(size: usize, tls: Option<Tls>) -> Option<Self> {
         Self::start_as(size, find("etcd", "etcd-server", &[])?, tls, &[])
     }

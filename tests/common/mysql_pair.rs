@@ -226,6 +226,11 @@ impl Server {
         server
     }
 
+    /// The data directory.
+    pub fn data(&self) -> &Path {
+        &self.place.0
+    }
+
     fn log(&self) -> PathBuf {
         self.scratch.path().join("log")
     }

@@ -207,6 +207,28 @@ impl Postgres {
         self.configure(&[]);
     }
 
+    /// Gives a primary that was shut down another system identifier.
+    pub fn set_system_identifier(&self, identifier: u64) {
+        let path = self.data.join("global/pg_control");
+        let mut control = std::fs::read(&path).unwrap();
+        control[..8].copy_from_slice(&identifier.to_ne_bytes());
+        std::fs::write(path, control).unwrap();
+        // This repairs the file's checksum, and begins a log that has the new identifier.
+        let mut reset = command(&self.binaries.join("pg_resetwal"));
+        run(reset.arg("-f").arg(&self.data), &self.scratch.path().join("resetwal.log"));
+    }
+
+    /// SQL that creates a schema with its rows.
+    pub fn dump(&self, schema: &str) -> String {
+        let mut dump = Command::new(self.binaries.join("pg_dump"));
+        let output = dump.args(["--inserts", "--schema", schema, &self.superuser()]).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let text = String::from_utf8(output.stdout).unwrap();
+        let other = ["--", "\\", "SET "];
+        let is_sql = |line: &&str| !line.is_empty() && !other.iter().any(|start| line.starts_with(start));
+        text.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect()
+    }
+
     /// Starts the server and waits until it answers.
     pub fn start(&mut self) {
         self.launch();

@@ -34,6 +34,7 @@ mod dnstap;
 mod edns;
 mod failover;
 mod failover_mysql;
+mod failovers;
 mod geo;
 mod guard;
 mod keys;

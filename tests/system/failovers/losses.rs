@@ -1,0 +1,120 @@
+//! No promotion drops acknowledged commits without a question, and a counted loss reaches the operators.
+
+use std::process::Command;
+
+use super::world::{
+    PATIENCE, Setup, World, disconnect, has_succeeded, insert, is_fenced, is_standby, obligations, orders,
+    postgres, question,
+};
+use crate::common::mysql_pair::{Kind, Server};
+use crate::common::postgres::Postgres;
+use crate::common::{Scratch, until};
+
+/// Promotes the standby behind the daemon's back, while clients keep writing to the primary.
+fn promote_by_hand(fra: &Postgres, ams: &Postgres) {
+    assert_eq!(ams.sql("SELECT pg_promote()"), "t");
+    insert(fra, 500).unwrap();
+}
+
+#[track_caller]
+fn asks_and_leaves_the_writer_alone(world: &World, fra: &Postgres) {
+    world.asks();
+    assert_eq!(world.answer(), "fra");
+    insert(fra, 1).unwrap();
+}
+
+#[test]
+fn a_move_to_a_standby_that_was_promoted_by_hand_asks() {
+    let Some([fra, ams]) = postgres(&[]) else { return };
+    let world = World::postgres(&[&fra, &ams], Setup::default());
+    promote_by_hand(&fra, &ams);
+    world.order(&["workflow", "run", "failover", "--from", "fra", "--to", "ams", "--even-if-unfit"]);
+    asks_and_leaves_the_writer_alone(&world, &fra);
+}
+
+#[test]
+fn a_retry_after_the_standby_was_promoted_by_hand_asks() {
+    let Some([fra, ams]) = postgres(&[]) else { return };
+    let world = World::postgres(&[&fra, &ams], Setup { single_attempt: Some("6s"), ..Setup::default() });
+    disconnect(&ams);
+    world.start_move();
+    assert_eq!(world.settled()["state"], "paused");
+    promote_by_hand(&fra, &ams);
+    world.order(&["workflow", "retry"]);
+    asks_and_leaves_the_writer_alone(&world, &fra);
+}
+
+/// `lon` has all of the log of the fenced `fra`, and nothing of the writer `ams`.
+#[test]
+fn a_standby_that_never_followed_the_last_writer_is_not_promoted_unasked() {
+    let Some([fra, mut ams, lon]) = postgres(&[]) else { return };
+    let setup = Setup { options: "unreachable_writer: promote", triggers: &["ams"], ..Setup::default() };
+    let world = World::postgres(&[&fra, &ams, &lon], setup);
+    let planned = world.move_to_ams();
+    insert(&ams, 40_000).unwrap();
+    ams.kill();
+
+    world.settled_after(&planned);
+    let question = world.asks();
+    assert!(!question.contains("nothing is lost"), "{question}");
+    assert!(is_standby(&lon) && is_fenced(&fra));
+    assert_eq!(orders(&lon), 0);
+}
+
+/// With `sync_binlog = 0` a writer that loses power restarts without its last commits. The replica has the only
+/// copy.
+#[test]
+fn a_replica_that_is_ahead_of_its_restarted_writer_keeps_its_commits() {
+    let Some(kind) = Kind::mariadb() else { return };
+    let [mut fra, ams] = Server::pair(&kind);
+    let world = World::mariadb(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    let scratch = Scratch::new("disk");
+    let disk = scratch.path().join("data");
+    fra.pause();
+    assert!(Command::new("cp").arg("-a").arg(fra.data()).arg(&disk).status().unwrap().success());
+    fra.resume();
+    fra.sql(&"INSERT INTO shop.orders (note) VALUES (UUID());".repeat(30));
+    fra.wait_for(&ams);
+    // The daemon must not see the writer while it is down: that would be an ordinary failure.
+    world.daemon.pause();
+    fra.kill();
+    std::fs::remove_dir_all(fra.data()).unwrap();
+    std::fs::rename(&disk, fra.data()).unwrap();
+    fra.start();
+    assert!(fra.notes().is_empty());
+    world.daemon.resume();
+
+    let execution = world.settled();
+    let shown = world.describe("show");
+    assert!(!shown.contains("copy of fra"), "{shown}");
+    if !has_succeeded(&execution) {
+        assert!(question(&execution).is_some(), "{shown}");
+        world.order(&["workflow", "approve"]);
+    }
+    world.succeeds("ams");
+    assert!(ams.accepts_writes() && !fra.accepts_writes());
+    assert_eq!(ams.notes().len(), 30);
+}
+
+#[test]
+fn the_counted_loss_reaches_the_report_and_the_channel() {
+    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let world = World::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    disconnect(&ams);
+    for _ in 0..25 {
+        insert(&fra, 1).unwrap();
+    }
+    fra.kill();
+    world.asks();
+    world.order(&["workflow", "approve"]);
+    world.succeeds("ams");
+
+    fra.start();
+    until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
+    assert_eq!((orders(&fra), orders(&ams)), (25, 0));
+    let report = world.describe("report");
+    assert!(report.contains(" 25 transactions"), "{report}");
+    until("the channel to get the count", PATIENCE, || {
+        world.messages().iter().any(|message| message.contains("25 transactions"))
+    });
+}

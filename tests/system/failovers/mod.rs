@@ -1,0 +1,12 @@
+//! Failures that operators of replicated databases meet, played against the shipped binary and real servers.
+//!
+//! The tests assert facts: who accepts writes, which rows exist, exit codes, obligations and DNS answers. Of a
+//! message they require only that it names the role, setting or command that the operator needs.
+#![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
+
+mod afterwards;
+mod losses;
+mod notes;
+mod obstacles;
+mod stuck;
+pub mod world;

@@ -1,0 +1,307 @@
+//! A daemon that moves the writer of one database between the regions `fra`, `ams` and `lon`.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use crate::common::daemon::{Daemon, Said, command_of, complete, tested};
+use crate::common::mysql_pair::Server;
+use crate::common::postgres::{Postgres, query};
+use crate::common::shop::Shop;
+use crate::common::until;
+
+/// Timeout for everything that a test waits for.
+pub const PATIENCE: Duration = Duration::from_secs(45);
+const REGIONS: [&str; 3] = ["fra", "ams", "lon"];
+
+/// What differs between tests.
+#[derive(Default)]
+pub struct Setup<'a> {
+    /// Further options of the cluster, as entries of a flow mapping.
+    pub options: &'a str,
+    /// The loss of any of these regions starts the workflow.
+    pub triggers: &'a [&'a str],
+    /// The workflow's stages; by default `PROMOTE` and `DIAL`.
+    pub stages: &'a [&'a str],
+    /// Time limit of a stage's only attempt; by default a stage has three attempts of 20 s.
+    pub single_attempt: Option<&'a str>,
+    /// Further top-level keys of the configuration.
+    pub more: &'a str,
+    /// The daemon's binary; by default the one under test.
+    pub program: Option<PathBuf>,
+}
+
+pub const PROMOTE: &str = "promote: {agent: database, spec: {cluster: db, role: writer}}";
+pub const DIAL: &str = "dial: {agent: dial, spec: {service: shop}}";
+pub const DEMOTE: &str = "demote: {agent: database, spec: {cluster: db, role: reader}}";
+
+pub struct World {
+    pub daemon: Daemon,
+    /// The web server of each region. The first one also receives the channel's messages.
+    pub shops: Vec<Shop>,
+    pub runtime: Runtime,
+    program: PathBuf,
+}
+
+/// A primary with these settings, and standbys that stream from it. `None`: PostgreSQL is not installed.
+pub fn postgres<const N: usize>(settings: &[&str]) -> Option<[Postgres; N]> {
+    let mut servers = vec![Postgres::primary_with(REGIONS[0], settings)?];
+    // With the default, `workflow ready` would name every standby in its advice on this setting.
+    set(&servers[0], "wal_receiver_timeout", "10s");
+    for region in &REGIONS[1..N] {
+        servers.push(servers[0].standby(region));
+    }
+    until("the standbys to stream", PATIENCE, || {
+        servers[0].sql("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")
+            == (N - 1).to_string()
+    });
+    servers.try_into().ok()
+}
+
+/// Changes a setting of a running server.
+pub fn set(server: &Postgres, name: &str, value: &str) {
+    server.sql(&format!("ALTER SYSTEM SET {name} = '{value}'"));
+    server.sql("SELECT pg_reload_conf()");
+    until("the setting to apply", PATIENCE, || server.sql(&format!("SHOW {name}")) == value);
+}
+
+/// Ends a standby's replication.
+pub fn disconnect(standby: &Postgres) {
+    set(standby, "primary_conninfo", "");
+    until("the standby to disconnect", PATIENCE, || standby.sql("TABLE pg_stat_wal_receiver").is_empty());
+}
+
+/// Commits this many orders in one transaction, as the application.
+pub fn insert(server: &Postgres, count: usize) -> Result<String, String> {
+    let login = format!("{} user=app password=apples dbname=postgres", server.place());
+    query(&login, &format!("INSERT INTO orders (note) SELECT 'order' FROM generate_series(1, {count})"))
+}
+
+pub fn orders(server: &Postgres) -> usize {
+    server.sql("SELECT count(*) FROM orders").parse().unwrap()
+}
+
+pub fn is_standby(server: &Postgres) -> bool {
+    server.sql("SELECT pg_is_in_recovery()") == "t"
+}
+
+/// Whether a primary runs and has taken the application's login away.
+pub fn is_fenced(server: &Postgres) -> bool {
+    insert(server, 1).is_err_and(|why| why.contains("not permitted to log in"))
+}
+
+/// Whether a text contains this name as a whole word.
+pub fn names(text: &str, name: &str) -> bool {
+    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|word| word == name)
+}
+
+/// The question of an execution that waits for an approval.
+pub fn question(execution: &Value) -> Option<&str> {
+    let asks = |decision: &&Value| decision["choices"].as_array().unwrap().contains(&"approve".into());
+    execution["decisions"].as_array()?.iter().find(asks)?["what"].as_str()
+}
+
+pub fn has_succeeded(execution: &Value) -> bool {
+    execution["state"].as_str().unwrap().starts_with("succeeded")
+}
+
+/// The region of each open obligation, sorted.
+pub fn obligations(daemon: &Daemon) -> Vec<String> {
+    let open = daemon.get("/v1/obligations");
+    let regions = open.as_array().unwrap().iter().map(|it| it["region"].as_str().unwrap().to_owned());
+    let mut regions: Vec<_> = regions.collect();
+    regions.sort();
+    regions
+}
+
+impl World {
+    /// Starts a daemon for these servers, one in each region.
+    pub fn postgres(servers: &[&Postgres], setup: Setup) -> Self {
+        let members: Vec<_> = servers.iter().map(|it| format!("{} user=pointsman", it.place())).collect();
+        Self::start("postgres", &members, "", setup)
+    }
+
+    pub fn mariadb(servers: &[&Server], setup: Setup) -> Self {
+        let members: Vec<_> = servers.iter().map(|server| server.address().to_string()).collect();
+        let logins = format!(
+            "user: pointsman, tls: {{ca: {:?}}}, proof: {{user: shop, password: {{file: {:?}}}}}, \
+             replication: {{user: replica, password: {{file: {:?}}}}}, ",
+            servers[0].ca(),
+            servers[0].password_file("apples"),
+            servers[0].password_file("copy"),
+        );
+        Self::start("mysql", &members, &logins, setup)
+    }
+
+    fn start(product: &str, members: &[String], logins: &str, setup: Setup) -> Self {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = runtime.unwrap();
+        let shops: Vec<_> = members.iter().map(|_| runtime.block_on(Shop::start())).collect();
+        let (mut across, mut regions, mut answers) = (String::new(), String::new(), String::new());
+        for (n, (member, shop)) in members.iter().zip(&shops).enumerate() {
+            let (region, page) = (REGIONS[n], shop.url("/healthz"));
+            let layers = format!("{{service: [{{http: {{url: {page:?}}}}}], quorum: [db]}}");
+            write!(across, "{region}: [{member:?}], ").unwrap();
+            write!(regions, "{region}: {{layers: {layers}}}, ").unwrap();
+            write!(answers, "{region}: 192.0.2.{n}, ").unwrap();
+        }
+        let trigger = |region| format!("{{region: {region}, turns: [no_quorum, unreachable], for: 1s}}");
+        let triggers: Vec<_> = setup.triggers.iter().map(trigger).collect();
+        let when =
+            if triggers.is_empty() { String::new() } else { format!("when: [{}]", triggers.join(", ")) };
+        let (order, channel) = (REGIONS[..members.len()].join(", "), shops[0].url("/told"));
+        let Setup { options, more, .. } = setup;
+        let configuration = format!(
+            "\
+mode: act
+defaults: {{check: {{interval: 1s, timeout: 900ms, fall: 2, rise: 1, retry_interval: 250ms}}}}
+clusters:
+  db:
+    {product}: {{across: {{{across}}}, password: {{file: password}}, time_to_truth: 2s, {logins}{options}}}
+regions: {{{regions}}}
+services:
+  shop:
+    names: [shop.gtm.example.com]
+    policy: {{failover: [{order}]}}
+    switched_by: workflow
+    answers: {{{answers}}}
+workflows: [{{file: failover.yaml, {when}}}]
+channels: {{on-call: {{webhook: {{url: {channel:?}}}}}}}
+{more}"
+        );
+        let (limit, attempts) = setup.single_attempt.map_or(("20s", 3), |limit| (limit, 1));
+        let stages = if setup.stages.is_empty() { &[PROMOTE, DIAL] } else { setup.stages }.join("\n  ");
+        let workflow = format!(
+            "\
+version: 1
+defaults: {{attempt_timeout: {limit}, retry: {{max_attempts: {attempts}, initial_interval: 300ms}}}}
+stages:
+  {stages}
+"
+        );
+        let daemon = Daemon::prepare("failovers");
+        daemon.write("pointsman.yaml", &complete(&configuration));
+        daemon.write("failover.yaml", &workflow);
+        daemon.write("password", "points\n");
+        let mut world = Self { daemon, shops, runtime, program: setup.program.unwrap_or_else(tested) };
+        world.daemon.start_by(command_of(&world.program));
+        until("all regions to be healthy, and readiness to be tested", PATIENCE, || {
+            REGIONS[..members.len()].iter().all(|region| world.daemon.health(region) == "healthy")
+                && world.daemon.get("/v1/status")["readiness"].is_array()
+        });
+        world
+    }
+
+    /// Stops the daemon, and starts another binary on its state.
+    pub fn restart_as(&mut self, program: PathBuf) {
+        self.daemon.stop();
+        self.program = program;
+        self.daemon.start_by(command_of(&self.program));
+    }
+
+    pub fn cli(&self, arguments: &[&str]) -> Said {
+        let mut command = command_of(&self.program);
+        command.arg("--config").arg(self.daemon.config()).args(arguments).output().unwrap().into()
+    }
+
+    /// Gives an order, which must be accepted.
+    #[track_caller]
+    pub fn order(&self, arguments: &[&str]) {
+        let said = self.cli(&[arguments, &["--reason", "test"]].concat());
+        assert!(said.succeeded(), "{arguments:?}: {said}");
+    }
+
+    /// The output of `workflow ready`, which must exit with this code.
+    #[track_caller]
+    pub fn ready(&self, code: i32) -> String {
+        let said = self.cli(&["workflow", "ready"]);
+        assert_eq!(said.code, Some(code), "{said}");
+        said.out
+    }
+
+    /// The newest execution, or null.
+    pub fn execution(&self) -> Value {
+        let executions = self.daemon.get("/v1/executions");
+        let number = |it: &&Value| it["id"].as_str().unwrap().split('-').nth(1).unwrap().parse::<u64>().ok();
+        executions.as_array().unwrap().iter().max_by_key(number).cloned().unwrap_or_default()
+    }
+
+    /// Waits until the newest execution is over or needs an operator.
+    #[track_caller]
+    pub fn settled(&self) -> Value {
+        self.settled_after(&Value::Null)
+    }
+
+    /// The same for an execution that starts after this one.
+    #[track_caller]
+    pub fn settled_after(&self, earlier: &Value) -> Value {
+        let mut execution = Value::Null;
+        until("an execution to end or to need an operator", PATIENCE, || {
+            execution = self.execution();
+            execution["id"] != earlier["id"]
+                && (execution["ended"].is_string() || execution["decisions"].is_array())
+        });
+        execution
+    }
+
+    /// Starts a move from `fra` to `ams`.
+    #[track_caller]
+    pub fn start_move(&self) {
+        self.order(&["workflow", "run", "failover", "--from", "fra", "--to", "ams"]);
+    }
+
+    /// Moves from `fra` to `ams`, which must succeed without an operator.
+    #[track_caller]
+    pub fn move_to_ams(&self) -> Value {
+        self.start_move();
+        self.succeeds("ams")
+    }
+
+    /// The newest execution must succeed without a further order, and send clients to this region.
+    #[track_caller]
+    pub fn succeeds(&self, region: &str) -> Value {
+        let execution = self.settled();
+        assert!(has_succeeded(&execution), "{execution:#}");
+        until("DNS to name the new region", PATIENCE, || self.answer() == region);
+        execution
+    }
+
+    /// Waits for the newest execution's question.
+    #[track_caller]
+    pub fn asks(&self) -> String {
+        let execution = self.settled();
+        question(&execution).unwrap_or_else(|| panic!("no question: {execution:#}")).to_owned()
+    }
+
+    /// `workflow show` or `workflow report` of the newest execution.
+    #[track_caller]
+    pub fn describe(&self, command: &str) -> String {
+        self.cli(&["workflow", command, self.execution()["id"].as_str().unwrap()]).out
+    }
+
+    /// The region that DNS sends clients to.
+    #[track_caller]
+    pub fn answer(&self) -> &'static str {
+        let addresses = self.daemon.addresses("shop.gtm.example.com");
+        let [address] = &addresses[..] else { panic!("DNS answers {addresses:?}") };
+        REGIONS[address.rsplit('.').next().unwrap().parse::<usize>().unwrap()]
+    }
+
+    /// The messages that the channel has received.
+    pub fn messages(&self) -> Vec<String> {
+        self.shops[0].told().iter().map(|message| message["text"].as_str().unwrap().to_owned()).collect()
+    }
+}
+
+impl Drop for World {
+    #[allow(clippy::print_stderr, reason = "explains a failed test")]
+    fn drop(&mut self) {
+        if std::thread::panicking() && self.daemon.runs() {
+            let (status, report) = (self.cli(&["status"]), self.cli(&["workflow", "report"]));
+            eprintln!("{status}\n{report}\nthe channel has received: {:#?}", self.messages());
+        }
+    }
+}
