@@ -4,7 +4,7 @@
 #   - Vault, Nomad, TiKV's PD, Kubernetes, external-dns and new versions of etcd, built with Go (some forty minutes, and
 #     gigabytes in Go's caches)
 #   - octoDNS, from PyPI
-#   - the released version of Pointsman
+#   - the released versions of Pointsman
 # Nothing is installed: the programs go to ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests, where the tests look for them.
 #
 # Each program that could not be fetched is reported, and the tests that need it fail, so that `make test-long`
@@ -74,9 +74,11 @@ if [ ! -x "$cache/octodns/bin/octodns-sync" ]; then
         rm -rf "$cache/octodns"
     }
 fi
-# The released version, from this repository's history: later versions must be compatible with it.
-released=90f9a3a
-if [ ! -x "$cache/bin/pointsman-$released" ]; then
+# The released versions, from this repository's history: later versions must be compatible with them.
+for released in 90f9a3a fe94a44; do
+    if [ -x "$cache/bin/pointsman-$released" ]; then
+        continue
+    fi
     echo "tests: building pointsman $released; this takes some minutes"
     build=$(mktemp -d)
     (
@@ -85,7 +87,7 @@ if [ ! -x "$cache/bin/pointsman-$released" ]; then
             mv target/debug/pointsman "$cache/bin/pointsman-$released"
     ) || echo "tests: pointsman $released could not be built (a shallow clone lacks it); its tests will fail"
     rm -rf "$build"
-fi
+done
 if ! command -v apt-get >/dev/null 2>&1 || ! command -v dpkg >/dev/null 2>&1; then
     echo "tests: this is no Debian; put the programs into $cache/bin yourself, or the tests that need them will fail"
     exit 0

@@ -49,6 +49,7 @@ mod prometheus_check;
 mod push;
 mod questions;
 mod released;
+mod released_databases;
 mod remote_agents;
 mod route53;
 mod schedule;

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use pointsman::base::Timestamp;
 use pointsman::store::Reader;
 use pointsman::workflow::State;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
-use crate::common::daemon::{BINARY, Daemon, Said};
+use crate::common::daemon::{BINARY, Daemon, Said, at_time, tested};
 use crate::common::{Scratch, find_foreign, ports, until};
 use crate::upgrade::install;
 
@@ -25,11 +26,6 @@ const THEN: &str = "2026-12-20T02:30:00Z";
 
 fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
-}
-
-/// The binary that is tested against the samples, or that makes them.
-fn binary() -> PathBuf {
-    std::env::var_os("POINTSMAN_TEST_BINARY").map_or_else(|| BINARY.into(), PathBuf::from)
 }
 
 /// Prepares a daemon with the released state. `which` selects the state after an orderly stop or after a kill.
@@ -53,7 +49,7 @@ fn on_the_state(name: &str, which: &str) -> Daemon {
 
 /// A command that runs a program at the samples' time. `None`: libfaketime is missing; the reason was printed.
 fn at_that_time(program: &Path) -> Option<Command> {
-    crate::common::daemon::at_time(program, THEN.parse().unwrap())
+    at_time(program, THEN.parse().unwrap())
 }
 
 /// Checks everything that the samples' README lists about the state.
@@ -93,7 +89,7 @@ fn is_whole(daemon: &Daemon) {
 fn a_state_directory_opens_whole() {
     for which in ["state", "state-killed"] {
         let mut daemon = on_the_state("released-state", which);
-        let Some(command) = at_that_time(&binary()) else { return };
+        let Some(command) = at_that_time(&tested()) else { return };
         daemon.start_by(command);
         until("cancelled to be over", PATIENCE, || {
             daemon.executions().iter().any(|view| view.state == State::Cancelled)
@@ -101,7 +97,7 @@ fn a_state_directory_opens_whole() {
         is_whole(&daemon);
         // The same from the store that this version has written.
         daemon.kill();
-        daemon.start_by(at_that_time(&binary()).unwrap());
+        daemon.start_by(at_that_time(&tested()).unwrap());
         is_whole(&daemon);
     }
 }
@@ -123,7 +119,7 @@ fn configurations_are_still_accepted() {
     let mut count = 0;
     for name in ["shipped/config/pointsman.yaml", "shipped/config/reference.yaml", "odd/pointsman.yaml"] {
         let said: Said =
-            Command::new(binary()).arg("check").arg(configurations.join(name)).output().unwrap().into();
+            Command::new(tested()).arg("check").arg(configurations.join(name)).output().unwrap().into();
         assert_eq!(said.code, Some(0), "{name}: {said}");
         count += said.out.lines().count();
     }
@@ -133,10 +129,10 @@ fn configurations_are_still_accepted() {
 // ── commands and requests with their answers ──
 
 /// Runs a command or a request; returns its exit code or status, and the output.
-fn ask(daemon: &Daemon, step: &Value) -> (i64, String) {
+fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
     if let Some(arguments) = step["cli"].as_array() {
         let arguments = arguments.iter().map(|argument| argument.as_str().unwrap());
-        let mut command = at_that_time(&binary()).unwrap();
+        let mut command = at_time(&tested(), time).unwrap();
         command.current_dir(daemon.directory()).args(["--config", "pointsman.yaml"]).args(arguments);
         let said = Said::from(command.output().unwrap());
         return (said.code.unwrap().into(), if said.out.is_empty() { said.err } else { said.out });
@@ -152,8 +148,8 @@ fn ask(daemon: &Daemon, step: &Value) -> (i64, String) {
 
 /// Newer guards may refuse an old order and name the flag that overrides them: the order is then repeated
 /// with that flag.
-fn ask_all_the_same(daemon: &Daemon, step: &Value) -> (i64, String) {
-    let (code, said) = ask(daemon, step);
+fn ask_all_the_same(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
+    let (code, said) = ask(daemon, time, step);
     let flag = said.split_whitespace().find(|word| word.starts_with("--even-if-"));
     let Some(flag) = flag.filter(|_| step["code"] != code) else { return (code, said) };
     let mut step = step.clone();
@@ -164,7 +160,7 @@ fn ask_all_the_same(daemon: &Daemon, step: &Value) -> (i64, String) {
             order.unwrap()[flag.trim_start_matches('-').replace('-', "_")] = json!(true);
         }
     }
-    ask(daemon, &step)
+    ask(daemon, time, &step)
 }
 
 /// Whether a client that could read the old answer can read the new one: every key is still there, with a
@@ -223,18 +219,24 @@ fn events(log: &str) -> BTreeMap<String, BTreeSet<String>> {
 #[test]
 fn transcript() {
     let mut daemon = on_the_state("released-transcript", "state");
-    let Some(command) = at_that_time(&binary()) else { return };
+    let Some(command) = at_that_time(&tested()) else { return };
     daemon.start_by(command);
     until("the regions to be known", PATIENCE, || {
         ["eu", "us", "ap"].iter().all(|region| daemon.health(region) == "healthy")
     });
-    let file = samples().join(TRANSCRIPT);
+    replay(&mut daemon, &samples(), THEN.parse().unwrap());
+}
+
+/// Repeats the requests of a folder's transcript, stops the daemon, and compares answers and log events with
+/// the recorded ones. With `POINTSMAN_BLESS` it records them instead.
+pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
+    let file = folder.join(TRANSCRIPT);
     let text = std::fs::read_to_string(&file).unwrap();
     let bless = std::env::var_os("POINTSMAN_BLESS").is_some();
     let (mut written, mut lost) = (String::new(), Vec::new());
     for line in text.lines() {
         let mut step: Value = serde_json::from_str(line).unwrap();
-        let (code, said) = ask_all_the_same(&daemon, &step);
+        let (code, said) = ask_all_the_same(daemon, time, &step);
         let said = match serde_json::from_str::<Value>(&said) {
             Ok(value) if value.is_object() || value.is_array() => value,
             _ if step["get"] == "/metrics" => json!(series(&said)),
@@ -263,10 +265,9 @@ fn transcript() {
     let events = events(&daemon.log());
     if bless {
         std::fs::write(file, written).unwrap();
-        return std::fs::write(samples().join(EVENTS), serde_json::to_string_pretty(&events).unwrap())
-            .unwrap();
+        return std::fs::write(folder.join(EVENTS), serde_json::to_string_pretty(&events).unwrap()).unwrap();
     }
-    let old = std::fs::read_to_string(samples().join(EVENTS)).unwrap();
+    let old = std::fs::read_to_string(folder.join(EVENTS)).unwrap();
     for (event, fields) in serde_json::from_str::<BTreeMap<String, BTreeSet<String>>>(&old).unwrap() {
         match events.get(&event) {
             Some(new) => {

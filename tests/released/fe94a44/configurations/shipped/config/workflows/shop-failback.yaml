@@ -1,0 +1,29 @@
+# The way back, planned: with a fresh backup, when somebody agrees, and undone if the shop does not work there.
+#
+#     pointsman workflow run shop-failback --from ams --reason "fra is mended"
+version: 1
+defaults: {on_failure: rollback}
+stages:
+  # The backup service answers 200 if the newest backup is younger than a day and was restored as a test.
+  backup:
+    agent: http
+    retry: {max_attempts: 1}
+    spec: {url: "https://backups.example.com/orders-db/verified?within=24h", method: GET}
+  agreed:
+    agent: approval
+    timeout: 1h
+    spec: {question: "Move the shop from ${deactivate} back to ${activate}?"}
+  # Nobody pays while the database moves: the queue keeps the orders.
+  hold-payments:
+    agent: http
+    spec: {url: "https://payments.example.com/hold", method: PUT}
+    rollback: {agent: http, spec: {url: "https://payments.example.com/hold", method: DELETE}}
+  orders-db:
+    agent: database
+    spec: {cluster: orders-db, role: writer}
+  dial:
+    agent: dial
+    spec: {services: [cart, checkout]}
+  release-payments:
+    agent: http
+    spec: {url: "https://payments.example.com/hold", method: DELETE}

@@ -1,0 +1,123 @@
+//! The released binary and this one together: as daemon and remote agent, and on one state directory.
+
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::common::daemon::{command_of, tested};
+use crate::common::postgres::Postgres;
+use crate::common::{Program, Scratch, find_foreign, ports, until};
+use crate::failovers::world::{
+    DIAL, PATIENCE, Setup, World, disconnect, insert, is_fenced, is_standby, obligations, postgres,
+};
+
+/// The binary of fe94a44. `None`: it is not available; the reason was printed.
+fn released() -> Option<PathBuf> {
+    let given = std::env::var_os("POINTSMAN_TEST_FE94A44").map(PathBuf::from);
+    given.or_else(|| find_foreign("pointsman-fe94a44", "POINTSMAN_TEST_FE94A44 or a build of that commit"))
+}
+
+/// With this setup only the loss is a reason to ask.
+fn unattended() -> Setup<'static> {
+    let options = "unreachable_writer: promote, maximum_lag_on_failover: 64KiB";
+    Setup { options, triggers: &["fra"], ..Setup::default() }
+}
+
+/// The writer fails with more unreplicated log than may be lost. Returns the question.
+fn fail_with_a_loss(world: &World, fra: &mut Postgres, ams: &Postgres) -> String {
+    disconnect(ams);
+    insert(fra, 5000).unwrap();
+    // The daemon notes the writer's position once a second.
+    std::thread::sleep(Duration::from_secs(3));
+    fra.kill();
+    let question = world.asks();
+    assert!(question.contains("KiB"), "{question}");
+    assert!(is_standby(ams));
+    question
+}
+
+/// One approval completes the failover, and the old writer is fenced when it returns.
+fn approve_and_fence(world: &World, fra: &mut Postgres, ams: &Postgres) {
+    world.order(&["workflow", "approve"]);
+    world.succeeds("ams");
+    insert(ams, 1).unwrap();
+    assert_eq!(obligations(&world.daemon), ["fra"]);
+    fra.start();
+    until("the obligation to be met", PATIENCE, || obligations(&world.daemon).is_empty());
+    assert!(is_fenced(fra));
+}
+
+fn promote_through_an_agent(daemon: &Path, agent: &Path) {
+    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let (scratch, address) = (Scratch::new("agent"), format!("127.0.0.1:{}", ports::free()));
+    let token = scratch.path().join("token");
+    std::fs::write(&token, "hunter2\n").unwrap();
+    let mut command = command_of(agent);
+    command.args(["agent", "run", "--listen", &address, "--token"]).arg(&token);
+    command.arg("--state").arg(scratch.path().join("state"));
+    let _agent = Program::start(&mut command, "the agent", &scratch.path().join("log"));
+    until("the agent to listen", PATIENCE, || TcpStream::connect(&address).is_ok());
+
+    let setup = Setup {
+        stages: &["promote: {agent: database, runs_on: in-ams, spec: {cluster: db, role: writer}}", DIAL],
+        more: &format!("agents: {{in-ams: {{url: \"http://{address}\", token: {{file: {token:?}}}}}}}\n"),
+        program: Some(daemon.to_owned()),
+        ..unattended()
+    };
+    let world = World::postgres(&[&fra, &ams], setup);
+    world.ready(0);
+    fail_with_a_loss(&world, &mut fra, &ams);
+    approve_and_fence(&world, &mut fra, &ams);
+}
+
+#[test]
+#[ignore = "long: make test-long builds the released version"]
+fn this_daemon_promotes_through_a_released_agent() {
+    let Some(released) = released() else { return };
+    promote_through_an_agent(&tested(), &released);
+}
+
+#[test]
+#[ignore = "long: make test-long builds the released version"]
+fn a_released_daemon_promotes_through_this_agent() {
+    let Some(released) = released() else { return };
+    promote_through_an_agent(&released, &tested());
+}
+
+#[test]
+#[ignore = "long: make test-long builds the released version"]
+fn a_pending_approval_survives_a_downgrade() {
+    let Some(released) = released() else { return };
+    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let mut world = World::postgres(&[&fra, &ams], unattended());
+    let question = fail_with_a_loss(&world, &mut fra, &ams);
+    world.restart_as(released);
+    let after = world.asks();
+    assert!(after.contains(&question), "before: {question}\nafter: {after}");
+    until("the standby's region to be checked", PATIENCE, || world.daemon.health("ams") != "unknown");
+    approve_and_fence(&world, &mut fra, &ams);
+}
+
+#[test]
+#[ignore = "long: make test-long builds the released version"]
+fn two_obligations_survive_a_downgrade() {
+    let Some(released) = released() else { return };
+    let Some([mut fra, mut ams, lon]) = postgres(&[]) else { return };
+    let mut world = World::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
+    let planned = world.move_to_ams();
+    fra.shut_down();
+    ams.kill();
+    world.settled_after(&planned);
+    world.order(&["workflow", "approve"]);
+    world.succeeds("lon");
+    assert_eq!(obligations(&world.daemon), ["ams", "fra"]);
+
+    world.restart_as(released);
+    assert_eq!(obligations(&world.daemon), ["ams", "fra"]);
+    fra.start();
+    ams.start();
+    until("both obligations to be met", PATIENCE, || obligations(&world.daemon).is_empty());
+    assert!(is_fenced(&fra) && is_fenced(&ams));
+    insert(&lon, 1).unwrap();
+    assert_eq!(world.answer(), "lon");
+}
