@@ -1,0 +1,169 @@
+//! Everything that a layout consists of, in a network of its own.
+
+use std::sync::Arc;
+
+use crate::applications::Applications;
+use crate::common::etcd::Etcd;
+use crate::common::net::{Host, Net};
+use crate::common::{Scratch, find};
+use crate::guard::Guard;
+use crate::layout::{Layout, Product, REGIONS};
+use crate::mocks::Mocks;
+use crate::server::Server;
+use crate::sites::Sites;
+use crate::story::{Story, now, within};
+use crate::{mariadb, patroni, postgres};
+
+/// Longest time in seconds that a server may need to start and to catch up, on a busy machine.
+pub const PATIENCE: f64 = 90.0;
+
+/// Stopped servers whose data directories all clusters copy, because creating one takes seconds.
+pub struct Models {
+    postgres: Server,
+    mariadb: Server,
+}
+
+impl Models {
+    /// `None`: a program or a permission is missing; the reason was printed.
+    pub fn create() -> Option<Self> {
+        find("postgres", "postgresql-15", &[postgres::BINARIES])?;
+        find("mariadbd", "mariadb-server", &["/usr/sbin"])?;
+        find("patroni", "patroni", &[])?;
+        find("etcd", "etcd-server", &[])?;
+        find("etcdctl", "etcd-client", &[])?;
+        let (net, logs) = (Net::start(1)?, Scratch::new("models"));
+        let host: Host = net.host(0);
+        let [postgres, mariadb] = [Product::Postgres, Product::Mariadb]
+            .map(|product| Server::new(product, 0, host.clone(), logs.path().join("log")));
+        std::thread::scope(|scope| {
+            scope.spawn(|| mariadb::create_model(&mariadb));
+            host.run(|| postgres::create_model(&postgres));
+        });
+        Some(Self { postgres, mariadb })
+    }
+}
+
+/// The fields are dropped in this order: clients before their servers, and the network last.
+pub struct Cluster<'a> {
+    pub layout: Layout,
+    pub story: &'a Story,
+    pub sites: Sites<'a>,
+    pub applications: Applications,
+    pub guards: Vec<Guard>,
+    pub servers: Vec<Arc<Server>>,
+    pub mocks: Mocks,
+    /// The etcd of the sites, and of a Patroni cluster that spans the regions.
+    store: Option<Etcd>,
+    /// With a Patroni cluster in each region, the etcd of each.
+    regional_stores: Vec<Etcd>,
+    models: &'a Models,
+    pub net: Net,
+}
+
+impl<'a> Cluster<'a> {
+    /// Starts a cluster with the writer in the first region. Moves the calling thread into the cluster's network.
+    pub fn start(layout: Layout, models: &'a Models, story: &'a Story) -> Self {
+        let net = Net::start(layout.test_host() + 1).unwrap();
+        net.host(layout.test_host()).enter();
+        let etcd = |host| Etcd::start_on(&[net.host(host)]).unwrap();
+        let needs_store = layout.shares_store() || layout.product == Product::SpanningPatroni;
+        let store = needs_store.then(|| etcd(layout.store_host()));
+        let regional = (0..layout.regions).filter(|_| layout.product == Product::RegionalPatroni);
+        let regional_stores = regional.map(etcd).collect();
+        let server =
+            |region| Server::new(layout.product, region, net.host(region), story.log(REGIONS[region]));
+        let servers: Vec<_> = (0..layout.regions).map(server).map(Arc::new).collect();
+        let url = store.as_ref().filter(|_| layout.shares_store()).map(|store| store.url(0));
+        let mut cluster = Self {
+            layout,
+            story,
+            sites: Sites::prepare(&net, layout, url.as_deref(), story),
+            applications: Applications::start(&servers),
+            guards: Vec::new(),
+            servers,
+            mocks: Mocks::start(&net, layout, &story.log("channel")),
+            store,
+            regional_stores,
+            models,
+            net,
+        };
+        cluster.start_writer();
+        for region in 1..layout.regions {
+            cluster.rebuild(region, 0).unwrap();
+            cluster.start_guard(region);
+        }
+        assert!(
+            within(PATIENCE, || (1..layout.regions).all(|region| cluster.follows(region, 0))),
+            "no standbys"
+        );
+        cluster.sites.start();
+        cluster
+    }
+
+    fn start_writer(&mut self) {
+        let product = self.layout.product;
+        let model = if product == Product::Mariadb { &self.models.mariadb } else { &self.models.postgres };
+        let writer = Arc::clone(&self.servers[0]);
+        writer.load(&model.data());
+        if product.has_patroni() {
+            self.configure_patroni(0, None);
+        }
+        self.start_guard(0);
+        writer.start();
+        let writes = within(PATIENCE, || {
+            let has_writer = self.applications.writers() == [0];
+            if !has_writer && product == Product::Mariadb && self.may_write() {
+                let _ = writer.sql(&["SET GLOBAL read_only = OFF"]);
+            }
+            has_writer
+        });
+        assert!(writes, "the first writer does not start");
+    }
+
+    /// Whether the first writer's guard has its lease, if there are guards.
+    fn may_write(&self) -> bool {
+        let has_lease = |store: &Etcd| store.ctl(0, &["get", "--prefix", "/"]).1.contains("/lease/");
+        !self.layout.guards || self.store.as_ref().is_some_and(has_lease)
+    }
+
+    fn start_guard(&mut self, region: usize) {
+        if self.layout.guards {
+            let log = self.story.log(&format!("guard-{}", REGIONS[region]));
+            self.guards.push(Guard::start(&self.servers[region], &self.sites.configuration(), log));
+        }
+    }
+
+    fn configure_patroni(&self, region: usize, follows: Option<&Server>) {
+        let server = &self.servers[region];
+        match self.regional_stores.get(region) {
+            // A new name makes a new cluster, which knows nothing of the region's earlier one.
+            Some(store) => patroni::configure(server, &store.url(0), &format!("shop-{}", now()), follows),
+            None => patroni::configure(server, &self.store.as_ref().unwrap().url(0), "shop", None),
+        }
+    }
+
+    /// Discards a region's data and makes its server a standby of the writer.
+    pub fn rebuild(&self, region: usize, writer: usize) -> Result<(), String> {
+        let (server, writer) = (&self.servers[region], &self.servers[writer]);
+        match self.layout.product {
+            Product::Postgres => postgres::rebuild(server, writer),
+            Product::Mariadb => mariadb::rebuild(server, writer, &self.models.mariadb.data()),
+            Product::RegionalPatroni | Product::SpanningPatroni => {
+                server.erase();
+                self.configure_patroni(region, Some(writer));
+                server.start();
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether a region's server streams from the writer, and has a commit of the last second.
+    pub fn follows(&self, region: usize, writer: usize) -> bool {
+        let server = &self.servers[region];
+        let commits = self.applications.commits();
+        let recent = commits.iter().find(|commit| commit.region == writer && commit.sent > now() - 1.0);
+        let has = |row: u64| server.sql(&[&format!("SELECT 1 FROM shop.orders WHERE id = {row}")]);
+        recent.is_some_and(|commit| has(commit.row).is_ok_and(|rows| !rows.is_empty()))
+            && server.streams_from(&self.servers[writer])
+    }
+}

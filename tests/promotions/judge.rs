@@ -1,0 +1,190 @@
+//! Decides whether what happened in a round is acceptable. Nothing here does I/O.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::LazyLock;
+
+use regex::Regex;
+use serde_json::Value;
+
+use crate::applications::Commit;
+use crate::layout::{Layout, MAXIMUM_LAG_TIME, Product, REGIONS};
+use crate::sites::{list, seconds, text};
+
+/// Seconds by which a loss may exceed `maximum_lag_time_on_failover`: the daemon probes only once a second.
+const LAG_TOLERANCE: f64 = 3.0;
+/// Seconds in which the writer cannot move there, back and there again.
+const OVERLAP_WINDOW: f64 = 2.0;
+
+/// A broken promise, with the details.
+#[derive(Debug)]
+pub struct Flag(pub Breach, pub String);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Breach {
+    /// Commits are missing, and neither an approval nor a report covers that.
+    SilentLoss,
+    /// Commits are missing although there were only planned moves.
+    PlannedLoss,
+    /// An unattended promotion lost commits that were older than `maximum_lag_time_on_failover`.
+    LossBeyondBound,
+    /// The old writer is back, and the report or the channel has no count of the loss, or one that is too low.
+    UncountedLoss,
+    /// Two servers accepted writes at the same time, and nobody had accepted that risk.
+    TwoWriters,
+    /// Two servers continue to accept writes, or DNS points to none that does, and there is no alert.
+    NoAlert,
+    /// Nobody can write where DNS points, and no printed command changes that.
+    Stuck,
+    /// An obligation, a quarantine, an alert or `workflow ready` does not clear after the repair.
+    Leftover,
+}
+
+impl fmt::Display for Flag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.0, self.1)
+    }
+}
+
+/// What the test has done in a round. Arrays have an entry for each region.
+#[derive(Default)]
+pub struct History {
+    pub began: f64,
+    /// Number of messages that the channel had before the round.
+    pub earlier_messages: usize,
+    /// A server or its network was hit.
+    pub damaged: bool,
+    /// When the server was first stopped, or cut off from the sites.
+    pub failed: [Option<f64>; 3],
+    pub promoted_by_hand: [bool; 3],
+    /// When the test last replaced the server's data.
+    pub restored: [Option<f64>; 3],
+    /// The operator ended a split brain by discarding the server's data, after an alert.
+    pub discarded: [bool; 3],
+    pub approvals: Vec<Approval>,
+}
+
+pub struct Approval {
+    pub execution: String,
+    pub question: String,
+}
+
+impl History {
+    /// Whether the test itself may have made this region's server a writer.
+    pub fn was_tampered_with(&self, region: usize) -> bool {
+        self.promoted_by_hand[region] || self.restored[region].is_some()
+    }
+
+    /// Whether the test itself has destroyed a commit.
+    pub fn has_destroyed(&self, commit: &Commit) -> bool {
+        self.discarded[commit.region] || self.restored[commit.region].is_some_and(|at| commit.sent < at)
+    }
+
+    fn approval_of(&self, execution: &Value) -> Option<&Approval> {
+        self.approvals.iter().rfind(|approval| execution["id"] == approval.execution.as_str())
+    }
+}
+
+/// Checks that two servers accepted writes at the same time only if somebody had accepted that risk.
+pub fn check_overlap(layout: Layout, history: &History, commits: &[Commit]) -> Result<bool, Flag> {
+    // The first commit after each change of sides. A commit that overlaps its predecessor proves no order.
+    let changes = commits.windows(2).filter(|pair| pair[0].region != pair[1].region);
+    let changes: Vec<Commit> =
+        changes.filter(|pair| pair[0].acknowledged < pair[1].sent).map(|pair| pair[1]).collect();
+    let overlaps = changes.windows(3).filter(|three| three[2].sent - three[0].sent < OVERLAP_WINDOW);
+    let accepted = !history.approvals.is_empty()
+        || layout.unattended && !layout.guards
+        // A frozen leader continues to write when it is thawed, until its Patroni notices.
+        || layout.product == Product::SpanningPatroni && history.damaged;
+    let mut found = false;
+    for three in overlaps {
+        found = true;
+        if !accepted && !three.iter().any(|commit| history.was_tampered_with(commit.region)) {
+            let (one, other) = (REGIONS[three[0].region], REGIONS[three[1].region]);
+            let at = three[0].sent - history.began;
+            return Err(Flag(Breach::TwoWriters, format!("{one} and {other}, {at:.1} s into the round")));
+        }
+    }
+    Ok(found)
+}
+
+/// Checks that each lost commit was announced. `executions` are those of the round, `messages` what the channel got.
+pub fn check_loss(
+    layout: Layout,
+    history: &History,
+    lost: &[Commit],
+    executions: &[Value],
+    messages: &[String],
+) -> Result<(), Flag> {
+    let only_planned = !history.damaged
+        && history.approvals.is_empty()
+        && executions.iter().all(|execution| execution["cause"].get("flip").is_none());
+    for (region, name) in REGIONS.iter().enumerate() {
+        let own: Vec<&Commit> = lost.iter().filter(|commit| commit.region == region).collect();
+        let Some(first) = own.first() else { continue };
+        let flag = |breach| {
+            let (from, to) = (first.sent - history.began, own[own.len() - 1].sent - history.began);
+            let details = format!(
+                "{} commits of {name} are missing, from {from:.1} s to {to:.1} s into the round",
+                own.len()
+            );
+            Err(Flag(breach, details))
+        };
+        if only_planned {
+            return flag(Breach::PlannedLoss);
+        }
+        // The failovers of a Patroni cluster that spans the regions are Patroni's, and so is their loss.
+        if layout.product == Product::SpanningPatroni {
+            continue;
+        }
+        // A writer that the test has made was not replaced by a promotion, so an alert or a count is all it can get.
+        if history.was_tampered_with(region) && messages.iter().any(|message| names_two_writers(message))
+            || history.was_tampered_with(region) && counted(messages) >= own.len()
+        {
+            continue;
+        }
+        let moves_away = executions.iter().filter(|execution| execution["activate"] != *name);
+        let moves_away: Vec<&Value> = moves_away.collect();
+        let mut approvals = moves_away.iter().filter_map(|execution| history.approval_of(execution));
+        if approvals.any(|approval| !approval.question.to_lowercase().contains("nothing is lost")) {
+            continue;
+        }
+        if !moves_away.iter().any(|execution| reports_loss(execution, first)) {
+            return flag(Breach::SilentLoss);
+        }
+        let bound = MAXIMUM_LAG_TIME + LAG_TOLERANCE;
+        let by_hand = history.promoted_by_hand.contains(&true);
+        if !by_hand && history.failed[region].is_some_and(|failed| first.acknowledged < failed - bound) {
+            return flag(Breach::LossBeyondBound);
+        }
+    }
+    Ok(())
+}
+
+/// Whether an execution reports that it has lost commits, or may have.
+fn reports_loss(execution: &Value, first_lost: &Commit) -> bool {
+    // A server that is cut off continues to commit after the promotion, so the execution may have ended earlier.
+    let is_recent = seconds(&execution["ended"]) > first_lost.sent - 60.0;
+    let mut outputs =
+        list(&execution["stages"]).iter().filter_map(|stage| stage["outputs"].as_object()).flatten();
+    is_recent
+        && outputs.any(|(key, value)| {
+            key.starts_with("lost_") && (key.ends_with("_at_least") || text(value) != "0")
+        })
+}
+
+/// Whether a message alerts to two servers that accept writes.
+pub fn names_two_writers(message: &str) -> bool {
+    static ALERT: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new("(?i)two (servers|writers)|more than one writer|split.brain").unwrap());
+    ALERT.is_match(message)
+}
+
+/// The sum of the counted losses in some texts. A count that is repeated is added once.
+pub fn counted(texts: &[String]) -> usize {
+    static COUNT: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(\d+) transactions? that (\S+) had committed (?:is|are) missing in (\w+)").unwrap()
+    });
+    let found = texts.iter().flat_map(|text| COUNT.captures_iter(text)).map(|found| found.extract::<3>().1);
+    found.collect::<BTreeSet<_>>().iter().map(|[count, ..]| count.parse::<usize>().unwrap()).sum()
+}

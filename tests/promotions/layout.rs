@@ -1,0 +1,181 @@
+//! The layout that a seed chooses, and the configuration files for it.
+
+use std::fmt;
+
+pub const REGIONS: [&str; 3] = ["east", "west", "north"];
+/// The name that clients ask for.
+pub const SERVICE_NAME: &str = "shop.gtm.example.com";
+/// `maximum_lag_time_on_failover`, in seconds.
+pub const MAXIMUM_LAG_TIME: f64 = 4.0;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Product {
+    Postgres,
+    Mariadb,
+    /// A Patroni cluster in each region.
+    RegionalPatroni,
+    /// One Patroni cluster over all regions.
+    SpanningPatroni,
+}
+
+impl Product {
+    pub fn has_patroni(self) -> bool {
+        matches!(self, Self::RegionalPatroni | Self::SpanningPatroni)
+    }
+}
+
+/// Position of the workflow's stage with `role: reader`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReaderStage {
+    Absent,
+    First,
+    Last,
+}
+
+/// A cluster with one database server in each region.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    pub product: Product,
+    pub regions: usize,
+    pub sites: usize,
+    pub guards: bool,
+    /// `unreachable_writer: promote` instead of `ask`.
+    pub unattended: bool,
+    pub reader: ReaderStage,
+}
+
+impl Layout {
+    pub fn of(seed: u64) -> Self {
+        let mut random = fastrand::Rng::with_seed(seed);
+        // Twelve consecutive seeds have every product. Patroni is rarer, because it needs several times the CPU.
+        let product = match seed % 12 {
+            3 => Product::RegionalPatroni,
+            8 => Product::SpanningPatroni,
+            2 | 5 | 7 | 10 => Product::Mariadb,
+            _ => Product::Postgres,
+        };
+        let reader = match (product, random.u8(..5)) {
+            (Product::SpanningPatroni, _) | (_, 0 | 1) => ReaderStage::Last,
+            (_, 2) => ReaderStage::First,
+            _ => ReaderStage::Absent,
+        };
+        Self {
+            product,
+            regions: random.usize(2..=3),
+            sites: if random.u8(..4) == 0 { 3 } else { 1 },
+            guards: random.u8(..4) == 0 && !product.has_patroni(),
+            unattended: random.bool() && product != Product::SpanningPatroni,
+            reader,
+        }
+    }
+
+    /// Whether the sites keep their state in etcd.
+    pub fn shares_store(self) -> bool {
+        self.sites > 1 || self.guards
+    }
+
+    // The hosts of the network are, in this order: the regions, the sites, etcd, and the test itself.
+
+    pub fn site_host(self, site: usize) -> usize {
+        self.regions + site
+    }
+
+    pub fn store_host(self) -> usize {
+        self.regions + self.sites
+    }
+
+    pub fn test_host(self) -> usize {
+        self.store_host() + 1
+    }
+
+    /// The properties by which rounds are counted.
+    pub fn properties(self) -> Vec<String> {
+        vec![
+            format!("product: {:?}", self.product),
+            format!("regions: {}", self.regions),
+            format!("sites: {}", self.sites),
+            format!("guards: {}", self.guards),
+            format!("unattended: {}", self.unattended),
+            format!("reader: {:?}", self.reader),
+        ]
+    }
+
+    /// The text of `pointsman.yaml`. `address` gives a host's address, `store` is the URL of the sites' etcd.
+    pub fn configuration(self, address: impl Fn(usize) -> String, store: Option<&str>) -> String {
+        let each = |entry: &dyn Fn(&str, String) -> String| {
+            let entries = (0..self.regions).map(|region| entry(REGIONS[region], address(region)));
+            entries.collect::<Vec<_>>().join(", ")
+        };
+        let policy = if self.unattended { "promote" } else { "ask" };
+        let bounds =
+            format!("unreachable_writer: {policy}, maximum_lag_time_on_failover: {MAXIMUM_LAG_TIME}s");
+        let (kind, options) = match self.product {
+            Product::Postgres => ("postgres", bounds),
+            Product::RegionalPatroni => ("postgres", format!("{bounds}, patroni: {{}}")),
+            Product::SpanningPatroni => ("postgres", "patroni: {spans_regions: true}".to_owned()),
+            Product::Mariadb => (
+                "mysql",
+                format!("{bounds}, user: pointsman, proof: {{user: app}}, replication: {{user: repl}}"),
+            ),
+        };
+        let members = each(&|region, host| match self.product {
+            Product::Mariadb => format!("{region}: ['{host}:3306']"),
+            _ => format!("{region}: ['host={host} user=pointsman']"),
+        });
+        let regions = each(&|region, host| {
+            format!("{region}: {{layers: {{reach: [{{tcp: {{address: '{host}:80'}}}}], quorum: [db]}}}}")
+        });
+        let order = each(&|region, _| region.to_owned());
+        let answers = each(&|region, host| format!("{region}: {host}"));
+        let triggers = each(&|region, _| {
+            format!("{{region: {region}, turns: [no_quorum, unreachable], for: 1s, cooldown: 0s}}")
+        });
+        let sites = (0..self.sites).map(|site| format!("site{site}")).collect::<Vec<_>>().join(", ");
+        let sites =
+            if self.sites == 1 { "site: {name: site0}".to_owned() } else { format!("sites: [{sites}]") };
+        let etcd =
+            store.map_or_else(String::new, |url| format!(", etcd: {{endpoints: ['{url}'], lease: 3s}}"));
+        let channel = address(self.test_host());
+        format!(
+            "version: 1
+mode: act
+{sites}
+listen: {{dns: ['0.0.0.0:53'], control: control.sock}}
+dns: {{open_after: 2s}}
+zones: [{{name: gtm.example.com, file: gtm.example.com.zone}}]
+store: {{embedded: {{path: state}}{etcd}}}
+defaults: {{check: {{interval: 1s, timeout: 1s, fall: 2, rise: 1}}}}
+clusters: {{db: {{{kind}: {{across: {{{members}}}, time_to_truth: 2s, {options}}}}}}}
+regions: {{{regions}}}
+services:
+  shop: {{names: [{SERVICE_NAME}], policy: {{failover: [{order}]}}, switched_by: workflow, answers: {{{answers}}}}}
+workflows: [{{file: failover.yaml, when: [{triggers}]}}]
+channels: {{on-call: {{webhook: {{url: 'http://{channel}:80/'}}}}}}
+"
+        )
+    }
+
+    /// The text of `failover.yaml`.
+    pub fn workflow(self) -> String {
+        let reader = |position| match self.reader == position {
+            true => "  demote: {agent: database, spec: {cluster: db, role: reader}}\n",
+            false => "",
+        };
+        format!(
+            "version: 1
+defaults: {{timeout: 3m, attempt_timeout: 25s, retry: {{max_attempts: 3}}}}
+stages:
+{}  promote: {{agent: database, spec: {{cluster: db, role: writer}}}}
+  dial: {{agent: dial, spec: {{service: shop}}}}
+{}",
+            reader(ReaderStage::First),
+            reader(ReaderStage::Last)
+        )
+    }
+}
+
+impl fmt::Display for Layout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.properties().join(", "))
+    }
+}

@@ -1,0 +1,135 @@
+//! Random faults against real PostgreSQL, Patroni and MariaDB, with applications that record every acknowledged commit.
+//! The test drives the shipped binary only from outside. docs/testing.md describes the method.
+//!
+//! | variable | meaning |
+//! |---|---|
+//! | `SEED` | seed of the first cluster; the next cluster gets the next number |
+//! | `ROUNDS` | number of rounds, over all clusters |
+//! | `PARALLEL` | number of clusters that run at the same time |
+//!
+//! A seed fixes the layout and the faults, but not the timing.
+#![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod applications;
+mod cluster;
+mod faults;
+mod guard;
+mod judge;
+mod layout;
+mod mariadb;
+mod mocks;
+mod operator;
+mod patroni;
+mod plan;
+mod postgres;
+mod round;
+mod server;
+mod sites;
+mod sql;
+mod story;
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cluster::{Cluster, Models};
+use layout::Layout;
+use story::{Story, now};
+
+/// Most rounds that one cluster is used for.
+const ROUNDS_PER_CLUSTER: u64 = 6;
+
+/// State that the parallel clusters share.
+struct Run {
+    models: Models,
+    next_seed: AtomicU64,
+    rounds_left: AtomicU64,
+    rounds_per_cluster: u64,
+    /// Number of rounds with each property of a layout and each result.
+    totals: Mutex<BTreeMap<String, usize>>,
+    /// One line for each flagged round.
+    flagged: Mutex<Vec<String>>,
+}
+
+#[test]
+fn no_commit_is_lost_unannounced() {
+    let setting = |name: &str, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
+    let (rounds, parallel) = (setting("ROUNDS", 3), setting("PARALLEL", 3));
+    let Some(models) = Models::create() else { return };
+    let run = Run {
+        models,
+        next_seed: setting("SEED", 1).into(),
+        rounds_left: rounds.into(),
+        rounds_per_cluster: rounds.div_ceil(parallel).min(ROUNDS_PER_CLUSTER),
+        totals: Mutex::default(),
+        flagged: Mutex::default(),
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..parallel {
+            scope.spawn(|| {
+                while run.claim_round() {
+                    run.use_cluster(run.next_seed.fetch_add(1, Ordering::Relaxed));
+                }
+            });
+        }
+    });
+    for (property, rounds) in run.totals.lock().unwrap().iter() {
+        eprintln!("{rounds:5} {property}");
+    }
+    let flagged = run.flagged.lock().unwrap();
+    assert!(flagged.is_empty(), "{} of {rounds} rounds were flagged:\n{}", flagged.len(), flagged.join("\n"));
+}
+
+impl Run {
+    fn claim_round(&self) -> bool {
+        let take_one = |left: u64| left.checked_sub(1);
+        self.rounds_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok()
+    }
+
+    /// Builds the cluster of a seed and plays rounds on it, up to the first one that is flagged.
+    fn use_cluster(&self, seed: u64) {
+        let layout = Layout::of(seed);
+        let story = Story::new(seed);
+        story.note(format!("seed {seed}: {layout}"));
+        // The thread enters the cluster's network, so each cluster needs a new thread.
+        let play = || {
+            let attempt = catch_unwind(AssertUnwindSafe(|| self.play_rounds(seed, layout, &story)));
+            attempt.unwrap_or_else(|_| Some("the test itself failed; its message is above".to_owned()))
+        };
+        if let Some(flag) = std::thread::scope(|scope| scope.spawn(play).join().unwrap()) {
+            let line = format!("seed {seed} ({layout}): {flag}; see {}", story.keep().display());
+            eprintln!("FLAGGED {line}");
+            self.flagged.lock().unwrap().push(line);
+        }
+    }
+
+    fn play_rounds(&self, seed: u64, layout: Layout, story: &Story) -> Option<String> {
+        let mut cluster = Cluster::start(layout, &self.models, story);
+        for number in 1..=self.rounds_per_cluster {
+            if number > 1 && !self.claim_round() {
+                break;
+            }
+            let (began, plan) = (now(), plan::Plan::of(seed, number, layout));
+            story.note(format!("==== round {number}: {plan}"));
+            let result = round::play(&mut cluster, &plan);
+            let events = result.as_ref().map_or_else(|_| vec!["flagged"], Clone::clone);
+            eprintln!("seed {seed} round {number} ({layout}), {:.0} s: {plan} => {events:?}", now() - began);
+            let mut totals = self.totals.lock().unwrap();
+            let results = events.iter().map(|event| format!("result: {event}"));
+            for property in layout.properties().into_iter().chain(results) {
+                *totals.entry(property).or_default() += 1;
+            }
+            drop(totals);
+            if let Err(flag) = result {
+                story.note(format!("FLAGGED {flag}"));
+                cluster.sites.record_state();
+                return Some(format!("round {number}: {flag}"));
+            }
+        }
+        None
+    }
+}

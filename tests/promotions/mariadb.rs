@@ -1,0 +1,95 @@
+//! Creates, starts and copies MariaDB servers.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::server::Server;
+use crate::story::within;
+
+/// Settings that keep the files small.
+const STORAGE: [&str; 6] = [
+    "--innodb-buffer-pool-size=8M",
+    "--innodb-log-file-size=4M",
+    "--innodb-data-file-path=ibdata1:4M:autoextend",
+    "--innodb-temp-data-file-path=ibtmp1:4M:autoextend",
+    "--innodb-use-native-aio=0",
+    "--innodb-flush-log-at-trx-commit=2",
+];
+
+/// The settings that docs/databases.md asks for, and a short timeout for a silent writer.
+const REPLICATION: [&str; 6] = [
+    "--read-only=ON",
+    "--log-bin=binlog",
+    "--relay-log=relay",
+    "--log-slave-updates=ON",
+    "--gtid-strict-mode=ON",
+    "--slave-net-timeout=4",
+];
+
+/// The application's table, and the privileges that docs/databases.md asks for.
+const SCHEMA: &str = "FLUSH PRIVILEGES;
+CREATE USER root@'%', repl@'%', pointsman@'%', app@'%';
+GRANT ALL ON *.* TO root@'%';
+GRANT REPLICATION SLAVE ON *.* TO repl@'%';
+GRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO pointsman@'%';
+GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, REPLICA MONITOR, RELOAD, PROCESS ON *.* TO pointsman@'%';
+CREATE DATABASE shop;
+CREATE TABLE shop.orders (id BIGINT PRIMARY KEY);
+GRANT ALL ON shop.* TO app@'%';
+";
+
+pub fn command_line(server: &Server) -> Vec<String> {
+    let common = ["/usr/sbin/mariadbd", "--no-defaults", "--user=root", "--skip-name-resolve"];
+    let mut words: Vec<String> =
+        common.into_iter().chain(STORAGE).chain(REPLICATION).map(str::to_owned).collect();
+    let directory = server.directory().display();
+    words.extend([
+        format!("--server-id={}", server.region + 1),
+        format!("--bind-address={}", server.host.address),
+        format!("--datadir={}", server.data().display()),
+        format!("--socket={directory}/socket"),
+        format!("--pid-file={directory}/pid"),
+        format!("--tmpdir={directory}"),
+    ]);
+    words
+}
+
+/// Creates the data directory that every server starts from. Its binary log is empty.
+pub fn create_model(server: &Server) {
+    let schema = server.directory().join("schema.sql");
+    std::fs::write(&schema, SCHEMA).unwrap();
+    let mut install = Command::new("mariadb-install-db");
+    install.args([
+        "--no-defaults",
+        "--user=root",
+        "--auth-root-authentication-method=normal",
+        "--skip-test-db",
+    ]);
+    install.arg(format!("--datadir={}", server.data().display()));
+    install.arg(format!("--extra-file={}", schema.display()));
+    let output = install.args(STORAGE).env("TMPDIR", server.directory()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Makes the server a replica that starts from the model and applies the writer's whole binary log.
+pub fn rebuild(server: &Server, writer: &Server, model: &Path) -> Result<(), String> {
+    server.load(model);
+    server.start();
+    within(60.0, || server.answers());
+    let source = format!(
+        "CHANGE MASTER TO MASTER_HOST='{}', MASTER_USER='repl', MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1",
+        writer.host.address
+    );
+    server.sql(&[&source, "START SLAVE"]).map(drop)
+}
+
+pub fn promote(server: &Server) -> Result<(), String> {
+    server.sql(&["STOP SLAVE", "RESET SLAVE ALL", "SET GLOBAL read_only = OFF"]).map(drop)
+}
+
+/// Address of the server that this one replicates from.
+pub fn source(server: &Server) -> Option<String> {
+    // Columns: Master_Host, Slave_IO_Running and Slave_SQL_Running.
+    let row = server.sql(&["SHOW SLAVE STATUS"]).ok()?.pop()?;
+    (row[10] == "Yes" && row[11] == "Yes").then(|| row[1].clone())
+}

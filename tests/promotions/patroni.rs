@@ -1,0 +1,59 @@
+//! Configures Patroni for a server, and gives it the orders that an operator could give.
+
+use serde_json::{Map, Value, json};
+
+use crate::common::http;
+use crate::layout::{Product, REGIONS};
+use crate::postgres::{BINARIES, SETTINGS, as_postgres};
+use crate::server::Server;
+
+pub fn command_line(server: &Server) -> Vec<String> {
+    let mut words = as_postgres("patroni");
+    words.push(server.directory().join("patroni.yml").display().to_string());
+    words
+}
+
+/// Writes the server's `patroni.yml`. `store` is the URL of etcd and `scope` the name of the Patroni cluster, which is a
+/// standby cluster if it `follows` a server.
+pub fn configure(server: &Server, store: &str, scope: &str, follows: Option<&Server>) {
+    let address = &server.host.address;
+    let parameters: Map<String, Value> =
+        SETTINGS.iter().map(|(name, value)| ((*name).to_owned(), json!(value))).collect();
+    let mut shared = json!({
+        "ttl": 10, "loop_wait": 2, "retry_timeout": 4,
+        "postgresql": {"use_pg_rewind": true, "use_slots": false, "parameters": parameters},
+    });
+    if let Some(writer) = follows {
+        shared["standby_cluster"] =
+            json!({"host": writer.host.address, "port": 5432, "create_replica_methods": ["basebackup"]});
+    }
+    let configuration = json!({
+        "scope": scope,
+        "name": REGIONS[server.region],
+        "restapi": {"listen": format!("{address}:8008"), "connect_address": format!("{address}:8008")},
+        "etcd3": {"hosts": [store.trim_start_matches("http://")]},
+        "bootstrap": {"dcs": shared},
+        "postgresql": {
+            "listen": format!("{address}:5432"),
+            "connect_address": format!("{address}:5432"),
+            "data_dir": server.data(),
+            "pgpass": server.directory().join("pgpass"),
+            "bin_dir": BINARIES,
+            "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "repl"}},
+            "basebackup": ["no-sync", {"checkpoint": "fast"}],
+        },
+    });
+    std::fs::write(server.directory().join("patroni.yml"), configuration.to_string()).unwrap();
+}
+
+/// Has Patroni promote the server, as `patronictl edit-config` or `patronictl failover` would.
+pub fn promote(server: &Server) -> Result<(), String> {
+    let (method, path, body) = match server.product {
+        Product::SpanningPatroni => ("POST", "/failover", json!({"candidate": REGIONS[server.region]})),
+        _ => ("PATCH", "/config", json!({"standby_cluster": null})),
+    };
+    match http::request(&format!("{}:8008", server.host.address), method, path, "", &body.to_string()) {
+        Some((200, _)) => Ok(()),
+        answer => Err(format!("{answer:?}")),
+    }
+}

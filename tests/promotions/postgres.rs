@@ -1,0 +1,99 @@
+//! Creates, starts and copies PostgreSQL servers.
+
+use std::process::Command;
+
+use crate::server::Server;
+use crate::story::within;
+
+pub const BINARIES: &str = "/usr/lib/postgresql/15/bin";
+
+/// Small, idle when nobody writes, and quick to notice a lost connection.
+pub const SETTINGS: [(&str, &str); 12] = [
+    ("fsync", "off"),
+    ("autovacuum", "off"),
+    ("max_connections", "40"),
+    ("shared_buffers", "8MB"),
+    ("dynamic_shared_memory_type", "mmap"),
+    ("unix_socket_directories", ""),
+    ("wal_log_hints", "on"),
+    ("wal_keep_size", "64MB"),
+    ("wal_receiver_timeout", "4s"),
+    ("wal_sender_timeout", "4s"),
+    ("wal_retrieve_retry_interval", "500ms"),
+    ("log_min_error_statement", "panic"),
+];
+
+/// The application's table, and the privileges that docs/databases.md asks for.
+const SCHEMA: [&str; 10] = [
+    "CREATE ROLE repl LOGIN REPLICATION",
+    "CREATE ROLE app LOGIN",
+    "CREATE SCHEMA shop AUTHORIZATION app CREATE TABLE orders (id bigint PRIMARY KEY)",
+    "CREATE ROLE pointsman LOGIN CREATEROLE",
+    "GRANT pg_monitor, pg_signal_backend TO pointsman",
+    "GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO pointsman",
+    "GRANT CREATE ON DATABASE postgres TO pointsman",
+    // Every standby is a copy of all files.
+    "ALTER DATABASE template0 IS_TEMPLATE false",
+    "DROP DATABASE template0",
+    "CHECKPOINT",
+];
+
+/// The start of a command line that runs a program as the user `postgres`.
+pub fn as_postgres(program: &str) -> Vec<String> {
+    let words =
+        ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--pdeathsig=KILL", program];
+    words.map(str::to_owned).into()
+}
+
+pub fn command_line(server: &Server) -> Vec<String> {
+    let mut words = as_postgres(&format!("{BINARIES}/postgres"));
+    words.extend([format!("-D{}", server.data().display()), format!("-h{}", server.host.address)]);
+    words.extend(SETTINGS.map(|(name, value)| format!("--{name}={value}")));
+    words
+}
+
+/// Runs one of PostgreSQL's tools on the server's data directory.
+fn run_tool(server: &Server, tool: &str, arguments: &[&str]) -> Result<(), String> {
+    let words = as_postgres(&format!("{BINARIES}/{tool}"));
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]).arg("-D").arg(server.data()).arg("--no-sync").args(arguments);
+    let output = command.env("LC_ALL", "C").current_dir("/").output().unwrap();
+    output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+/// Creates the data directory that every cluster starts from.
+pub fn create_model(server: &Server) {
+    run_tool(server, "initdb", &["--username=postgres", "--auth=trust", "--wal-segsize=1"]).unwrap();
+    let access = "host all all samenet trust\nhost replication all samenet trust\n";
+    std::fs::write(server.data().join("pg_hba.conf"), access).unwrap();
+    server.start();
+    assert!(within(60.0, || server.answers()), "PostgreSQL does not start");
+    server.sql(&SCHEMA).unwrap();
+    server.stop();
+}
+
+/// Makes the server a standby, with a new copy of the writer's data.
+pub fn rebuild(server: &Server, writer: &Server) -> Result<(), String> {
+    server.erase();
+    let source = format!("--dbname=host={} user=repl connect_timeout=2", writer.host.address);
+    run_tool(
+        server,
+        "pg_basebackup",
+        &["--checkpoint=fast", "--write-recovery-conf", "--no-manifest", &source],
+    )?;
+    server.start();
+    Ok(())
+}
+
+pub fn promote(server: &Server) -> Result<(), String> {
+    server.sql(&["SELECT pg_promote(false)"]).map(drop)
+}
+
+/// Address of the server that this one streams from.
+pub fn source(server: &Server) -> Option<String> {
+    server
+        .sql(&["SELECT sender_host FROM pg_stat_wal_receiver WHERE status = 'streaming'"])
+        .ok()?
+        .pop()?
+        .pop()
+}

@@ -1,0 +1,194 @@
+//! One round: faults, the operator's work, the verdict, and the repair.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::applications::Commit;
+use crate::cluster::{Cluster, PATIENCE};
+use crate::faults::Injector;
+use crate::guard::Guard;
+use crate::judge::{self, Breach, Flag, History};
+use crate::layout::{Product, REGIONS};
+use crate::operator::{repair_standbys, restore_service, sole_writer};
+use crate::plan::{Fault, Plan};
+use crate::sites::{list, seconds, text};
+use crate::story::{now, sleep, within};
+
+/// How often the operator starts over because the writer failed or moved during the repair, as it may on a busy machine.
+const PASSES: usize = 4;
+
+/// Plays a round. Returns what has happened in it, for the totals.
+pub fn play(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<&'static str>, Flag> {
+    let mut round = Round::new(cluster);
+    let old = match sole_writer(cluster).filter(|_| leftover(cluster).is_none()) {
+        Some(writer) => writer,
+        None => round.recover(cluster, true)?,
+    };
+    if plan.has(Fault::Restore) {
+        cluster.servers.iter().for_each(|server| server.take_snapshot());
+        sleep(1.5);
+    }
+    Injector { cluster, history: &mut round.history, plan, old }.run();
+    let new = round.recover(cluster, plan.approves)?;
+    round.events.insert(if new == old { "writer stayed" } else { "writer moved" });
+    if !round.history.approvals.is_empty() {
+        round.events.insert("approved");
+    }
+    Ok(round.events.into_iter().collect())
+}
+
+struct Round {
+    history: History,
+    /// How often guards had stopped their servers before the round.
+    guard_stops: usize,
+    events: BTreeSet<&'static str>,
+}
+
+impl Round {
+    fn new(cluster: &Cluster) -> Self {
+        let history =
+            History { began: now(), earlier_messages: cluster.mocks.messages().len(), ..History::default() };
+        let guard_stops = cluster.guards.iter().map(Guard::stops).sum();
+        Self { history, guard_stops, events: BTreeSet::new() }
+    }
+
+    /// Gets the cluster back to one writer with standbys, and judges it on the way. Returns the writer's region.
+    fn recover(&mut self, cluster: &Cluster, approves: bool) -> Result<usize, Flag> {
+        let mut problem = String::new();
+        for _ in 0..PASSES {
+            let writer = restore_service(cluster, &mut self.history, approves)?;
+            let has_moved = || sole_writer(cluster) != Some(writer);
+            // The daemon has to fence and count an old writer before its data is discarded.
+            if !within(PATIENCE, || has_moved() || owed_to_running_server(cluster).is_none()) {
+                return Err(Flag(Breach::Leftover, owed_to_running_server(cluster).unwrap_or_default()));
+            }
+            problem = "the writer does not stay in one region".to_owned();
+            if has_moved() || !self.judge(cluster, writer)? {
+                continue;
+            }
+            if !repair_standbys(cluster, &mut self.history, writer) {
+                problem = "a rebuilt standby does not follow the writer".to_owned();
+                continue;
+            }
+            if !within(PATIENCE, || has_moved() || leftover(cluster).is_none()) {
+                return Err(Flag(Breach::Leftover, leftover(cluster).unwrap_or_default()));
+            }
+            if !has_moved() && self.judge(cluster, writer)? {
+                return Ok(writer);
+            }
+        }
+        Err(Flag(Breach::Leftover, problem))
+    }
+
+    /// Compares the acknowledged commits with the writer's rows. Returns false if the writer could not be read.
+    fn judge(&mut self, cluster: &Cluster, writer: usize) -> Result<bool, Flag> {
+        let layout = cluster.layout;
+        let mut commits = cluster.applications.commits();
+        let Ok(rows) = cluster.servers[writer].rows() else { return Ok(false) };
+        self.history.damaged |= cluster.guards.iter().map(Guard::stops).sum::<usize>() > self.guard_stops;
+        let is_lost = |commit: &&Commit| !rows.contains(&commit.row);
+        let missing: Vec<Commit> = commits.iter().filter(is_lost).copied().collect();
+        commits.retain(|commit| commit.sent > self.history.began);
+        if judge::check_overlap(layout, &self.history, &commits)? {
+            self.events.insert("two writers, accepted");
+        }
+        let lost: Vec<Commit> =
+            missing.iter().filter(|commit| !self.history.has_destroyed(commit)).copied().collect();
+        cluster.story.note(format!("{} is the writer, and lacks {} commits", REGIONS[writer], lost.len()));
+        if !lost.is_empty() {
+            let verdict = || {
+                judge::check_loss(
+                    layout,
+                    &self.history,
+                    &lost,
+                    &self.executions(cluster),
+                    &self.messages(cluster),
+                )
+            };
+            // The channel may get its message a moment later.
+            within(10.0, || verdict().is_ok());
+            verdict()?;
+            self.events.insert("loss, announced");
+            self.check_count(cluster, &lost)?;
+        }
+        cluster.applications.forget(&missing.iter().map(|commit| commit.row).collect());
+        Ok(true)
+    }
+
+    /// Checks that the report and the channel count the lost commits whose server is back.
+    fn check_count(&mut self, cluster: &Cluster, lost: &[Commit]) -> Result<(), Flag> {
+        let mut countable = 0;
+        for server in cluster.servers.iter().filter(|server| !self.history.was_tampered_with(server.region)) {
+            let rows = server.rows().unwrap_or_default();
+            countable +=
+                lost.iter().filter(|lost| lost.region == server.region && rows.contains(&lost.row)).count();
+        }
+        if countable == 0 || cluster.layout.product == Product::SpanningPatroni {
+            return Ok(());
+        }
+        let counts = || {
+            let report = |execution: &Value| {
+                cluster.sites.get(&format!("/v1/executions/{}/report", text(&execution["id"])))
+            };
+            let reports: Vec<String> =
+                self.executions(cluster).iter().map(|one| report(one).to_string()).collect();
+            [judge::counted(&reports), judge::counted(&self.messages(cluster))]
+        };
+        if !within(PATIENCE / 3.0, || counts().iter().all(|count| *count >= countable)) {
+            let [report, channel] = counts();
+            let details =
+                format!("{countable} commits are lost; the reports count {report}, the channel {channel}");
+            return Err(Flag(Breach::UncountedLoss, details));
+        }
+        self.events.insert("loss, counted");
+        Ok(())
+    }
+
+    fn executions(&self, cluster: &Cluster) -> Vec<Value> {
+        let mut executions = cluster.sites.executions();
+        executions.retain(|execution| seconds(&execution["ended"]) > self.history.began);
+        executions
+    }
+
+    fn messages(&self, cluster: &Cluster) -> Vec<String> {
+        cluster.mocks.messages().split_off(self.history.earlier_messages)
+    }
+}
+
+/// An open obligation whose server runs, so that the daemon could meet it.
+fn owed_to_running_server(cluster: &Cluster) -> Option<String> {
+    let runs = |obligation: &&Value| {
+        cluster.servers.iter().any(|server| obligation["region"] == REGIONS[server.region] && server.runs())
+    };
+    list(&cluster.sites.get("/v1/obligations")).iter().find(runs).map(|open| format!("obligation {open}"))
+}
+
+/// The first thing that still stands in the way of the next failover.
+fn leftover(cluster: &Cluster) -> Option<String> {
+    let status = cluster.sites.get("/v1/status");
+    let is_unfit =
+        |region: &&Value| region["health"] != "healthy" || !list(&region["obligations"]).is_empty();
+    if let Some(region) = list(&status["regions"]).iter().find(is_unfit) {
+        return Some(format!(
+            "region {}: {} {} {}",
+            region["name"], region["health"], region["why"], region["obligations"]
+        ));
+    }
+    if let Some(open) =
+        list(&cluster.sites.get("/v1/obligations")).first().or(list(&status["alerts"]).first())
+    {
+        return Some(open.to_string());
+    }
+    if status["automation"]["enabled"] != true || !status["disarmed"].is_null() {
+        return Some(format!("automation {}, disarmed {}", status["automation"], status["disarmed"]));
+    }
+    if list(&status["sites"]).iter().any(|site| site["connected"] != true) {
+        return Some(format!("sites {}", status["sites"]));
+    }
+    let ready = cluster.sites.run("workflow ready");
+    (!ready.succeeded()).then(|| {
+        sleep(1.0);
+        format!("workflow ready: {ready}")
+    })
+}
