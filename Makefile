@@ -1,6 +1,6 @@
 # Everything a developer needs has a short name here; each is one command that also runs alone.
 
-.PHONY: demo fuzz simulate test test-long lint doc deny bench bench-peers dist install package clean
+.PHONY: demo fuzz simulate failovers test test-long lint doc deny bench bench-peers dist install package clean
 
 # The main job, in under a minute, with nothing else installed.
 demo:
@@ -42,6 +42,12 @@ SEED ?= 1
 SEEDS ?= 1000
 simulate:
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- simulate::whatever --nocapture
+
+# Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays three.
+ROUNDS ?= 500
+PARALLEL ?= 10
+failovers:
+	SEED=$(SEED) ROUNDS=$(ROUNDS) PARALLEL=$(PARALLEL) cargo test --locked --test promotions -- no_commit --nocapture
 
 lint:
 	cargo fmt --all -- --check

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs all tests, or those of the areas that are named: a module of tests/clusters, tests/system or
-# tests/integration, a folder of src, or `cases`.
+# tests/integration, a folder of src, `cases` or `promotions`.
 #
 #   tests/run.sh                     everything
 #   tests/run.sh patroni cluster     two areas, and nothing else is built
@@ -29,15 +29,15 @@ if [ $# -gt 0 ]; then
             selection="$selection --lib"
         fi
         # shellcheck disable=SC2086 # a list of words
-        if [ "$area" = cases ]; then
-            tests/build.sh --test cases
-            cargo test --locked --test cases
+        if [ "$area" = cases ] || [ "$area" = promotions ]; then
+            tests/build.sh --test "$area"
+            cargo test --locked --test "$area"
         elif [ -n "$selection" ]; then
             tests/build.sh $selection
             RUST_TEST_THREADS=$waiting cargo test --locked $selection -- "$area::"
         else
             echo "tests: there is no area \`$area\`. There are:" \
-                $(ls tests/clusters tests/system tests/integration src | sed 's/\.rs$//' | grep -v ':$' | grep -vx 'main\|lib' | sort -u) cases >&2
+                $(ls tests/clusters tests/system tests/integration src | sed 's/\.rs$//' | grep -v ':$' | grep -vx 'main\|lib' | sort -u) cases promotions >&2
             exit 2
         fi
     done
@@ -70,6 +70,7 @@ export RUST_TEST_THREADS=$waiting
 (
     export RUST_TEST_THREADS=4
     run clusters "$(build --test clusters)"
+    run promotions "$(build --test promotions)"
 ) &
 clusters=$!
 # What only computes fills the time in which all others wait.
@@ -84,13 +85,13 @@ rest=$!
 { CARGO_MANIFEST_DIR=$PWD "$(build --test system)" 2>&1 || touch "$log/system.failed"; } | tee "$log/system"
 wait $clusters
 clusters=''
-cat "$log/clusters"
+cat "$log/clusters" "$log/promotions"
 wait $rest
 rest=''
 cat "$log/integration" "$log/cases" "$log/lib"
 
 # A real server that did not get its share of a busy machine looks like one that is broken: what failed beside all
-# others counts if it fails alone, too. Unit, integration and scenario tests get no second try.
+# others counts if it fails alone, too. All other tests get no second try.
 code=0
 for failed in "$log"/*.failed; do
     [ -e "$failed" ] || continue

@@ -10,8 +10,8 @@ use crate::sql::Session;
 use crate::story::{now, sleep};
 
 /// Seconds between two attempts: after a commit, after a failure, and during a burst.
-const PAUSE: f64 = 0.1;
-const PAUSE_AFTER_FAILURE: f64 = 0.3;
+const PAUSE: f64 = 0.15;
+const PAUSE_AFTER_FAILURE: f64 = 0.4;
 const PAUSE_IN_BURST: f64 = 0.005;
 
 /// An acknowledged commit of one row.
@@ -95,6 +95,8 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
         (true, true) => PAUSE_IN_BURST,
         (true, false) if session.is_some() => 4.0 * PAUSE_IN_BURST,
         (_, true) => PAUSE,
-        (_, false) => PAUSE_AFTER_FAILURE,
+        (_, false) if session.is_some() => PAUSE_AFTER_FAILURE,
+        // A login costs the server many times as much as a statement.
+        (_, false) => 2.0 * PAUSE_AFTER_FAILURE,
     }
 }

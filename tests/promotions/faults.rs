@@ -11,9 +11,9 @@ use crate::story::{now, sleep, within};
 use crate::{mariadb, operator, patroni, postgres};
 
 /// Seconds from an outage until a workflow must have started, if it starts at all.
-const REACTION: f64 = 7.0;
-/// Longest wait for an execution while faults are in place, in seconds. It covers a guard's lease and Patroni's `ttl`.
-const EXECUTION: f64 = 18.0;
+const REACTION: f64 = 8.0;
+/// Seconds from an outage until the test stops waiting for the execution. They cover a guard's lease and Patroni's `ttl`.
+const EXECUTION: f64 = 20.0;
 
 pub struct Injector<'r, 'a> {
     pub cluster: &'r mut Cluster<'a>,
@@ -40,7 +40,7 @@ impl Injector<'_, '_> {
         }
         self.wait_for(Moment::Idle, cause);
         if self.plan.approves && operator::approve(self.cluster, self.history) {
-            self.wait_for(Moment::Idle, self.history.began);
+            within(EXECUTION / 2.0, || !self.cluster.sites.executions().iter().any(is_busy));
             sleep(1.0);
         }
         self.cluster.story.note("** all faults are undone");
@@ -66,7 +66,7 @@ impl Injector<'_, '_> {
                 poll(&mut || cluster.applications.writers().iter().any(|writer| *writer != old))
             }
             Moment::Idle => {
-                within(EXECUTION, || {
+                within((cause + EXECUTION - now()).max(3.0), || {
                     let executions = cluster.sites.executions();
                     let reacted =
                         executions.iter().any(|one| is_open(one) || seconds(&one["started"]) > cause);

@@ -11,8 +11,8 @@ use crate::applications::Commit;
 use crate::layout::{Layout, MAXIMUM_LAG_TIME, Product, REGIONS};
 use crate::sites::{list, seconds, text};
 
-/// Seconds by which a loss may exceed `maximum_lag_time_on_failover`: the daemon probes only once a second.
-const LAG_TOLERANCE: f64 = 3.0;
+/// Seconds by which a loss may exceed `maximum_lag_time_on_failover`: the daemon probes only every 2 s.
+const LAG_TOLERANCE: f64 = 4.0;
 /// Seconds in which the writer cannot move there, back and there again.
 const OVERLAP_WINDOW: f64 = 2.0;
 
@@ -176,7 +176,7 @@ fn reports_loss(execution: &Value, first_lost: &Commit) -> bool {
 /// Whether a message alerts to two servers that accept writes.
 pub fn names_two_writers(message: &str) -> bool {
     static ALERT: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new("(?i)two (servers|writers)|more than one writer|split.brain").unwrap());
+        LazyLock::new(|| Regex::new("more than one writer|the last promotion replaced it").unwrap());
     ALERT.is_match(message)
 }
 
@@ -187,4 +187,59 @@ pub fn counted(texts: &[String]) -> usize {
     });
     let found = texts.iter().flat_map(|text| COUNT.captures_iter(text)).map(|found| found.extract::<3>().1);
     found.collect::<BTreeSet<_>>().iter().map(|[count, ..]| count.parse::<usize>().unwrap()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::layout::ReaderStage;
+
+    const LAYOUT: Layout = Layout {
+        product: Product::Postgres,
+        regions: 2,
+        sites: 1,
+        guards: false,
+        unattended: false,
+        reader: ReaderStage::Absent,
+    };
+
+    fn commit(region: usize, sent: f64) -> Commit {
+        Commit { row: 1, region, sent, acknowledged: sent + 0.01 }
+    }
+
+    #[test]
+    fn a_loss_needs_an_approval_or_a_report() {
+        // East fails at second 20, and has lost a commit that was sent at `sent`.
+        let verdict = |damaged, question: Option<&str>, outputs: Value, sent| {
+            let approval =
+                |question: &str| Approval { execution: "one".to_owned(), question: question.to_owned() };
+            let approvals = question.map(approval).into_iter().collect();
+            let history =
+                History { damaged, approvals, failed: [Some(20.0), None, None], ..History::default() };
+            let execution = json!({"id": "one", "activate": "west", "stages": [{"outputs": outputs}]});
+            check_loss(LAYOUT, &history, &[commit(0, sent)], &[execution], &[]).err().map(|flag| flag.0)
+        };
+        let estimate = || json!({"lost_bytes_at_least": "0"});
+        assert_eq!(verdict(true, None, estimate(), 19.0), None);
+        assert_eq!(verdict(true, Some("the loss is unknown"), json!({}), 1.0), None);
+        assert_eq!(verdict(true, None, json!({"lost_transactions": "0"}), 19.0), Some(Breach::SilentLoss));
+        assert_eq!(verdict(true, Some("Nothing is lost."), json!({}), 19.0), Some(Breach::SilentLoss));
+        assert_eq!(verdict(true, None, estimate(), 1.0), Some(Breach::LossBeyondBound));
+        assert_eq!(verdict(false, None, estimate(), 19.0), Some(Breach::PlannedLoss));
+    }
+
+    #[test]
+    fn a_move_there_and_back_is_no_overlap() {
+        let verdict = |layout, regions: &[usize]| {
+            let commits = regions.iter().zip(0..).map(|(region, nth)| commit(*region, f64::from(nth) / 10.0));
+            check_overlap(layout, &History::default(), &commits.collect::<Vec<_>>()).map_err(|flag| flag.0)
+        };
+        let unattended = Layout { unattended: true, ..LAYOUT };
+        assert_eq!(verdict(LAYOUT, &[0, 1, 1, 0]), Ok(false));
+        assert_eq!(verdict(LAYOUT, &[0, 1, 0, 1]), Err(Breach::TwoWriters));
+        assert_eq!(verdict(unattended, &[0, 1, 0, 1]), Ok(true));
+        assert_eq!(verdict(Layout { guards: true, ..unattended }, &[0, 1, 0, 1]), Err(Breach::TwoWriters));
+    }
 }

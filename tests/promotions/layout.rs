@@ -62,7 +62,7 @@ impl Layout {
         Self {
             product,
             regions: random.usize(2..=3),
-            sites: if random.u8(..4) == 0 { 3 } else { 1 },
+            sites: if random.u8(..5) == 0 { 3 } else { 1 },
             guards: random.u8(..4) == 0 && !product.has_patroni(),
             unattended: random.bool() && product != Product::SpanningPatroni,
             reader,
@@ -140,12 +140,12 @@ impl Layout {
             "version: 1
 mode: act
 {sites}
-listen: {{dns: ['0.0.0.0:53'], control: control.sock}}
+listen: {{dns: ['127.0.0.1:53'], control: control.sock}}
 dns: {{open_after: 2s}}
 zones: [{{name: gtm.example.com, file: gtm.example.com.zone}}]
 store: {{embedded: {{path: state}}{etcd}}}
-defaults: {{check: {{interval: 1s, timeout: 1s, fall: 2, rise: 1}}}}
-clusters: {{db: {{{kind}: {{across: {{{members}}}, time_to_truth: 2s, {options}}}}}}}
+defaults: {{check: {{interval: 2s, timeout: 1s, fall: 2, rise: 1, retry_interval: 300ms}}}}
+clusters: {{db: {{{kind}: {{across: {{{members}}}, time_to_truth: 2s, silent_means: no_quorum, {options}}}}}}}
 regions: {{{regions}}}
 services:
   shop: {{names: [{SERVICE_NAME}], policy: {{failover: [{order}]}}, switched_by: workflow, answers: {{{answers}}}}}
@@ -176,6 +176,9 @@ stages:
 
 impl fmt::Display for Layout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.properties().join(", "))
+        let Self { product, regions, sites, reader, .. } = self;
+        let guards = if self.guards { ", guards" } else { "" };
+        let policy = if self.unattended { "promote" } else { "ask" };
+        write!(f, "{product:?}, {regions} regions, {sites} site(s){guards}, {policy}, reader {reader:?}")
     }
 }

@@ -6,6 +6,7 @@
 //! | `SEED` | seed of the first cluster; the next cluster gets the next number |
 //! | `ROUNDS` | number of rounds, over all clusters |
 //! | `PARALLEL` | number of clusters that run at the same time |
+//! | `POINTSMAN_TEST_KEEP` | keeps the stories of all clusters, not only of flagged ones |
 //!
 //! A seed fixes the layout and the faults, but not the timing.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
@@ -100,7 +101,11 @@ impl Run {
             let attempt = catch_unwind(AssertUnwindSafe(|| self.play_rounds(seed, layout, &story)));
             attempt.unwrap_or_else(|_| Some("the test itself failed; its message is above".to_owned()))
         };
-        if let Some(flag) = std::thread::scope(|scope| scope.spawn(play).join().unwrap()) {
+        let flag = std::thread::scope(|scope| scope.spawn(play).join().unwrap());
+        if std::env::var_os("POINTSMAN_TEST_KEEP").is_some() {
+            story.keep();
+        }
+        if let Some(flag) = flag {
             let line = format!("seed {seed} ({layout}): {flag}; see {}", story.keep().display());
             eprintln!("FLAGGED {line}");
             self.flagged.lock().unwrap().push(line);

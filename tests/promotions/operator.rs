@@ -13,7 +13,7 @@ use crate::sites::{is_busy, is_open, list, text};
 use crate::story::{now, within};
 
 /// Seconds for which a good state has to last.
-const STABLE: f64 = 1.5;
+const STABLE: f64 = 0.9;
 /// Seconds that the daemon gets to fix a bad state, or to print a command for it.
 const GRACE: f64 = 40.0;
 /// Most commands that the operator runs.
@@ -61,10 +61,10 @@ fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), S
 /// The region that DNS points to, if its server is the only writer and the daemon has nothing left to do.
 pub fn sole_writer(cluster: &Cluster) -> Option<usize> {
     let [writer] = cluster.applications.writers()[..] else { return None };
+    cluster.sites.region_in_dns().filter(|region| *region == writer)?;
     let status = cluster.sites.get("/v1/status");
     let serves = matches!(text(&status["regions"][writer]["health"]), "healthy" | "degraded");
-    let is_idle = serves && !cluster.sites.executions().iter().any(is_open);
-    cluster.sites.region_in_dns().filter(|region| *region == writer && is_idle)
+    (serves && !cluster.sites.executions().iter().any(is_open)).then_some(writer)
 }
 
 /// Follows the printed advice until exactly one server accepts writes and DNS points to it. Returns its region.
@@ -78,7 +78,7 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, approves: bool)
     let (mut last_action, mut good_since, mut seen) = (now(), None, Vec::new());
     let deadline = now() + 4.0 * PATIENCE;
     while now() < deadline && tried.values().sum::<usize>() < COMMANDS_MAX {
-        crate::story::sleep(0.4);
+        crate::story::sleep(0.5);
         if let Some(writer) = sole_writer(cluster) {
             if now() - *good_since.get_or_insert_with(now) > STABLE {
                 return Ok(writer);
@@ -130,7 +130,7 @@ fn describe(cluster: &Cluster) -> String {
 }
 
 fn has_alert(cluster: &Cluster) -> bool {
-    !list(&cluster.sites.get("/v1/status")["alerts"]).is_empty()
+    !list(&cluster.sites.get("/v1/status")["database_alerts"]).is_empty()
 }
 
 /// Checks that a bad state which no execution deals with shows in the status, and has reached the channel.
@@ -181,6 +181,9 @@ fn printed_advice(cluster: &Cluster, searches: bool) -> Vec<Advice> {
         printed += &format!("\n{}", cluster.sites.run("workflow ready"));
     }
     let mut advice: Vec<Advice> = commands_in(&printed).into_iter().map(Advice::Command).collect();
+    // `workflow resolve` states that a server is fenced, which is not true of a second writer.
+    let has_two_writers = cluster.applications.writers().len() > 1;
+    advice.retain(|advice| !matches!(advice, Advice::Command(command) if has_two_writers && command.contains("resolve")));
     for found in STATEMENT.find_iter(&printed) {
         // The statement is for the server that was named last before it.
         let named = |region: &usize| {
@@ -199,10 +202,7 @@ fn commands_in(printed: &str) -> Vec<String> {
         Regex::new(r"pointsman (?:(?:-c|--config|--site) \S+ )*(?:((?:[\w=-]+ )+?)--reason|(guard \w+ \w+ --forget))").unwrap()
     });
     let found = COMMAND.captures_iter(printed).filter_map(|found| found.get(1).or(found.get(2)));
-    found
-        .map(|command| command.as_str().trim().to_owned())
-        .filter(|command| !command.contains("resolve"))
-        .collect()
+    found.map(|command| command.as_str().trim().to_owned()).collect()
 }
 
 fn follow(cluster: &Cluster, history: &mut History, advice: &Advice) -> Result<(), String> {

@@ -133,7 +133,7 @@ fn opening(random: &mut Rng) -> Vec<Step> {
         // The standbys are behind, by less or by more than `maximum_lag_time_on_failover`.
         9 | 10 => {
             let cut = at_once(Fault::CutReplication, random.choice([Target::Old, standby]).unwrap());
-            vec![cut, Step { delay: random.choice([0.5, 2.0, 9.0]).unwrap(), ..either }]
+            vec![cut, Step { delay: random.choice([0.5, 2.0, 10.0]).unwrap(), ..either }]
         }
         // The second move comes before anybody has repaired what the first one left behind.
         11 | 12 => vec![planned, Step { moment: Moment::Idle, delay: 1.5, ..either }],
@@ -145,7 +145,7 @@ fn opening(random: &mut Rng) -> Vec<Step> {
         14 => vec![
             at_once(Fault::KillDaemon, Target::Old),
             at_once(Fault::CutReplication, Target::Old),
-            Step { delay: random.choice([1.0, 9.0]).unwrap(), ..outage },
+            Step { delay: random.choice([1.0, 10.0]).unwrap(), ..outage },
             at_once(Fault::RestartDaemon, Target::Old),
         ],
         _ => vec![outage, at_once(Fault::Isolate, Target::Third)],

@@ -176,7 +176,7 @@ fn leftover(cluster: &Cluster) -> Option<String> {
         ));
     }
     if let Some(open) =
-        list(&cluster.sites.get("/v1/obligations")).first().or(list(&status["alerts"]).first())
+        list(&cluster.sites.get("/v1/obligations")).first().or(list(&status["database_alerts"]).first())
     {
         return Some(open.to_string());
     }

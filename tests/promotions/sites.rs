@@ -1,5 +1,6 @@
 //! The daemons of all sites, seen through their commands, their API, their logs and DNS.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::io::Read;
 use std::net::SocketAddr;
@@ -12,12 +13,14 @@ use crate::common::client;
 use crate::common::daemon::{Daemon, Said};
 use crate::common::net::{Host, Net};
 use crate::layout::{Layout, SERVICE_NAME};
-use crate::story::Story;
+use crate::story::{Story, now};
 
 pub struct Sites<'a> {
     sites: Vec<Site>,
     /// The address that DNS answers for each region.
     answers: Vec<String>,
+    /// The site that was found to lead, and when.
+    leader: Cell<(usize, f64)>,
     story: &'a Story,
 }
 
@@ -51,7 +54,7 @@ impl<'a> Sites<'a> {
             Site { daemon, host: net.host(layout.site_host(site)), log: File::open(log).unwrap() }
         };
         let answers = (0..layout.regions).map(|region| net.address(region)).collect();
-        Self { sites: (0..layout.sites).map(prepare).collect(), answers, story }
+        Self { sites: (0..layout.sites).map(prepare).collect(), answers, leader: Cell::default(), story }
     }
 
     pub fn configuration(&self) -> PathBuf {
@@ -79,13 +82,20 @@ impl<'a> Sites<'a> {
 
     /// The site that runs workflows; if none does, any site whose daemon runs.
     pub fn leader(&self) -> usize {
+        let (known, since) = self.leader.get();
+        if now() - since < 2.0 && self.sites[known].daemon.runs() {
+            return known;
+        }
         let running = || (0..self.sites.len()).filter(|site| self.sites[*site].daemon.runs());
         let leads = |site: &usize| {
             let status = self.get_from(*site, "/v1/status");
             list(&status["sites"]).iter().any(|entry| entry["here"] == true && entry["leads"] == true)
         };
-        let leader = if self.sites.len() > 1 { running().find(leads) } else { None };
-        leader.or_else(|| running().next()).unwrap_or(0)
+        let leader =
+            if self.sites.len() > 1 { [known].into_iter().chain(running()).find(leads) } else { None };
+        let leader = leader.or_else(|| running().next()).unwrap_or(0);
+        self.leader.set((leader, now()));
+        leader
     }
 
     /// The answer of the leading site's API; null if there is none.
@@ -109,7 +119,7 @@ impl<'a> Sites<'a> {
     /// The region that all running sites send clients to.
     pub fn region_in_dns(&self) -> Option<usize> {
         let mut answers = self.sites.iter().filter(|site| site.daemon.runs()).map(|site| {
-            client::addresses(SocketAddr::new(site.host.address.parse().unwrap(), 53), SERVICE_NAME)
+            site.host.run(|| client::addresses(SocketAddr::from(([127, 0, 0, 1], 53)), SERVICE_NAME))
         });
         let first = answers.next().filter(|first| answers.all(|other| other == *first))?;
         self.answers.iter().position(|address| first == [address.as_str()])
