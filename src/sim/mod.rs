@@ -6,6 +6,7 @@
 
 mod kept;
 mod reported;
+mod promotion;
 mod run;
 mod scenario;
 mod world;

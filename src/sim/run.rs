@@ -202,7 +202,8 @@ impl<'a> Run<'a> {
                 what,
                 &format!("{} ({}), attempt {}{approved}{after}", call.stage, call.op.agent(), call.attempt),
             );
-            if let Some((takes, mut outcome)) = self.world.call(&call) {
+            let ruled = self.world.ruled(&self.daemon.setup().config, &call, self.now);
+            if let Some((takes, mut outcome)) = ruled.or_else(|| self.world.call(&call)) {
                 self.reported.add_to(&mut outcome, &call);
                 self.plan(self.now.mono + takes, Due::Outcome(Box::new(call), Box::new(outcome)));
             }

@@ -59,7 +59,8 @@ pub struct Act {
     /// Groups by name, and the letters of their voters from now on.
     pub voters: BTreeMap<String, String>,
     /// Stages or channels by name, and how their next calls end: `applied`, `retry`, `never`, `unknown`, `unreachable`,
-    /// `ask`, `hangs`. The last one applies to all further calls.
+    /// `ask`, `hangs`; or `rules`, which lets the real rules decide a `database` stage. The last one applies to all
+    /// further calls.
     pub agents: BTreeMap<String, Vec<String>>,
     /// Stages by name, and the outputs of their next calls that are applied. `STAGE/owed` stands for its obligations.
     pub outputs: BTreeMap<String, BTreeMap<String, String>>,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::base::{CheckId, GroupId, Mono, RegionId};
+use crate::base::{CheckId, GroupId, Mono, Now, RegionId};
 use crate::cluster::{
     CanaryFacts, ComponentFacts, ComponentView, DatabaseFacts, Facts, HostId, NodeView, PatroniFacts,
     PeerFacts, RaftFacts, RedisFacts, ReplicaFacts, Replication, Ring, RingHost, Round, SentinelFacts,
@@ -94,6 +94,15 @@ impl World {
             }
         });
         Round { group: id, views: views.collect(), linearizable: None, took: Duration::from_millis(2) }
+    }
+
+    /// How a call ends, and after how long, if the script leaves that to the rules for databases.
+    pub fn ruled(&self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)> {
+        let stage = call.stage.split("/owed").next()?;
+        self.agents.get(stage)?.front().filter(|end| *end == "rules")?;
+        let op = call.op.database()?;
+        let round = self.round(config, config.groups.id(&op.cluster)?, now.mono);
+        Some((CALL_TAKES, super::promotion::outcome(call, op, &round.views, now.wall)))
     }
 
     /// How a call ends, and after how long; `None` if it never does.

@@ -229,3 +229,24 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
         daemon.cli(&["workflow", "show", "move"]).out.contains("lost_bytes_at_least")
     });
 }
+
+#[test]
+fn checks_that_are_too_rare_to_bound_the_loss_are_warned_of() {
+    let daemon = Daemon::prepare("rare-checks");
+    for (interval, warns) in [("5s", false), ("30s", true)] {
+        let configuration = format!(
+            "clusters:
+  db:
+    postgres:
+      across: {{eu: [host=127.0.0.1 user=pointsman], us: [host=127.0.0.2 user=pointsman]}}
+      interval: {interval}
+      unreachable_writer: promote
+regions: {{eu: {{layers: {{quorum: [db]}}}}, us: {{layers: {{quorum: [db]}}}}}}
+"
+        );
+        daemon.write("pointsman.yaml", &complete(&configuration));
+        let said = daemon.cli(&["check"]);
+        assert!(said.succeeded(), "{said}");
+        assert_eq!(said.to_string().contains("make `interval` shorter"), warns, "{said}");
+    }
+}

@@ -240,10 +240,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
                 Ok(())
             }
             Step::Admit(admission) => self.admit(writer()?, plan, *admission).await,
-            Step::Count { server, against } => {
-                self.count(plan, *server, against.as_ref()).await;
-                Ok(())
-            }
+            Step::Count { server, against } => self.count(plan, *server, against.as_ref()).await,
             Step::Follow(server) => {
                 self.follow(plan, *server).await;
                 Ok(())
@@ -302,18 +299,25 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         self.survey.look(id).await.map(drop)
     }
 
-    /// Counting and following never fail a stage: the role has moved, and clients wait for the next one.
-    async fn count(&mut self, plan: &Plan, id: ServerId, against: Option<&TookOver>) {
-        let Some(cut) = against.or(self.took_over.as_ref()) else { return };
+    /// A count that fails does not fail a stage, because clients wait for the next one. An obligation is retried.
+    async fn count(&mut self, plan: &Plan, id: ServerId, against: Option<&TookOver>) -> agent::Step<()> {
+        let Some(cut) = against.or(self.took_over.as_ref()) else { return Ok(()) };
         let counted = match self.survey.session(id) {
             Ok(session) => session.count(self.task, cut).await.map_err(|error| error.failure.words),
             Err(outcome) => Err(outcome.words().1.to_owned()),
         };
+        if let (Err(why), Some(_)) = (&counted, &self.task.op.owed) {
+            return Err(not_applied(
+                format!("the lost commits cannot be counted yet: {why}"),
+                Retry::Backoff,
+            ));
+        }
         let is_nothing = counted.as_ref().is_ok_and(|counted| counted.is_nothing());
         self.report.counted(id, plan, self.survey.snapshot(), counted);
         if is_nothing {
             self.follow(plan, id).await;
         }
+        Ok(())
     }
 
     async fn follow(&mut self, plan: &Plan, id: ServerId) {

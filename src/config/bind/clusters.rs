@@ -10,7 +10,7 @@ use crate::base::{ClusterId, RegionId, SecretRef, SourceSpan, show_span};
 use crate::config::model::{
     Access, Application, Check, CheckKind, Cluster, ClusterKind, DatabaseTarget, Endpoint, EtcdOptions,
     EtcdUser, Group, HostPort, Lag, LagBound, LagUnit, Layer, MaximumLag, Member, PatroniRest,
-    PostgresOptions, PostgresTls, Schedule, SearchDialect, SystemFamily,
+    PostgresOptions, PostgresTls, Schedule, SearchDialect, SystemFamily, UnreachableWriter,
 };
 use crate::config::read::{Beside, Entries, Placed};
 use crate::config::spec;
@@ -304,6 +304,16 @@ impl Binder<'_> {
         let mut schedule = self.times(&frame, &place);
         if matches!(kind.profile().family, SystemFamily::Canary) {
             schedule.retry = schedule.retry.at_least(WRITES_APART);
+        }
+        let unattended =
+            kind.failover().filter(|failover| failover.unreachable_writer == UnreachableWriter::Promote);
+        if let Some(bound) =
+            unattended.map(|failover| failover.maximum_lag.time).filter(|bound| schedule.interval >= *bound)
+        {
+            let (interval, bound) = (show_span(schedule.interval), show_span(bound));
+            self.mistakes
+                .warn(&place, format!("checks every {interval} cannot show that at most {bound} of writes are lost, so an operator may be asked despite `unreachable_writer: promote`"))
+                .help("make `interval` shorter than `maximum_lag_time_on_failover`");
         }
         let lag = frame.lag.and_then(|lag| self.lag(&kind, &lag));
         let cluster = Cluster {
