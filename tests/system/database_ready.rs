@@ -49,9 +49,9 @@ async fn all_missing_rights_come_as_one_script_that_mends_them() {
         format!("-- east, 127.0.0.1:{port}, database postgres, as a superuser"),
         "ALTER ROLE \"pointsman\" CREATEROLE;".to_owned(),
         "GRANT pg_signal_backend TO \"pointsman\";".to_owned(),
-        "GRANT pg_monitor TO \"pointsman\";".to_owned(),
         "GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO \"pointsman\";".to_owned(),
         "GRANT CREATE ON DATABASE \"postgres\" TO \"pointsman\";".to_owned(),
+        "GRANT pg_monitor TO \"pointsman\";".to_owned(),
     ];
     assert_eq!(script.lines().collect::<Vec<_>>(), expected, "each once, on the writer");
     nothing_changed(&pair);

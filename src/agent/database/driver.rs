@@ -335,6 +335,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
     /// Lets applications write at the old writer again. Returns it with its roles, or why the fence stays.
     async fn give_back(&mut self) -> Result<(ServerId, Vec<String>), String> {
         let (task, reason) = (self.task, |outcome: Outcome| outcome.words().1.to_owned());
+        self.survey.refresh(Depth::State).await;
         promotion::give_back(self.survey.snapshot(), &self.request())?;
         let servers: Vec<ServerId> = self.survey.snapshot().reachable().map(|(id, _)| id).collect();
         for id in &servers {

@@ -178,8 +178,8 @@ impl<'a> Report<'a> {
             plan.writer.and_then(|id| snapshot.state(id)).filter(|_| op.role == DatabaseRole::Writer);
         let mut text: Vec<String> = writer.iter().map(|writer| self.headline(plan, writer)).collect();
         text.extend(self.proof.take());
-        text.append(&mut self.remarks);
         text.extend(plan.remarks.iter().cloned());
+        text.append(&mut self.remarks);
         let Some(writer) = writer else {
             return match snapshot.absent().find(|(id, _)| plan.unfenced.contains(id)) {
                 Some((id, absence)) => {
