@@ -20,12 +20,12 @@ const WORKFLOWS_MAX: usize = 8;
 struct Remedy {
     /// A sentence that leads up to the order.
     advice: String,
-    order: Option<What>,
+    order: Option<Box<What>>,
 }
 
 impl Remedy {
     fn order(advice: String, order: What) -> Self {
-        Self { advice, order: Some(order) }
+        Self { advice, order: Some(Box::new(order)) }
     }
 
     fn none(advice: String) -> Self {
@@ -47,7 +47,10 @@ impl Daemon {
             true => {
                 let last = self.oversight.history.last(&self.engine, cluster);
                 let Remedy { advice, order } = self.remedy(database, problem, now);
-                (format!("{} {advice}", describe::problem(database, problem, last)), order)
+                (
+                    format!("{} {advice}", describe::problem(database, problem, last)),
+                    order.map(|order| *order),
+                )
             }
             false => (format!("The alert {} for `{cluster}` is about to be resolved.", kind.word()), None),
         };
@@ -117,7 +120,7 @@ impl Daemon {
                     .iter()
                     .find_map(|at| self.engine.fence_owed(cluster, &database.scope.op.nodes[*at]));
                 let advice = "Once you have made sure that it cannot accept writes:".to_owned();
-                return Remedy { advice, order: owed.map(resolve) };
+                return Remedy { advice, order: owed.map(|id| Box::new(resolve(id))) };
             }
         };
         match self.move_to(database, problem, from, region(to), now) {

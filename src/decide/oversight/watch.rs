@@ -167,7 +167,7 @@ impl Daemon {
         };
         // The time in which a server may restart, and in which a trigger would notice that it has not.
         let cluster = &self.setup.config.clusters[scope.id];
-        let restart = cluster.time_to_truth + cluster.schedule.interval * u32::from(cluster.schedule.fall);
+        let restart = cluster.time_to_truth + cluster.schedule.interval * cluster.schedule.fall;
         match kind {
             AlertKind::NoWriter if is_moving() => restart + MOVE_GRACE,
             AlertKind::NoWriter => restart + OUTAGE_GRACE,
