@@ -1,6 +1,6 @@
 # Everything a developer needs has a short name here; each is one command that also runs alone.
 
-.PHONY: demo fuzz simulate test test-long lint doc deny bench bench-peers dist install package clean
+.PHONY: demo fuzz simulate simulate-promotions test test-long lint doc deny bench bench-peers dist install package clean
 
 # The main job, in under a minute, with nothing else installed.
 demo:
@@ -40,8 +40,12 @@ fuzz:
 # Runs whole daemons through random troubles, one run for each of SEEDS numbers from SEED on. `make test` tries a few.
 SEED ?= 1
 SEEDS ?= 1000
-simulate:
+simulate: simulate-promotions
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- simulate::whatever --nocapture
+
+# The same for the model of databases and the rules that move their writer. It takes about 1 ms for each seed.
+simulate-promotions:
+	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- promotions::no_commit --nocapture
 
 lint:
 	cargo fmt --all -- --check

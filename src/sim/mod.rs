@@ -3,7 +3,10 @@
 //! `scenario` reads the file, `world` simulates what the daemon would observe, `kept` is its embedded store, and
 //! `run` moves the clock from event to event. The daemon itself is not simulated: the decisions are those of
 //! [`crate::decide`].
+//!
+//! [`database`] is a separate simulator, for the rules that move a database's writer.
 
+pub mod database;
 mod kept;
 mod run;
 mod scenario;

@@ -16,6 +16,7 @@ mod manual;
 mod mistakes;
 mod oracle;
 mod policy;
+mod promotions;
 mod readme;
 mod reference;
 mod simulate;

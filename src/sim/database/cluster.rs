@@ -1,0 +1,187 @@
+//! The servers of one database, the network between them, and their guards.
+
+use super::log::{Change, Entry, Product, SERVERS_MAX};
+use super::server::{Connection, Power, Server};
+
+/// After this many seconds without a message a standby closes its connection.
+pub(super) const STREAM_TIMEOUT: u64 = 8;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Region {
+    /// The daemon cannot reach it.
+    pub is_hidden: bool,
+    /// Servers of other regions cannot reach it.
+    pub is_isolated: bool,
+    /// Its guards stop any server that accepts writes.
+    pub is_barred: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Cluster {
+    pub product: Product,
+    pub servers: Vec<Server>,
+    pub regions: Vec<Region>,
+    pub has_guards: bool,
+    /// MySQL: the configuration says `read_only = ON`.
+    pub starts_read_only: bool,
+    /// Seconds since the beginning.
+    pub now: u64,
+    entries: u32,
+}
+
+impl Cluster {
+    /// A healthy cluster, whose writer is server 0.
+    pub fn new(rng: &mut fastrand::Rng) -> Self {
+        let product =
+            [Product::Postgres, Product::Postgres, Product::Mysql, Product::Mariadb][rng.usize(..4)];
+        let regions = [2, 2, 3, 3, 3, 4, 5][rng.usize(..7)];
+        let mut places: Vec<usize> = (0..regions).collect();
+        if rng.bool() {
+            places.extend((0..rng.usize(1..=3)).map(|_| rng.usize(..regions)));
+        }
+        places.truncate(SERVERS_MAX);
+        places.sort_unstable();
+        let servers = places.iter().enumerate().map(|(at, region)| {
+            let source = (at > 0).then(|| if rng.u32(..5) == 0 { rng.usize(..at) } else { 0 });
+            Server::new(product, *region, source)
+        });
+        Self {
+            product,
+            servers: servers.collect(),
+            regions: vec![Region::default(); regions],
+            has_guards: rng.u32(..5) == 0,
+            starts_read_only: product == Product::Mysql || rng.bool(),
+            now: 0,
+            entries: 0,
+        }
+    }
+
+    pub fn all(&self) -> std::ops::Range<usize> {
+        0..self.servers.len()
+    }
+
+    /// Whether the daemon and its agents get an answer.
+    pub fn answers(&self, server: usize) -> bool {
+        self.servers[server].is_running() && !self.regions[self.servers[server].region].is_hidden
+    }
+
+    pub fn writers(&self) -> Vec<usize> {
+        self.all().filter(|at| self.servers[*at].accepts_writes()).collect()
+    }
+
+    pub fn are_linked(&self, one: usize, other: usize) -> bool {
+        let (one, other) = (self.servers[one].region, self.servers[other].region);
+        one == other || !(self.regions[one].is_isolated || self.regions[other].is_isolated)
+    }
+
+    /// Appends to the log of a primary. Returns the GTID.
+    pub fn write(&mut self, at: usize, change: Change) -> (usize, u64) {
+        self.entries += 1;
+        let server = &mut self.servers[at];
+        // Entries differ in length, so that diverged logs rarely end at the same position.
+        let size = if self.product == Product::Postgres { 80 + u64::from(self.entries * 29 % 41) } else { 1 };
+        let gtid = (at, server.log.next_gtid(self.product, at));
+        server.log.push(Entry { id: self.entries, change, gtid, size, at: self.now });
+        server.replayed = server.log.len();
+        gtid
+    }
+
+    /// Ends a standby's replication. MySQL stays read-only.
+    pub fn promote(&mut self, at: usize) {
+        let server = &mut self.servers[at];
+        (server.source, server.connection, server.replayed) = (None, None, server.log.len());
+        (server.is_paused, server.is_filtered) = (false, false);
+        if self.product == Product::Postgres {
+            server.forked_at = Some(server.log.end().position);
+            self.write(at, Change::Timeline);
+        }
+    }
+
+    /// Lets applications write at a primary, as an operator does.
+    pub fn open(&mut self, at: usize) {
+        self.servers[at].is_read_only = false;
+        if !self.servers[at].is_open() {
+            self.write(at, Change::Login);
+        }
+    }
+
+    pub fn start(&mut self, at: usize) {
+        let server = &mut self.servers[at];
+        if !server.is_running() {
+            server.power = Power::Running;
+            server.is_read_only = self.starts_read_only || !server.is_primary();
+            self.run_guards();
+        }
+    }
+
+    /// Sets a server up to follow another one, and keeps its data.
+    pub fn repoint(&mut self, at: usize, source: usize) {
+        let server = &mut self.servers[at];
+        (server.source, server.connection, server.forked_at) = (Some(source), None, None);
+        server.is_read_only = true;
+    }
+
+    pub fn run_guards(&mut self) {
+        for server in &mut self.servers {
+            if self.regions[server.region].is_barred && server.accepts_writes() {
+                server.stop(Power::Stopped);
+            }
+        }
+    }
+
+    /// One second passes.
+    pub fn tick(&mut self) {
+        self.now += 1;
+        self.run_guards();
+        for at in self.all() {
+            self.replicate(at);
+        }
+    }
+
+    fn replicate(&mut self, at: usize) {
+        let standby = &self.servers[at];
+        let Some(from) = standby.source.filter(|_| standby.is_running()) else { return };
+        let source = &self.servers[from];
+        let (mut entries, mut connection) = (Vec::new(), None);
+        if !self.are_linked(at, from) || source.power == Power::Dead {
+            connection = standby.connection.filter(|open| self.now - open.heard_at < STREAM_TIMEOUT);
+        } else if source.is_running() && standby.log.can_follow(self.product, from, &source.log) {
+            // A MySQL replica passes on only what it has applied.
+            let sent = if self.product == Product::Postgres { source.log.len() } else { source.replayed };
+            connection = Some(Connection { heard_at: self.now, position: source.log.end().position });
+            if !standby.is_congested {
+                entries = standby.log.missing(self.product, &source.log.entries()[..sent]);
+            }
+        }
+        let standby = &mut self.servers[at];
+        standby.connection = connection;
+        entries.into_iter().for_each(|entry| standby.log.push(entry));
+        if !standby.is_paused {
+            standby.replayed = standby.log.len();
+        }
+    }
+}
+
+/// One line for each server.
+impl std::fmt::Display for Cluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        for (at, server) in self.servers.iter().enumerate() {
+            let region = self.regions[server.region];
+            write!(f, "\n          s{at} in r{}: {:?} {:?}", server.region, server.power, server.role())?;
+            server.source.map_or(Ok(()), |source| write!(f, " of s{source}"))?;
+            for (is, what) in [
+                (server.connection.is_some(), "connected"),
+                (server.is_congested, "congested"),
+                (server.is_paused, "paused"),
+                (region.is_hidden, "hidden"),
+                (region.is_isolated, "isolated"),
+                (region.is_barred, "barred"),
+            ] {
+                is.then(|| write!(f, ", {what}")).transpose()?;
+            }
+            write!(f, ", timeline {}, position {}:", server.timeline(), server.log.end().position)?;
+            server.log.entries().iter().try_for_each(|entry| write!(f, " {entry}"))?;
+        }
+        Ok(())
+    }
+}

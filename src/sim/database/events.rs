@@ -1,0 +1,260 @@
+//! What a seed lets happen: the work of applications, the daemon and operators, and faults.
+
+use super::World;
+use super::attempt::End;
+use super::log::{Change, Product};
+use super::server::{Power, Privileged};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fault {
+    Crash,
+    /// All servers of a region die.
+    Outage,
+    /// A region is cut off from the daemon, from other regions, or from both.
+    Partition,
+    Congestion,
+    PausedReplay,
+    Filter,
+    /// A server restarts without the last entries of its log.
+    LostTail,
+    /// A server is restored from a backup. PostgreSQL may begin a timeline then.
+    Restore,
+    ManualPromotion,
+    UndoneFence,
+    /// A standby is pointed at any other server.
+    Repoint,
+    PrivilegedWriter,
+    DaemonCrash,
+    /// Roles are disarmed or automation is switched off, or the reverse.
+    Switch,
+}
+
+/// The faults of one seed. Servers can always crash.
+pub(super) fn choose_faults(rng: &mut fastrand::Rng) -> Vec<Fault> {
+    use Fault::*;
+    let optional = [
+        Outage,
+        Partition,
+        Partition,
+        Congestion,
+        PausedReplay,
+        Filter,
+        LostTail,
+        Restore,
+        ManualPromotion,
+        UndoneFence,
+        Repoint,
+        PrivilegedWriter,
+        DaemonCrash,
+        DaemonCrash,
+        Switch,
+    ];
+    optional.into_iter().filter(|_| rng.u32(..3) == 0).chain([Crash]).collect()
+}
+
+impl World {
+    pub fn next_event(&mut self) {
+        match self.rng.u32(..100) {
+            0..22 => self.fault(),
+            22..34 => self.repair(),
+            34..44 => self.rejoin(),
+            44..74 => self.operate(),
+            74..84 => self.settle(),
+            84..88 => self.check_liveness(),
+            88..94 => self.pass(12),
+            _ => {}
+        }
+        self.oversee();
+        self.check_obligations();
+        for _ in 0..self.rng.u32(..3) {
+            self.work();
+            let seconds = self.rng.u64(..3);
+            self.pass(seconds);
+        }
+        self.oversee();
+    }
+
+    /// What happens between two steps of an attempt. The attempt ends if the daemon crashes.
+    pub fn interfere(&mut self) -> Result<(), End> {
+        if self.rng.u32(..4) == 0 {
+            self.work();
+        }
+        if self.rng.u32(..100) < self.interference {
+            if self.rng.u32(..4) == 0 {
+                self.repair()
+            } else {
+                self.fault()
+            }
+            self.work();
+            let seconds = self.rng.u64(..2);
+            self.pass(seconds);
+            self.oversee();
+        }
+        if self.daemon.is_running && self.violation.is_none() { Ok(()) } else { Err(End::Unknown) }
+    }
+
+    /// Applications commit wherever they can, and PostgreSQL writes checkpoints.
+    pub fn work(&mut self) {
+        for at in self.cluster.all() {
+            let server = &self.cluster.servers[at];
+            if !server.is_running() || !server.is_primary() {
+                continue;
+            }
+            let may_write = server.is_open() || server.privileged.is_some();
+            if may_write && self.rng.u32(..3) > 0 {
+                self.commit(at);
+            } else if self.cluster.product == Product::Postgres && self.rng.u32(..4) == 0 {
+                self.cluster.write(at, Change::Checkpoint);
+            }
+        }
+    }
+
+    fn any_server(&mut self, is_fit: impl Fn(&Self, usize) -> bool) -> Option<usize> {
+        let fit: Vec<usize> = self.cluster.all().filter(|at| is_fit(self, *at)).collect();
+        self.rng.choice(fit)
+    }
+
+    fn fault(&mut self) {
+        let fault = self.faults[self.rng.usize(..self.faults.len())];
+        let prefers_primary = self.rng.bool();
+        let Some(at) = self.any_server(|world, at| {
+            let server = &world.cluster.servers[at];
+            match fault {
+                Fault::Congestion | Fault::PausedReplay | Fault::Repoint => !server.is_primary(),
+                Fault::Filter => !server.is_primary() && server.product != Product::Postgres,
+                Fault::ManualPromotion => !server.is_primary() && server.is_running(),
+                Fault::UndoneFence => server.is_primary() && server.is_running() && !server.is_open(),
+                _ => server.is_primary() || !prefers_primary,
+            }
+        }) else {
+            return;
+        };
+        tell!(self, "{fault:?} at s{at}");
+        self.inflict(fault, at);
+        self.cluster.run_guards();
+    }
+
+    fn inflict(&mut self, fault: Fault, at: usize) {
+        let (rng, servers) = (&mut self.rng, self.cluster.servers.len());
+        let server = &mut self.cluster.servers[at];
+        let region = server.region;
+        match fault {
+            Fault::Crash => server.stop(if rng.bool() { Power::Stopped } else { Power::Dead }),
+            Fault::Outage => {
+                let own = self.cluster.servers.iter_mut().filter(|server| server.region == region);
+                own.for_each(|server| server.stop(Power::Dead));
+            }
+            Fault::Partition => {
+                let region = &mut self.cluster.regions[region];
+                (region.is_hidden, region.is_isolated) =
+                    [(true, true), (true, false), (false, true)][rng.usize(..3)];
+            }
+            Fault::Congestion => server.is_congested = true,
+            Fault::PausedReplay => server.is_paused = true,
+            Fault::Filter => server.is_filtered = true,
+            Fault::LostTail | Fault::Restore => {
+                let entries = server.log.entries();
+                // A crash loses only what was not flushed, and Pointsman's own commits are.
+                let unflushed =
+                    entries.iter().rev().take(3).take_while(|it| matches!(it.change, Change::Commit(_)));
+                let most = if fault == Fault::LostTail { unflushed.count() } else { entries.len().min(12) };
+                server.truncate(entries.len() - rng.usize(most.min(1)..=most));
+                server.stop(Power::Stopped);
+                if fault == Fault::Restore
+                    && server.product == Product::Postgres
+                    && server.is_primary()
+                    && rng.bool()
+                {
+                    self.cluster.write(at, Change::Timeline);
+                }
+                self.cluster.start(at);
+                self.note_manual_change(at);
+            }
+            Fault::ManualPromotion | Fault::UndoneFence => {
+                if fault == Fault::ManualPromotion {
+                    self.cluster.promote(at);
+                }
+                self.cluster.open(at);
+                self.note_manual_change(at);
+            }
+            Fault::Repoint => self.cluster.repoint(at, (at + rng.usize(1..servers)) % servers),
+            Fault::PrivilegedWriter => {
+                server.privileged = Some(if rng.bool() { Privileged::Visible } else { Privileged::Fleeting });
+            }
+            Fault::DaemonCrash => self.daemon.crash(),
+            Fault::Switch => self.daemon.switches = (rng.bool(), rng.bool()),
+        }
+    }
+
+    /// Ends the faults of one server and its region.
+    pub fn heal(&mut self, at: usize) {
+        tell!(self, "s{at} and the network of its region are repaired");
+        let server = &mut self.cluster.servers[at];
+        (server.is_congested, server.is_paused, server.is_filtered) = (false, false, false);
+        server.privileged = None;
+        let region = &mut self.cluster.regions[server.region];
+        (region.is_hidden, region.is_isolated) = (false, false);
+        self.cluster.start(at);
+    }
+
+    fn repair(&mut self) {
+        let prefers_absent = self.rng.u32(..4) > 0;
+        let absent = self.any_server(|world, at| prefers_absent && !world.cluster.answers(at));
+        let at = absent.unwrap_or_else(|| self.rng.usize(self.cluster.all()));
+        self.heal(at);
+    }
+
+    /// An operator lets some servers follow a writer, by a rewind or a new copy where their logs have diverged.
+    fn rejoin(&mut self) {
+        let Some(writer) = self.rng.choice(self.cluster.writers()) else { return };
+        let takes_all = self.rng.bool();
+        for at in self.cluster.all().filter(|at| *at != writer) {
+            let (server, source) = (&self.cluster.servers[at], &self.cluster.servers[writer].log);
+            let follows = server.connection.is_some() && server.source == Some(writer);
+            if follows || !self.cluster.are_linked(at, writer) || !(takes_all || self.rng.bool()) {
+                continue;
+            }
+            let entries = server.log.entries().iter().zip(source.entries());
+            let common = entries.take_while(|(own, its)| own.id == its.id).count();
+            let copy = self.rng.bool().then(|| source.clone());
+            tell!(self, "s{at} follows s{writer} after a {}", if copy.is_some() { "copy" } else { "rewind" });
+            let server = &mut self.cluster.servers[at];
+            server.truncate(common);
+            server.log = copy.unwrap_or_else(|| server.log.clone());
+            server.stop(Power::Stopped);
+            self.cluster.repoint(at, writer);
+            self.cluster.start(at);
+            self.note_overwritten(at);
+        }
+    }
+
+    /// Starts the daemon, or starts, continues, approves or cancels an execution.
+    fn operate(&mut self) {
+        if !self.daemon.is_running {
+            tell!(self, "the daemon starts");
+            self.daemon.is_running = true;
+            self.probe();
+        }
+        if self.daemon.execution.is_some() && self.rng.u32(..3) == 0 {
+            tell!(self, "the execution is cancelled");
+            self.daemon.execution = None;
+        }
+        if self.daemon.execution.is_none() {
+            let is_sensible = self.rng.u32(..4) > 0;
+            let Some(target) = self.any_server(|world, at| {
+                world.cluster.answers(at) && !(is_sensible && world.cluster.servers[at].is_primary())
+            }) else {
+                return;
+            };
+            let from = Some(self.daemon.dns).filter(|from| *from != self.cluster.servers[target].region);
+            let readers = [(); 2].map(|()| from.filter(|_| self.rng.u32(..5) == 0));
+            self.begin(target, readers);
+        }
+        self.approve();
+        while self.advance() && self.rng.u32(..4) > 0 {}
+        if self.rng.u32(..3) == 0 {
+            self.approve();
+            self.advance();
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Drives the model of `sim::database` through the rules for moving a writer, one run for each seed.
+//!
+//! `make simulate-promotions SEEDS=100000` tries many seeds. A seed that breaks a rule is printed with its story.
+//! `make simulate-promotions SEED=17 SEEDS=1` runs one.
+#![allow(clippy::print_stderr, reason = "a failing seed prints its story")]
+
+use std::collections::BTreeMap;
+
+use pointsman::sim::database::run;
+
+use crate::times;
+
+/// How many seeds run by default.
+const SEEDS: u32 = 1500;
+/// Most stories that one run prints.
+const STORIES_MAX: usize = 3;
+
+/// What the default seeds must reach. A model in which nothing happens would keep every rule.
+const EXPECTED: &[&str] = &[
+    "verdict: go",
+    "verdict: already",
+    "verdict: ask",
+    "verdict: refuse",
+    "verdict: unreachable",
+    "verdict: wait for a stream",
+    "verdict: wait for a sign of life",
+    "verdict: wait for a disconnect",
+    "verdict: wait for an earlier attempt",
+    "hazard: unfenced",
+    "hazard: writer alive",
+    "hazard: still connected",
+    "hazard: loss",
+    "hazard: unknown loss",
+    "hazard: ahead",
+    "how: handover",
+    "how: takeover",
+    "how: earlier",
+    "how: unchanged",
+    "bounded loss",
+    "commits counted",
+    "role given back",
+    "fence restored",
+    "alert: no writer",
+    "alert: two writers",
+    "alert: DNS points to a region that cannot write",
+    "no alert",
+    "a healthy planned move succeeds without a question",
+    "an ordinary failure promotes unattended",
+    "a move succeeds if the cluster is ready",
+    "offered actions lead to one writer",
+];
+
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok()?.parse().ok()
+}
+
+#[test]
+fn no_commit_is_lost_unannounced() {
+    let first = number("SEED").or_else(|| number("PROPTEST_RNG_SEED")).unwrap_or(1);
+    let count = match (number("SEED"), number("SEEDS")) {
+        (Some(_), None) => 1,
+        (_, Some(seeds)) => seeds,
+        _ => times::times(SEEDS).into(),
+    };
+    let (mut reached, mut failed) = (BTreeMap::<&str, u64>::new(), Vec::new());
+    for seed in (0..count).map(|offset| first.wrapping_add(offset)) {
+        let report = run(seed, false);
+        for (what, times) in report.reached {
+            *reached.entry(what).or_default() += times;
+        }
+        let Some(violation) = report.violation else { continue };
+        eprintln!("seed {seed}: {violation}");
+        if failed.len() < STORIES_MAX {
+            eprintln!("{}\n", run(seed, true).story.join("\n"));
+        }
+        failed.push(seed);
+    }
+    eprintln!("{count} seeds reached {reached:#?}");
+    assert!(failed.is_empty(), "{} of {count} seeds break a rule: {failed:?}", failed.len());
+    let missed: Vec<_> = EXPECTED.iter().filter(|what| !reached.contains_key(*what)).collect();
+    assert!(count < SEEDS.into() || missed.is_empty(), "no seed has reached {missed:?}");
+}
+
+#[test]
+fn a_story_does_not_change_the_run() {
+    for seed in 1..20 {
+        let (told, silent) = (run(seed, true), run(seed, false));
+        assert!(!told.story.is_empty());
+        assert_eq!((told.violation, told.reached), (silent.violation, silent.reached));
+    }
+}
