@@ -1,6 +1,6 @@
 # Everything a developer needs has a short name here; each is one command that also runs alone.
 
-.PHONY: demo fuzz simulate simulate-promotions test test-long lint doc deny bench bench-peers dist install package clean
+.PHONY: demo fuzz simulate simulate-promotions failovers test test-long lint doc deny bench bench-peers dist install package clean
 
 # The main job, in under a minute, with nothing else installed.
 demo:
@@ -43,9 +43,11 @@ SEEDS ?= 1000
 simulate: simulate-promotions
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- simulate::whatever --nocapture
 
-# The same for the model of databases and the rules that move their writer. It takes about 1 ms for each seed.
-simulate-promotions:
-	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- promotions::no_commit --nocapture
+# Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays three.
+ROUNDS ?= 500
+PARALLEL ?= 10
+failovers:
+	SEED=$(SEED) ROUNDS=$(ROUNDS) PARALLEL=$(PARALLEL) cargo test --locked --test promotions -- no_commit --nocapture
 
 lint:
 	cargo fmt --all -- --check

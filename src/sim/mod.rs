@@ -8,6 +8,7 @@
 
 pub mod database;
 mod kept;
+mod reported;
 mod run;
 mod scenario;
 mod world;
