@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::record::Stage;
 use super::request::{Case, Seen};
-use super::snapshot::{Log, Role, Snapshot, State};
+use super::snapshot::{Log, Role, ServerId, Snapshot, State};
 
 /// The commits that one server has and another lacks. The variants are ordered by how much that may be.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -107,6 +107,18 @@ fn ends_at_shared_fence(server: &State, other: &State) -> bool {
 }
 
 impl Case<'_> {
+    /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none is known.
+    pub fn detachment(self, standby: Seen<'_>, primary: ServerId) -> Option<(ServerId, String)> {
+        let mut chain = self.snapshot.chain(standby);
+        if let Some(stalled) = chain.find_map(|(id, state)| Some((id, state.stalled.clone()?))) {
+            return Some(stalled);
+        }
+        let (id, last) = self.snapshot.chain(standby).last()?;
+        let is_circle = self.snapshot.upstream(last).is_some();
+        (is_circle || (last.is_primary() && id != primary))
+            .then(|| (standby.0, format!("it gets its log from {}", self.name(id))))
+    }
+
     /// Whether this execution has fenced a primary while it was the current writer.
     pub fn has_fenced_writer(self, state: &State) -> bool {
         let fence = state.record.as_ref().filter(|record| record.is_fence() && self.wrote(record));

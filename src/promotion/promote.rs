@@ -320,10 +320,7 @@ impl<'a> Lineup<'a> {
     /// Waits until the candidate, and every standby between it and its source, replicates.
     fn replicates(&self) -> Result<(), Verdict> {
         let Some((source, _)) = self.pending() else { return Ok(()) };
-        let snapshot = self.case.snapshot;
-        let chain = std::iter::successors(Some(self.candidate), |(_, standby)| snapshot.upstream(standby));
-        let mut standbys = chain.take(snapshot.servers.len()).take_while(|(_, state)| !state.is_primary());
-        match standbys.find_map(|(id, state)| Some((id, state.stalled.as_ref()?))) {
+        match self.case.detachment(self.candidate, source) {
             None => Ok(()),
             Some((id, why)) => Err(Verdict::Wait {
                 awaited: Awaited::Stream(id),

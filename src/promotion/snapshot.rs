@@ -228,6 +228,12 @@ impl Snapshot {
         let from = standby.stream.as_ref()?.from.as_ref()?;
         self.reachable().find(|(_, state)| state.names.contains(from))
     }
+
+    /// A server, and those through which it gets the log, as far as they are known. A circle is cut short.
+    pub fn chain<'a>(&'a self, server: (ServerId, &'a State)) -> impl Iterator<Item = (ServerId, &'a State)> {
+        std::iter::successors(Some(server), |(_, standby)| self.upstream(standby))
+            .take(self.servers.len() + 1)
+    }
 }
 
 impl State {
