@@ -55,6 +55,16 @@ pub(super) fn lags_behind(standby: &State, source: &State) -> bool {
     !standby.is_primary() && standby.stream.is_some() && continues
 }
 
+/// Whether the last promotion of `other` may lie in the part of a standby's log that it has not replayed.
+pub(super) fn may_have_received(standby: &State, other: &State) -> bool {
+    match &standby.log {
+        Log::Wal { timeline, received, replayed, .. } => {
+            received > replayed && other.record.as_ref().is_some_and(|record| record.timeline <= *timeline)
+        }
+        Log::Gtids { executed, received } => executed != received,
+    }
+}
+
 /// The commits that `server` has and `other` lacks.
 pub(super) fn surplus(server: &State, other: &State) -> Surplus {
     match (&server.log, &other.log) {

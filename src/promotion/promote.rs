@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use super::history::{Surplus, by_promotion, has_all_of, lags_behind, newest, surplus};
+use super::history::{Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus};
 use super::loss::{Estimate, estimate};
 use super::request::{Case, Seen, none_of};
 use super::snapshot::{Concern, Log, Role, ServerId, State};
@@ -41,6 +41,11 @@ enum Relation {
 
 fn relation(server: &State, candidate: &State) -> Relation {
     match (by_promotion(server, candidate), server.timeline().cmp(&candidate.timeline())) {
+        (Ordering::Less, timelines) if may_have_received(server, candidate) => match timelines {
+            Ordering::Less => Relation::Older,
+            Ordering::Equal => Relation::Peer,
+            Ordering::Greater => Relation::Newer,
+        },
         (Ordering::Less, _) => Relation::Replaced,
         (Ordering::Greater, _) if lags_behind(candidate, server) => Relation::Peer,
         (Ordering::Equal, Ordering::Less) => Relation::Older,
