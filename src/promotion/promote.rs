@@ -172,7 +172,10 @@ impl<'a> Lineup<'a> {
         let head = if own.is_primary() { Some(own) } else { self.source.map(|(_, source)| source) };
         let head_writes = head.is_some_and(|head| head.role == Role::Writer || case.has_fenced_writer(head));
         let writes = server.role == Role::Writer;
-        let beyond = head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own));
+        let beyond = match self.may_have_overwritten_log((id, server)) {
+            true => Surplus::Unknown,
+            false => head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own)),
+        };
         // Positions on different histories cannot show that nothing is lost.
         let diverged = if beyond == Surplus::None && matches!(own.log, Log::Wal { .. }) {
             Surplus::Unknown
@@ -218,6 +221,17 @@ impl<'a> Lineup<'a> {
                 Ok(Some(beyond).filter(|more| writes || *more != Surplus::None))
             }
         }
+    }
+
+    /// Whether a PostgreSQL standby may hold a part of the log that the writer has lost and written again. Both parts
+    /// then have the same timeline and the same positions.
+    fn may_have_overwritten_log(&self, standby @ (_, state): Seen<'_>) -> bool {
+        let log = self.case.op().writer_log.as_deref();
+        let (head, _) = self.source.unwrap_or(self.candidate);
+        matches!(state.log, Log::Wal { .. })
+            && !state.is_primary()
+            && log.is_some_and(|log| log.was_rewound() && log.timeline == state.timeline())
+            && self.case.detachment(standby, head).is_some()
     }
 
     /// Whether this execution has promoted the candidate and recorded that.

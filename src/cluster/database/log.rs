@@ -161,7 +161,8 @@ impl WriterLog {
 
         let writers = answers.clone().filter(|(_, facts)| writes(facts));
         let alone = writers.clone().count() == 1;
-        let undisputed = alone && answers.clone().count() == round.views.len();
+        let all_answer = answers.clone().count() == round.views.len();
+        let undisputed = alone && all_answer;
         for (server, facts) in writers {
             let mark = LogMark { position: facts.received, at: now.wall };
             let new = Self { server: Some(server), ..Self::new(facts.system, facts.timeline, mark) };
@@ -189,7 +190,8 @@ impl WriterLog {
             log.watch = Some(Watch { last: began, gap: Duration::ZERO });
             let mut standbys = answers.clone().filter(|(_, facts)| facts.standby).peekable();
             let follows = |standby: &DatabaseFacts| standby.streaming && standby.timeline <= facts.timeline;
-            log.rewound &= !(standbys.peek().is_some() && standbys.all(|(_, standby)| follows(standby)));
+            log.rewound &=
+                !(all_answer && standbys.peek().is_some() && standbys.all(|(_, standby)| follows(standby)));
             known = Some(log);
         }
 
