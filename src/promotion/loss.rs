@@ -10,6 +10,7 @@ use super::snapshot::{Log, State, lsn};
 use crate::base::{Timestamp, show_span};
 use crate::cluster::{LogGap, LogMark, WriterLog};
 use crate::config::{Lag, LagUnit, MaximumLag};
+use crate::workflow::TookOver;
 
 /// What the new writer lacks, at least.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -166,6 +167,16 @@ pub struct Counted {
 }
 
 impl Counted {
+    /// Marks a count by transaction ids as a lower bound, unless the server continues the log of the cut. A server on
+    /// another timeline, or a primary that was restored, has given the same ids to other transactions.
+    ///
+    /// `has_all_ids`: the server has used every transaction id within the cut.
+    #[must_use]
+    pub fn by_ids(self, cut: &TookOver, timeline: u32, is_primary: bool, has_all_ids: bool) -> Self {
+        let continues = cut.timeline.is_none_or(|own| own == timeline) && (has_all_ids || !is_primary);
+        Self { exact: self.exact && continues, ..self }
+    }
+
     /// Whether the server may be overwritten without a loss.
     pub fn is_nothing(self) -> bool {
         self.transactions == 0 && self.exact

@@ -85,6 +85,9 @@ pub struct TookOver {
     /// PostgreSQL: the transactions within the snapshot's range that were not committed. `None` in release 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open: Option<Vec<i64>>,
+    /// PostgreSQL: the timeline of that log. `None` in release 0.1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<u32>,
     /// The last promotion in the history of that log. Servers without it were replaced earlier.
     #[serde(default)]
     pub after: Token,

@@ -19,7 +19,12 @@ pub(super) async fn cut(node: &Node, task: Task<'_>) -> Step<TookOver> {
     let read = async {
         let snapshot =
             node.session.row("SELECT txid_current_snapshot()::text", &[], task.statement()).await?.get(0);
-        let mut cut = TookOver { position: node.facts.replayed.into(), snapshot, ..TookOver::default() };
+        let mut cut = TookOver {
+            position: node.facts.replayed.into(),
+            snapshot,
+            timeline: Some(node.facts.timeline),
+            ..TookOver::default()
+        };
         find_open(node, task, &mut cut).await.map(|()| cut)
     };
     read.await.map_err(|error| stopped(&format!("{}: cannot read its transactions", node.region()), &error))
@@ -49,18 +54,19 @@ pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Resul
                         UNION ALL
                         SELECT generate_series(first, least(next, first + $4::bigint) - 1)) AS late (xid)
                  WHERE CASE WHEN xid < next THEN txid_status(xid) END = 'committed' AND xid <> ALL ($3::bigint[])),
-               next <= first + $4::bigint
+               next <= first + $4::bigint, next >= first
           FROM range";
     let own = node.record.as_ref().map_or(&[][..], |record| &record.notes.own);
     let open = cut.open.as_deref().unwrap_or_default();
     let row = node.session.row(BEYOND, &[&open, &cut.snapshot, &own, &COUNTED_MAX], task.statement()).await?;
     // A standby may have received commits that it has not replayed.
     let is_replayed = node.facts.replayed >= node.facts.received || node.facts.starved;
-    Ok(Counted {
+    let counted = Counted {
         transactions: row.get::<_, i64>(0).unsigned_abs(),
         bytes: Some(u64::from(node.facts.received).saturating_sub(cut.position)),
         exact: row.get::<_, bool>(1) && is_replayed && !cut.late,
-    })
+    };
+    Ok(counted.by_ids(cut, node.facts.timeline, !node.facts.in_recovery, row.get(2)))
 }
 
 /// Counts the commits after the fence in the server's record.

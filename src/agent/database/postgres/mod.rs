@@ -121,7 +121,14 @@ impl Server for Node {
 
     async fn cut(&mut self, task: Task<'_>) -> Step<TookOver> {
         let cut = commits::cut(self, task).await?;
-        Ok(TookOver { position: self.facts.forked_at.map_or(cut.position, u64::from), late: true, ..cut })
+        // A recorded promotion has taken over from the timeline before it already.
+        let is_recorded = self
+            .record
+            .as_ref()
+            .is_some_and(|record| !record.is_fence() && record.timeline == self.facts.timeline);
+        let fork = self.facts.forked_at.filter(|_| !is_recorded);
+        let timeline = cut.timeline.map(|timeline| timeline.saturating_sub(fork.is_some().into()));
+        Ok(TookOver { position: fork.map_or(cut.position, u64::from), timeline, late: true, ..cut })
     }
 
     async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
