@@ -358,7 +358,7 @@ impl<'a> Lineup<'a> {
         let mut plan = Plan {
             writer: Some(id),
             how: self.how(),
-            unfenced: unseen.suspects.clone(),
+            unfenced: unseen.owed(case),
             loss: unseen.estimate.and_then(|estimate| estimate.at_least),
             ..Plan::default()
         };

@@ -103,6 +103,15 @@ impl<'a> Unseen<'a> {
         Ok(unseen)
     }
 
+    /// The servers that are owed a fence. While the current writer answers, the others are its standbys, unless the
+    /// daemon has lost sight of a server that accepted writes.
+    pub fn owed(&self, case: Case<'_>) -> Vec<ServerId> {
+        match case.op().writer_log.as_ref().is_some_and(|log| log.has_rival()) {
+            true => case.snapshot.absent().map(|(id, _)| id).collect(),
+            false => self.suspects.clone(),
+        }
+    }
+
     pub fn writer_is_alive(&self) -> bool {
         self.connected.iter().any(|(_, stream)| stream.is_alive())
     }

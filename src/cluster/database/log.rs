@@ -35,6 +35,12 @@ pub struct WriterLog {
     /// The log went backwards without a new timeline, and not all standbys have replicated since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     rewound: bool,
+    /// MySQL: the writer's name. There a promotion by hand begins no timeline.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    name: String,
+    /// The other servers that accepted writes when they last answered, by their position in the configuration.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    rivals: Vec<usize>,
 }
 
 /// The checks since the writer last answered.
@@ -74,7 +80,17 @@ pub struct LogGap {
 impl WriterLog {
     /// A writer of which one position is known.
     pub fn new(system: u64, timeline: u32, mark: LogMark) -> Self {
-        Self { system, timeline, marks: vec![mark], at: mark.at, watch: None, server: None, rewound: false }
+        Self {
+            system,
+            timeline,
+            marks: vec![mark],
+            at: mark.at,
+            watch: None,
+            server: None,
+            rewound: false,
+            name: String::new(),
+            rivals: Vec::new(),
+        }
     }
 
     /// The longest time for which the writer may have worked, after it last answered, without a check noticing.
@@ -88,7 +104,7 @@ impl WriterLog {
         let progress = |log: &Self| (log.timeline, log.last().position, log.at);
         match other.system == self.system && progress(other) > progress(self) {
             true if other.timeline == self.timeline => {
-                Self { watch: self.watch, rewound: self.rewound, ..other.clone() }
+                Self { marks: other.marks.clone(), at: other.at, ..self.clone() }
             }
             true => other.clone(),
             false => self.clone(),
@@ -98,6 +114,16 @@ impl WriterLog {
     /// Whether positions of standbys cannot be compared with it, because the writer was restored or lost its log's end.
     pub fn was_rewound(&self) -> bool {
         self.rewound
+    }
+
+    /// Whether another server than this writer accepted writes when it last answered.
+    pub fn has_rival(&self) -> bool {
+        !self.rivals.is_empty()
+    }
+
+    /// Whether the writer is known to be another server than the one with these names.
+    pub fn is_of_other_than(&self, names: &[String]) -> bool {
+        !self.name.is_empty() && !names.contains(&self.name)
     }
 
     /// Completes a log that release 0.1 has stored: it counts as watched until the writer last answered.
@@ -160,6 +186,11 @@ impl WriterLog {
         }
 
         let writers = answers.clone().filter(|(_, facts)| writes(facts));
+        let earlier = known.iter().flat_map(|known| known.rivals.iter().copied().chain(known.server));
+        let silent = earlier.filter(
+            |server| matches!(round.views.get(*server), Some(view) if !matches!(view, NodeView::Answered(_))),
+        );
+        let mut open: Vec<usize> = silent.chain(writers.clone().map(|(server, _)| server)).collect();
         let alone = writers.clone().count() == 1;
         let all_answer = answers.clone().count() == round.views.len();
         let undisputed = alone && all_answer;
@@ -188,6 +219,7 @@ impl WriterLog {
                 }
             };
             log.watch = Some(Watch { last: began, gap: Duration::ZERO });
+            log.name.clone_from(&facts.name);
             let mut standbys = answers.clone().filter(|(_, facts)| facts.standby).peekable();
             let follows = |standby: &DatabaseFacts| standby.streaming && standby.timeline <= facts.timeline;
             log.rewound &=
@@ -209,6 +241,10 @@ impl WriterLog {
                     known = Some(Self { watch, ..Self::new(facts.system, facts.timeline, mark) });
                 }
             }
+        }
+        if let Some(known) = &mut known {
+            open.retain(|server| Some(*server) != known.server);
+            known.rivals = open;
         }
         known
     }
