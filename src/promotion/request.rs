@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::record::Record;
-use super::snapshot::{Absence, Concern, Defect, ServerId, Snapshot, State};
+use super::snapshot::{Absence, Concern, Defect, Role, ServerId, Snapshot, State};
 use super::verdict::{Refusal, Step, Verdict};
 use crate::base::{Timestamp, Token};
 use crate::workflow::{Act, Approval, DatabaseOp, Hazard, Retry, Statement};
@@ -114,7 +114,11 @@ impl<'a> Case<'a> {
     pub fn is_outdated(self, state: &State) -> bool {
         let op = self.op();
         op.promoted.is_some_and(|promotion| state.predates(promotion))
-            || op.writer_log.as_ref().is_some_and(|log| log.timeline > state.timeline())
+            || op.writer_log.as_ref().is_some_and(|log| {
+                let claims_role = state.role == Role::Writer || self.has_fenced_writer(state);
+                log.timeline > state.timeline()
+                    || (claims_role && log.timeline == state.timeline() && log.is_of_other_than(&state.names))
+            })
     }
 
     /// Whether an operator has yet to accept any of these hazards.

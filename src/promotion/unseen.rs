@@ -169,7 +169,12 @@ fn loss(case: Case<'_>, candidate: &State, source: Option<&State>) -> Option<Est
             estimate(case, candidate, timeline.saturating_sub(1), fork)
         }
         _ if candidate.role == Role::Writer && !case.is_outdated(candidate) => {
-            Estimate { at_least: None, doubt: None }
+            let has_rival = case.op().writer_log.as_ref().is_some_and(|log| log.has_rival());
+            let is_own = candidate.record.as_ref().is_some_and(|record| record.region == case.op().region);
+            Estimate {
+                at_least: None,
+                doubt: (has_rival && !(is_recorded && is_own)).then_some(Doubt::NoPosition),
+            }
         }
         _ => estimate(
             case,
