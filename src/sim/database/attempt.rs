@@ -58,7 +58,7 @@ impl Attempt {
             token: world.daemon.next_token(),
             approved,
             snapshot: Snapshot::new(Vec::new(), wall(world.cluster.now)),
-            sight: Sight::default(),
+            sight: Sight { witnessed: world.daemon.memory.witnessed.clone(), ..Sight::default() },
             done: Vec::new(),
             fenced: Vec::new(),
             took_over: None,
@@ -155,8 +155,9 @@ impl Attempt {
     /// Takes a snapshot. `retry`: servers that have not answered are tried again.
     pub fn observe(&mut self, world: &mut World, retry: bool) {
         let cluster = &world.cluster;
-        let mut sight =
-            Sight::take(world, |at| cluster.answers(at) && (retry || self.sight.servers[at].answers));
+        let mut sight = Sight::take(world, self.sight.witnessed.clone(), |at| {
+            cluster.answers(at) && (retry || self.sight.servers[at].answers)
+        });
         let servers = self.op.nodes.iter().map(server_of).map(|at| match sight.servers[at].answers {
             true => Server::Answers(cluster.state(at)),
             false => cluster.absent(),

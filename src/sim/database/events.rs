@@ -168,14 +168,12 @@ impl World {
                     self.cluster.write(at, Change::Timeline);
                 }
                 self.cluster.start(at);
-                self.note_manual_change(at);
             }
             Fault::ManualPromotion | Fault::UndoneFence => {
                 if fault == Fault::ManualPromotion {
                     self.cluster.promote(at);
                 }
                 self.cluster.open(at);
-                self.note_manual_change(at);
             }
             Fault::Repoint => self.cluster.repoint(at, (at + rng.usize(1..servers)) % servers),
             Fault::PrivilegedWriter => {
@@ -214,8 +212,7 @@ impl World {
             if follows || !self.cluster.are_linked(at, writer) || !(takes_all || self.rng.bool()) {
                 continue;
             }
-            let entries = server.log.entries().iter().zip(source.entries());
-            let common = entries.take_while(|(own, its)| own.id == its.id).count();
+            let common = server.log.common_entries(source);
             let copy = self.rng.bool().then(|| source.clone());
             tell!(self, "s{at} follows s{writer} after a {}", if copy.is_some() { "copy" } else { "rewind" });
             let server = &mut self.cluster.servers[at];

@@ -52,7 +52,8 @@ impl World {
             let is_faulty =
                 server.is_congested || server.is_paused || server.is_filtered || server.privileged.is_some();
             let is_replaced = server.is_primary() && promotion_in(server) < promotion_in(own);
-            let follows = server.source == Some(writer) && server.log.is_prefix_of(&own.log);
+            let follows =
+                server.source == Some(writer) && server.log.common_entries(&own.log) == server.log.len();
             cluster.answers(at)
                 && cluster.are_linked(at, writer)
                 && !is_faulty
@@ -78,9 +79,10 @@ impl World {
         let has_moved = copy.move_to(target, false) && copy.cluster.writers() == [target];
         self.judge(copy, has_moved, "a healthy planned move succeeds without a question");
 
-        // A writer that an operator has put in place of the recorded one is not an ordinary one.
+        // A writer that an operator has put in place of the recorded one, or opened after a fence, is not an ordinary one.
         let own = &self.cluster.servers[writer];
         let is_ordinary = self.daemon.promotion.is_none_or(|(_, token)| promotion_in(own) >= token)
+            && own.applied().record.as_ref().is_none_or(|record| !record.is_fence())
             && self.cluster.servers.iter().all(|server| server.is_open() || !server.is_primary());
         if is_ordinary {
             let mut copy = self.copy("the writer fails");

@@ -126,9 +126,16 @@ impl Log {
         1 + if product == Product::Mysql { self.end().gtids[server] } else { self.len() as u64 }
     }
 
-    pub fn is_prefix_of(&self, other: &Self) -> bool {
-        self.len() <= other.len()
-            && self.entries.iter().zip(&other.entries).all(|(own, its)| own.id == its.id)
+    /// How many entries both logs have before they diverge.
+    pub fn common_entries(&self, other: &Self) -> usize {
+        self.entries.iter().zip(&other.entries).take_while(|(own, its)| own.id == its.id).count()
+    }
+
+    /// PostgreSQL: whether `other` has different entries under the number of this log's last timeline.
+    pub fn is_overwritten_in(&self, other: &Self) -> bool {
+        let common = self.common_entries(other);
+        common < self.len()
+            && other.contents[common + 1..].iter().any(|contents| contents.forks == self.end().forks)
     }
 
     /// Whether the server `sender`, which has the log `source`, accepts a standby with this log.

@@ -17,7 +17,7 @@
 /// Adds a line to the story. The arguments are evaluated only if a story is kept.
 macro_rules! tell {
     ($world:expr, $($text:tt)*) => {
-        if $world.story.is_some() {
+        if $world.story.is_some() && $world.violation.is_none() {
             let line = format!("{:>4} s  {}", $world.cluster.now, format_args!($($text)*));
             $world.story.get_or_insert_default().push(line);
         }

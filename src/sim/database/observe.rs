@@ -129,6 +129,7 @@ impl Cluster {
         let heard = server.connection.filter(|_| self.is_postgres());
         DatabaseFacts {
             system: if self.is_postgres() { SYSTEM } else { 0 },
+            name: if self.is_postgres() { String::new() } else { address(at) },
             standby: role == NodeRole::Standby,
             fenced: role == NodeRole::Fenced,
             timeline: server.timeline(),

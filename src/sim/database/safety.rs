@@ -11,7 +11,7 @@
 
 use super::World;
 use super::attempt::Attempt;
-use super::log::Commits;
+use super::log::{Commits, Product};
 use super::observe::address;
 use super::truth::{Glimpse, numbers, promotion_in};
 use crate::base::Token;
@@ -30,6 +30,13 @@ impl Attempt {
         self.sight.servers[server].commits & !has & !world.truth.ambiguous
     }
 
+    /// Unknowable: PostgreSQL does not show that two logs differ under one timeline number. An observer learns it only by
+    /// seeing the writer's position go backwards, or by finding a primary at each of the two.
+    fn looks_alike(&self, world: &World, server: usize, other: usize) -> bool {
+        let [server, other] = [server, other].map(|at| &world.cluster.servers[at]);
+        server.product == Product::Postgres && server.log.is_overwritten_in(&other.log)
+    }
+
     /// Whether a promotion in the candidate's history has replaced a server, and it has not been the writer since.
     fn is_replaced(&self, world: &World, server: usize, candidate: usize) -> bool {
         let promotion =
@@ -39,7 +46,7 @@ impl Attempt {
 
     /// Whether an operator has accepted the loss of these commits of a reachable server.
     fn may_give_up(&self, world: &World, server: usize, commits: Commits) -> bool {
-        commits == 0
+        commits & !world.truth.given_up == 0
             || self.approved.iter().any(|hazard| {
                 matches!(hazard, Hazard::Ahead { server: named, by }
                     if *named == address(server) && by.is_none_or(|by| by >= world.truth.size(commits)))
@@ -48,7 +55,15 @@ impl Attempt {
 
     fn check_kept(&self, world: &mut World, server: usize, candidate: usize, doing: &str) {
         let lacked = self.lacked(world, server, candidate);
-        if !self.is_replaced(world, server, candidate) && !self.may_give_up(world, server, lacked) {
+        let (own, witnessed) = (&world.cluster.servers[server], &self.sight.witnessed);
+        let was_rewound = witnessed.is_rewound && witnessed.progress.0 == own.timeline();
+        let is_unknowable = !own.is_primary()
+            && !was_rewound
+            && own.log.end().position <= world.cluster.servers[candidate].log.end().position
+            && self.looks_alike(world, server, candidate);
+        if self.may_give_up(world, server, lacked) {
+            world.truth.given_up |= lacked;
+        } else if !self.is_replaced(world, server, candidate) && !is_unknowable {
             let rule = if self.sight.writer == Some(server) { "rule 3, 4" } else { "rule 3" };
             let lacked = numbers(lacked);
             world.violate(format!(
@@ -78,7 +93,8 @@ impl Attempt {
             return;
         }
         let candidate = plan.writer.filter(|_| self.promotes()).map(|id| self.server(id));
-        if let Some(candidate) = candidate.filter(|_| seen.accepts_writes) {
+        let is_unchanged = |at: &usize| self.sight.servers[*at].starts == world.cluster.servers[*at].starts;
+        if let Some(candidate) = candidate.filter(|at| seen.accepts_writes && is_unchanged(at)) {
             self.check_kept(world, at, candidate, "a writer is fenced");
         }
         let is_only_writer = self.sight.servers.iter().filter(|seen| seen.accepts_writes).count() == 1;
@@ -120,7 +136,10 @@ impl Attempt {
         }
         if !seen.answers {
             self.check_consent(world, writer, seen);
-            self.check_loss(world, plan, writer, lost);
+            if self.sight.witnessed.is_rewound || !self.looks_alike(world, writer, candidate) {
+                // Unknowable: what privileged clients commit at a closed server, which probes do not take for a writer.
+                self.check_loss(world, plan, writer, lost & !world.truth.privileged);
+            }
         }
     }
 
@@ -182,7 +201,7 @@ impl Attempt {
     /// Checks the advice, or the step, that makes a server follow the writer.
     pub fn check_overwrite(&self, world: &mut World, at: usize, writer: usize) {
         let lacked = self.lacked(world, at, writer);
-        if !self.may_give_up(world, at, lacked) {
+        if !self.may_give_up(world, at, lacked) && !self.looks_alike(world, at, writer) {
             let lacked = numbers(lacked);
             world.violate(format!(
                 "rule 3: s{at} may be overwritten, and s{writer} lacks its commits {lacked:?}"

@@ -139,7 +139,12 @@ impl Attempt {
             let cut = self.took_over.take().unwrap_or_else(|| {
                 let (cut, server) = (cut(world, at), &world.cluster.servers[at]);
                 let late = accepted_writes && server.product == Product::Postgres;
-                TookOver { position: server.forked_at.unwrap_or(cut.position), late, ..cut }
+                let record = server.applied().record.as_ref();
+                let is_recorded =
+                    record.is_some_and(|record| !record.is_fence() && record.timeline == server.timeline());
+                let fork = server.forked_at.filter(|_| !is_recorded);
+                let timeline = cut.timeline.map(|timeline| timeline - u32::from(fork.is_some()));
+                TookOver { position: fork.unwrap_or(cut.position), timeline, late, ..cut }
             });
             self.took_over = Some(TookOver { after, ..cut });
             (notes.promoted, notes.took_over) = (Some(self.token), self.took_over.clone());
@@ -214,12 +219,19 @@ impl Attempt {
         }
         let applied = server.applied();
         let own = applied.record.as_ref().map_or(&[][..], |record| &record.notes.own);
-        let beyond = cut.snapshot.parse().unwrap_or(0) + 1..=applied.transactions.cast_signed();
-        Counted {
+        let last: i64 = cut.snapshot.parse().unwrap_or_default();
+        let beyond = last + 1..=applied.transactions.cast_signed();
+        let counted = Counted {
             transactions: beyond.filter(|transaction| !own.contains(transaction)).count() as u64,
             bytes: Some(server.log.end().position.saturating_sub(cut.position)),
             exact: server.replayed == server.log.len() && !cut.late,
-        }
+        };
+        counted.by_ids(
+            cut,
+            server.timeline(),
+            server.is_primary(),
+            applied.transactions.cast_signed() >= last,
+        )
     }
 
     /// Repoints a MySQL server if a user for replication is configured. Otherwise the agent only gives advice.
@@ -246,5 +258,6 @@ fn cut(world: &World, at: usize) -> TookOver {
         Product::Postgres => applied.transactions.to_string(),
         product => applied.gtid_set(product).to_string(),
     };
-    TookOver { position: applied.position, snapshot, ..TookOver::default() }
+    let timeline = (world.cluster.product == Product::Postgres).then_some(1 + applied.forks);
+    TookOver { position: applied.position, snapshot, timeline, ..TookOver::default() }
 }

@@ -19,8 +19,10 @@ pub(super) struct Truth {
     pub reachable_at: [u64; SERVERS_MAX],
     /// When a standby last had a message from each server.
     pub heard_at: [u64; SERVERS_MAX],
-    /// An operator has promoted, opened or restored the server since Pointsman last promoted it.
-    pub is_manual: [bool; SERVERS_MAX],
+    /// The commits that privileged clients have made at a closed server.
+    pub privileged: Commits,
+    /// The commits whose loss an operator has approved.
+    pub given_up: Commits,
     /// The servers that a completed promotion has replaced without a fence, and that have not been closed since.
     pub unfenced: [bool; SERVERS_MAX],
 }
@@ -53,6 +55,12 @@ pub(super) struct Witnessed {
     pub probes: [(u64, Commits); SERVERS_MAX],
     /// When each commit was first seen at a writer.
     pub first_seen: Vec<(u64, Commits)>,
+    /// The servers that accepted writes when they last answered.
+    pub is_open: [bool; SERVERS_MAX],
+    /// The writer's timeline and position when it last answered.
+    pub progress: (u32, u64),
+    /// The writer's position went backwards on this timeline, and not all servers have followed it since.
+    pub is_rewound: bool,
 }
 
 /// The truth about all servers at the time of a snapshot.
@@ -76,7 +84,7 @@ pub(super) struct Glimpse {
     pub accepts_writes: bool,
     pub has_visible_writer: bool,
     pub is_filtered: bool,
-    pub is_manual: bool,
+
     pub reachable_at: u64,
     pub heard_at: u64,
 }
@@ -130,7 +138,7 @@ impl Glimpse {
             accepts_writes: server.accepts_writes(),
             has_visible_writer: server.privileged == Some(Privileged::Visible),
             is_filtered: server.is_filtered,
-            is_manual: world.truth.is_manual[at],
+
             reachable_at: world.truth.reachable_at[at],
             heard_at: world.truth.heard_at[at],
         }
@@ -138,10 +146,11 @@ impl Glimpse {
 }
 
 impl Sight {
-    pub fn take(world: &World, answers: impl Fn(usize) -> bool) -> Self {
+    /// `witnessed`: what the daemon knew when it made the call.
+    pub fn take(world: &World, witnessed: Witnessed, answers: impl Fn(usize) -> bool) -> Self {
         let servers: Vec<Glimpse> =
             world.cluster.all().map(|at| Glimpse::of(world, at, answers(at))).collect();
-        let witnessed = world.daemon.memory.witnessed.clone();
+
         // Unknowable: a promotion whose outcome the daemon never got, unless a server that answers has a record of its
         // execution.
         let has_trace = |promotion: &&Promotion| {
@@ -190,6 +199,7 @@ impl World {
                 .enumerate()
                 .any(|(other, server)| other != at && server.log.end().gtids[at] >= gtid.1);
         self.truth.ambiguous |= Commits::from(is_reused) << number;
+        self.truth.privileged |= Commits::from(!self.cluster.servers[at].is_open()) << number;
         self.truth.commits.push(Commit { at: self.cluster.now, gtid, size });
     }
 
@@ -197,6 +207,21 @@ impl World {
     pub fn witness(&mut self) {
         let (cluster, witnessed) = (&self.cluster, &mut self.daemon.memory.witnessed);
         let writers = cluster.writers();
+        for at in cluster.all().filter(|at| cluster.answers(*at)) {
+            witnessed.is_open[at] = writers.contains(&at);
+        }
+        if let Some(writer) = witnessed.writer.filter(|at| writers == [*at] && cluster.answers(*at)) {
+            let own = &cluster.servers[writer];
+            let (before, now) = (witnessed.progress, (own.timeline(), own.log.end().position));
+            let follows = |at: usize| {
+                cluster.answers(at)
+                    && (cluster.servers[at].is_primary() || cluster.servers[at].connection.is_some())
+            };
+            witnessed.is_rewound = before.0 == now.0
+                && (witnessed.is_rewound || now.1 < before.1)
+                && !cluster.all().all(follows);
+            witnessed.progress = now;
+        }
         for at in writers.iter().copied().filter(|at| cluster.answers(*at)) {
             let commits = cluster.servers[at].commits();
             if commits != witnessed.probes[at].1 {
@@ -222,10 +247,6 @@ impl World {
         self.note_writer(self.cluster.writers().first().copied());
     }
 
-    pub fn note_manual_change(&mut self, at: usize) {
-        self.truth.is_manual[at] = true;
-    }
-
     /// An operator has made the server a standby, and discarded what only it had.
     pub fn note_overwritten(&mut self, at: usize) {
         for memory in [&mut self.daemon.memory, &mut self.daemon.stored] {
@@ -237,11 +258,11 @@ impl World {
 impl Attempt {
     pub fn note_promotion(&self, world: &mut World, server: usize) {
         let seen = &self.sight.servers;
-        // Unknowable: that an operator has opened a server which does not answer, while the last writer answers.
+        // Unknowable: that a server is open which no probe has seen so, while the last writer answers.
         let writer_answers = self.sight.writer.is_none_or(|writer| seen[writer].answers);
-        let is_hidden = |at: usize| seen[at].is_manual && writer_answers;
+        let is_hidden = |at: usize| !self.sight.witnessed.is_open[at] && writer_answers;
         let may_write = |at: usize| seen[at].is_open && !seen[at].answers && !is_hidden(at);
-        world.truth.is_manual[server] = false;
+
         world.truth.promotions.push(Promotion {
             server,
             token: self.token,
