@@ -107,8 +107,10 @@ pub(super) fn has_all_of(candidate: &State, primary: &State) -> bool {
 /// Whether the last commit of `server` is a fence that `other` has replayed. A fenced PostgreSQL server continues to
 /// write checkpoints, so its position proves nothing.
 fn ends_at_shared_fence(server: &State, other: &State) -> bool {
+    // One attempt may fence several servers, so the token alone does not identify a record.
     let fence = |state: &State| {
-        state.record.as_ref().filter(|record| record.stage == Stage::Fenced).map(|record| record.token)
+        let record = state.record.as_ref().filter(|record| record.stage == Stage::Fenced)?;
+        Some((record.token, record.since, record.timeline, record.notes.promoted, record.notes.own.clone()))
     };
     server.role != Role::Writer
         && server.late_commits == 0
