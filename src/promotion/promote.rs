@@ -176,6 +176,11 @@ impl<'a> Lineup<'a> {
             true => Surplus::Unknown,
             false => head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own)),
         };
+        // A primary that is behind its standby was restored, and has overwritten an unknown part.
+        let is_overwritten = matches!((beyond, &own.log), (Surplus::Known(_), Log::Wal { .. }))
+            && !server.is_primary()
+            && head.is_some_and(|head| head.timeline() == server.timeline());
+        let beyond = if is_overwritten { Surplus::Unknown } else { beyond };
         // Positions on different histories cannot show that nothing is lost.
         let diverged = if beyond == Surplus::None && matches!(own.log, Log::Wal { .. }) {
             Surplus::Unknown
@@ -230,7 +235,7 @@ impl<'a> Lineup<'a> {
         let (head, _) = self.source.unwrap_or(self.candidate);
         matches!(state.log, Log::Wal { .. })
             && !state.is_primary()
-            && log.is_some_and(|log| log.was_rewound() && log.timeline == state.timeline())
+            && log.is_some_and(|log| log.was_rewound() && log.timeline >= state.timeline())
             && self.case.detachment(standby, head).is_some()
     }
 

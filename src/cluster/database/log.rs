@@ -106,7 +106,11 @@ impl WriterLog {
             true if other.timeline == self.timeline => {
                 Self { marks: other.marks.clone(), at: other.at, ..self.clone() }
             }
-            true => other.clone(),
+            true => Self {
+                rewound: self.rewound || other.rewound,
+                rivals: self.rivals.iter().chain(&other.rivals).copied().collect(),
+                ..other.clone()
+            },
             false => self.clone(),
         }
     }
