@@ -73,9 +73,12 @@ pub(super) fn is_target(case: Case<'_>, id: ServerId) -> bool {
     case.is_own(id) && only.is_none_or(|only| *only == case.op().nodes[id].target.address)
 }
 
-/// The newest primary that the call is not about.
+/// The newest primary that the call is not about. For an obligation, it must have the promotion.
 pub(super) fn writer(case: Case<'_>) -> Option<Seen<'_>> {
-    newest(case.snapshot.reachable().filter(|(id, state)| state.is_primary() && !is_target(case, *id)))
+    let promotion = case.op().owed.as_ref().and_then(|owed| owed.promotion);
+    let primaries =
+        case.snapshot.reachable().filter(|(id, state)| state.is_primary() && !is_target(case, *id));
+    newest(primaries.filter(|(_, state)| promotion.is_none_or(|promotion| !state.predates(promotion))))
 }
 
 /// Why an obligation leaves a primary alone; `None` if it must be fenced.
