@@ -225,7 +225,14 @@ impl WriterLog {
             log.watch = Some(Watch { last: began, gap: Duration::ZERO });
             log.name.clone_from(&facts.name);
             let mut standbys = answers.clone().filter(|(_, facts)| facts.standby).peekable();
-            let follows = |standby: &DatabaseFacts| standby.streaming && standby.timeline <= facts.timeline;
+            let is_other_primary = |name: &String| {
+                *name != facts.name && answers.clone().any(|(_, other)| !other.standby && other.name == *name)
+            };
+            let follows = |standby: &DatabaseFacts| {
+                standby.streaming
+                    && standby.timeline <= facts.timeline
+                    && !standby.source.as_ref().is_some_and(is_other_primary)
+            };
             log.rewound &=
                 !(all_answer && standbys.peek().is_some() && standbys.all(|(_, standby)| follows(standby)));
             known = Some(log);
