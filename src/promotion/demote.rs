@@ -36,7 +36,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
         let rival = writer.filter(|(_, writer)| writer.role == Role::Writer && successor.is_none());
         let is_stage = case.op().owed.is_none();
         let is_newest = case.others(id).all(|(_, other)| by_history(other, state).is_le());
-        let was_writer = is_stage && rival.is_none() && is_newest && case.is_current_writer(state);
+        let was_writer = is_stage && rival.is_none() && is_newest && case.is_current_writer(target);
         if state.role == Role::Writer {
             // Fencing the current writer begins a planned move.
             let concerns = [Concern::Access, Concern::Fence, Concern::Handover];

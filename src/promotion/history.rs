@@ -143,10 +143,22 @@ impl Case<'_> {
         fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
     }
 
+    /// Whether a server accepts writes without a recorded promotion, while the daemon knows of another writer.
+    pub fn is_usurper(self, (id, state): Seen<'_>) -> bool {
+        let is_recorded = state.record.as_ref().is_some_and(|record| {
+            !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
+        });
+        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| {
+            log.has_rival() || log.timeline != state.timeline() || log.is_of_other_than(&state.names)
+        });
+        state.role == Role::Writer && !is_recorded && knows_another
+    }
+
     /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
     /// answer are its standbys.
-    pub fn is_current_writer(self, state: &State) -> bool {
-        let undisputed = self.all_answer() || !(self.is_outdated(state) || self.has_foreign_fence(state));
+    pub fn is_current_writer(self, (id, state): Seen<'_>) -> bool {
+        let undisputed = self.all_answer()
+            || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
         undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))
     }
 }

@@ -38,6 +38,8 @@ pub(super) enum Doubt {
     NeverFollowed,
     /// An earlier move fenced the writer, and may have promoted a server that does not answer.
     UnfinishedMove,
+    /// The candidate's history is that of a server which was opened by hand next to another writer.
+    Usurped,
     /// No position of the last writer is known.
     NoPosition,
     /// The writer's log went backwards, and the standbys have not followed it since.

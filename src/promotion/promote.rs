@@ -251,7 +251,7 @@ impl<'a> Lineup<'a> {
         let (case, (id, own)) = (self.case, self.candidate);
         let fenced_for_it = |(_, state): &Seen<'_>| case.has_fenced_writer(state) && has_all_of(own, state);
         match self.source {
-            Some(source) => Some(source).filter(|(_, source)| case.is_current_writer(source)),
+            Some(source) => Some(source).filter(|source| case.is_current_writer(*source)),
             None => case.others(id).find(fenced_for_it).filter(|_| own.is_primary()),
         }
     }
@@ -263,7 +263,7 @@ impl<'a> Lineup<'a> {
             return Ok(Unseen::default());
         }
         if !case.all_answer() {
-            return Unseen::assess(case, self.candidate, source);
+            return Unseen::assess(case, self.candidate, self.source);
         }
         // Every server answers, so nothing more can be saved. But a writer that restarted may have lost commits.
         let position = own.log.position().max(source.map_or(0, |source| source.log.position()));
@@ -304,7 +304,7 @@ impl<'a> Lineup<'a> {
             refusals.extend(case.defects(server, &[Concern::Access, Concern::Fence]));
         }
         // While the writer works, a move that could not end well is not worth the outage.
-        if let Some(writer) = self.handover().filter(|(_, source)| case.is_current_writer(source)) {
+        if let Some(writer) = self.handover().filter(|source| case.is_current_writer(*source)) {
             refusals.extend(
                 [writer, self.candidate].into_iter().flat_map(|one| case.defects(one, &[Concern::Handover])),
             );
@@ -447,7 +447,7 @@ impl<'a> Lineup<'a> {
             let is_pending = pending == Some(server);
             // On a MySQL server that may have lost the end of its log, a record would reuse a GTID.
             let record = is_pending && (state.role == Role::Writer || matches!(state.log, Log::Wal { .. }));
-            Step::Fence { server, record, was_writer: is_pending && case.is_current_writer(state) }
+            Step::Fence { server, record, was_writer: is_pending && case.is_current_writer((server, state)) }
         }));
         steps.extend(pending.map(Step::Replay));
         steps.extend(unseen.guard_steps(case));

@@ -89,6 +89,9 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
                     "an earlier move may have promoted an unreachable server, which {new} has not followed"
                 )
             }
+            Doubt::Usurped => {
+                format!("a server that does not answer has accepted writes, and {new} has another history")
+            }
             Doubt::NoPosition => "no position of the old writer's log is known".to_owned(),
             Doubt::Rewound => format!("the writer's log went backwards, and {new} may not have followed it"),
             Doubt::Unobserved(Duration::MAX) => "this site has never observed the old writer".to_owned(),

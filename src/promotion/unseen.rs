@@ -52,7 +52,7 @@ impl Stream {
 
 impl<'a> Unseen<'a> {
     /// `source`: the primary whose log the candidate has, if it answers. It is not known to be the last writer.
-    pub fn assess(case: Case<'a>, candidate: Seen<'a>, source: Option<&State>) -> Result<Self, Verdict> {
+    pub fn assess(case: Case<'a>, candidate: Seen<'a>, source: Option<Seen<'_>>) -> Result<Self, Verdict> {
         let (op, absent) = (case.op(), case.snapshot.absent());
         if let Some((id, absence)) = absent.clone().find(|(_, absence)| absence.denied) {
             let why = format!("{} may be the writer and cannot be fenced: {}", case.name(id), absence.why);
@@ -81,7 +81,7 @@ impl<'a> Unseen<'a> {
             suspects: absent.clone().map(|(id, _)| id).collect(),
             guarded,
             connected: connected(case),
-            estimate: loss(case, candidate.1, source),
+            estimate: loss(case, candidate, source),
             hazards: Vec::new(),
         };
         if !within.is_empty() || !(guarded || accepted) {
@@ -159,7 +159,9 @@ fn connected(case: Case<'_>) -> Vec<(ServerId, &Stream)> {
     standbys.filter_map(|(id, state)| Some((id, state.stream.as_ref()?))).collect()
 }
 
-fn loss(case: Case<'_>, candidate: &State, source: Option<&State>) -> Option<Estimate> {
+fn loss(case: Case<'_>, own @ (_, candidate): Seen<'_>, source: Option<Seen<'_>>) -> Option<Estimate> {
+    let is_usurped = case.is_usurper(source.unwrap_or(own));
+    let source = source.map(|(_, source)| source);
     let (timeline, position) = (candidate.timeline(), candidate.log.position());
     let is_recorded =
         candidate.record.as_ref().is_some_and(|record| !record.is_fence() && record.timeline == timeline);
@@ -169,12 +171,7 @@ fn loss(case: Case<'_>, candidate: &State, source: Option<&State>) -> Option<Est
             estimate(case, candidate, timeline.saturating_sub(1), fork)
         }
         _ if candidate.role == Role::Writer && !case.is_outdated(candidate) => {
-            let has_rival = case.op().writer_log.as_ref().is_some_and(|log| log.has_rival());
-            let is_own = candidate.record.as_ref().is_some_and(|record| record.region == case.op().region);
-            Estimate {
-                at_least: None,
-                doubt: (has_rival && !(is_recorded && is_own)).then_some(Doubt::NoPosition),
-            }
+            Estimate { at_least: None, doubt: None }
         }
         _ => estimate(
             case,
@@ -183,6 +180,9 @@ fn loss(case: Case<'_>, candidate: &State, source: Option<&State>) -> Option<Est
             position.max(source.map_or(0, |source| source.log.position())),
         ),
     };
+    if is_usurped && (source.is_some() || estimate.at_least.is_none()) {
+        estimate.doubt.get_or_insert(Doubt::Usurped);
+    }
     // A fence proves nothing about a server that the same move may have promoted.
     let fences =
         [Some(candidate), source].into_iter().flatten().filter(|state| case.has_foreign_fence(state));
