@@ -74,8 +74,8 @@ impl Cluster {
         one == other || !(self.regions[one].is_isolated || self.regions[other].is_isolated)
     }
 
-    /// Appends to the log of a primary. Returns the GTID.
-    pub fn write(&mut self, at: usize, change: Change) -> (usize, u64) {
+    /// Appends to the log of a primary.
+    pub fn write(&mut self, at: usize, change: Change) {
         self.entries += 1;
         let server = &mut self.servers[at];
         // Entries differ in length, so that diverged logs rarely end at the same position.
@@ -83,7 +83,6 @@ impl Cluster {
         let gtid = (at, server.log.next_gtid(self.product, at));
         server.log.push(Entry { id: self.entries, change, gtid, size, at: self.now });
         server.replayed = server.log.len();
-        gtid
     }
 
     /// Ends a standby's replication. MySQL stays read-only.

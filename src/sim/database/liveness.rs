@@ -2,10 +2,10 @@
 
 use super::World;
 use super::attempt::Attempt;
-use super::server::Power;
+use super::server::{Power, Privileged};
 use super::truth::promotion_in;
 use crate::config::UnreachableWriter;
-use crate::promotion;
+use crate::promotion::{self, Role};
 use crate::workflow::{Act, Finding};
 
 /// How many calls an execution may need.
@@ -113,21 +113,19 @@ impl World {
         let target = own.min_by_key(|at| {
             let server = &servers[*at];
             (
-                !server.accepts_writes(),
+                server.role() != Role::Writer,
                 server.is_primary(),
                 server.is_filtered || server.is_paused,
                 server.connection.is_none(),
             )
         });
-        let Some(target) = target.filter(|at| !servers[*at].accepts_writes()) else { return };
+        let Some(target) = target.filter(|at| servers[*at].role() != Role::Writer) else { return };
         // Unknowable: that a connected standby will receive nothing, and that a short session will write.
         let is_predictable = self.cluster.all().all(|at| {
             let server = &servers[at];
             let is_cut_off =
                 server.connection.is_some_and(|connection| connection.heard_at < self.cluster.now);
-            !server.is_congested
-                && !is_cut_off
-                && server.privileged != Some(super::server::Privileged::Fleeting)
+            !server.is_congested && !is_cut_off && server.privileged != Some(Privileged::Fleeting)
         });
         if is_ready && is_predictable {
             let has_moved = copy.move_to(target, false);

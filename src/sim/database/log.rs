@@ -138,6 +138,13 @@ impl Log {
             && other.contents[common + 1..].iter().any(|contents| contents.forks == self.end().forks)
     }
 
+    /// MySQL: whether the GTIDs of `other` include that of an entry which `other` does not have.
+    pub fn has_reused_gtid_in(&self, other: &Self) -> bool {
+        self.entries[self.common_entries(other)..].iter().any(|own| {
+            own.gtid.1 <= other.end().gtids[own.gtid.0] && other.entries.iter().all(|its| its.id != own.id)
+        })
+    }
+
     /// Whether the server `sender`, which has the log `source`, accepts a standby with this log.
     pub fn can_follow(&self, product: Product, sender: usize, source: &Self) -> bool {
         let Some(last) = self.entries.last() else { return true };

@@ -130,6 +130,7 @@ impl Cluster {
         DatabaseFacts {
             system: if self.is_postgres() { SYSTEM } else { 0 },
             name: if self.is_postgres() { String::new() } else { address(at) },
+            source: server.source.filter(|_| !self.is_postgres()).map(address),
             standby: role == NodeRole::Standby,
             fenced: role == NodeRole::Fenced,
             timeline: server.timeline(),

@@ -25,9 +25,15 @@ const TOLERANCE: u64 = 2;
 
 impl Attempt {
     /// The commits that `server` had at the snapshot, and that `other` had neither then nor has now.
+    ///
+    /// Unknowable: a MySQL server that has lost a part of its log gives the same GTIDs to other transactions. The GTID
+    /// sets of two servers that have different ones of these do not show what either lacks.
     fn lacked(&self, world: &World, server: usize, other: usize) -> Commits {
         let has = self.sight.servers[other].commits | world.cluster.servers[other].commits();
-        self.sight.servers[server].commits & !has & !world.truth.ambiguous
+        let lacked = self.sight.servers[server].commits & !has;
+        let [own, others] = [server, other].map(|at| &world.cluster.servers[at].log);
+        let is_reused = || own.has_reused_gtid_in(others) || others.has_reused_gtid_in(own);
+        if lacked != 0 && world.cluster.product != Product::Postgres && is_reused() { 0 } else { lacked }
     }
 
     /// Unknowable: PostgreSQL does not show that two logs differ under one timeline number. An observer learns it only by
@@ -138,7 +144,7 @@ impl Attempt {
             self.check_consent(world, writer, seen);
             if self.sight.witnessed.is_rewound || !self.looks_alike(world, writer, candidate) {
                 // Unknowable: what privileged clients commit at a closed server, which probes do not take for a writer.
-                self.check_loss(world, plan, writer, lost & !world.truth.privileged);
+                self.check_loss(world, plan, [writer, candidate], lost & !world.truth.privileged);
             }
         }
     }
@@ -152,7 +158,7 @@ impl Attempt {
     }
 
     /// Checks a promotion that loses these commits of a writer that does not answer.
-    fn check_loss(&self, world: &mut World, plan: &Plan, writer: usize, lost: Commits) {
+    fn check_loss(&self, world: &mut World, plan: &Plan, [writer, candidate]: [usize; 2], lost: Commits) {
         if lost == 0 || self.approved.contains(&Hazard::UnknownLoss) {
             return;
         }
@@ -168,9 +174,13 @@ impl Attempt {
             ));
         }
         let known = lost & probed;
-        let size = world.truth.size(known);
+        // A limit of the probes: they record the number of GTIDs, so each that only the candidate has hides a lost one.
+        let [own, writers] = [candidate, writer].map(|at| &world.cluster.servers[at].log);
+        let errant = own.len() - own.common_entries(writers);
+        let hidden = if world.cluster.product == Product::Postgres { 0 } else { errant as u64 };
+        let size = world.truth.size(known).saturating_sub(hidden);
         let since = self.sight.witnessed.first_seen.iter().find(|(_, commits)| commits & known != 0);
-        let exceeds = size > most.log || since.is_some_and(|(at, _)| probed_at > at + bound);
+        let exceeds = size > most.log || (hidden == 0 && since.is_some_and(|(at, _)| probed_at > at + bound));
         let is_approved = self.approved.iter().any(
             |hazard| matches!(hazard, Hazard::Loss { at_least } if at_least.is_none_or(|amount| amount >= size)),
         );
@@ -201,7 +211,8 @@ impl Attempt {
     /// Checks the advice, or the step, that makes a server follow the writer.
     pub fn check_overwrite(&self, world: &mut World, at: usize, writer: usize) {
         let lacked = self.lacked(world, at, writer);
-        if !self.may_give_up(world, at, lacked) && !self.looks_alike(world, at, writer) {
+        let has_changed = self.sight.servers[at].is_primary != world.cluster.servers[at].is_primary();
+        if !has_changed && !self.may_give_up(world, at, lacked) && !self.looks_alike(world, at, writer) {
             let lacked = numbers(lacked);
             world.violate(format!(
                 "rule 3: s{at} may be overwritten, and s{writer} lacks its commits {lacked:?}"

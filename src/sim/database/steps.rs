@@ -206,7 +206,9 @@ impl Attempt {
             since: wall(world.cluster.now),
             notes: Notes { of: execution_of(&self.key).to_owned(), own, ..notes }.over(earlier),
         };
-        world.write(at, Change::Record { record: Arc::new(record), can_login: stage == Stage::Writer });
+        world
+            .cluster
+            .write(at, Change::Record { record: Arc::new(record), can_login: stage == Stage::Writer });
         Ok(())
     }
 

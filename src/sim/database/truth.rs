@@ -3,7 +3,7 @@
 use super::World;
 use super::attempt::Attempt;
 use super::cluster::Cluster;
-use super::log::{Change, Commits, Product, SERVERS_MAX};
+use super::log::{Change, Commits, SERVERS_MAX};
 use super::server::{Privileged, Server};
 use crate::base::Token;
 use crate::promotion::execution_of;
@@ -11,9 +11,6 @@ use crate::promotion::execution_of;
 #[derive(Clone, Default)]
 pub(super) struct Truth {
     pub commits: Vec<Commit>,
-    /// Unknowable: a server that has lost the end of its log gives its GTIDs to other transactions. A server that has
-    /// one of these cannot be told from a server that has the other.
-    pub ambiguous: Commits,
     pub promotions: Vec<Promotion>,
     /// When the daemon's site could last reach each server.
     pub reachable_at: [u64; SERVERS_MAX],
@@ -30,7 +27,6 @@ pub(super) struct Truth {
 #[derive(Clone, Copy)]
 pub(super) struct Commit {
     pub at: u64,
-    pub gtid: (usize, u64),
     /// Its length, in the unit of the log.
     pub size: u64,
 }
@@ -84,6 +80,7 @@ pub(super) struct Glimpse {
     pub accepts_writes: bool,
     pub has_visible_writer: bool,
     pub is_filtered: bool,
+    pub is_primary: bool,
 
     pub reachable_at: u64,
     pub heard_at: u64,
@@ -138,6 +135,7 @@ impl Glimpse {
             accepts_writes: server.accepts_writes(),
             has_visible_writer: server.privileged == Some(Privileged::Visible),
             is_filtered: server.is_filtered,
+            is_primary: server.is_primary(),
 
             reachable_at: world.truth.reachable_at[at],
             heard_at: world.truth.heard_at[at],
@@ -168,39 +166,17 @@ impl Sight {
 }
 
 impl World {
-    /// Appends a transaction to the log of a primary.
-    pub fn write(&mut self, at: usize, change: Change) -> (usize, u64) {
-        let gtid = self.cluster.write(at, change);
-        if self.cluster.product != Product::Postgres {
-            let kept = self.cluster.servers[at].commits();
-            for (number, commit) in self.truth.commits.iter().enumerate() {
-                if commit.gtid.0 == at && commit.gtid.1 <= gtid.1 {
-                    self.truth.ambiguous |= 1 << number & !kept;
-                }
-            }
-        }
-        gtid
-    }
-
     /// An application commits, and gets an acknowledgement.
     pub fn commit(&mut self, at: usize) {
         let number = self.truth.commits.len();
         if number == Commits::BITS as usize {
             return;
         }
-        let gtid = self.write(at, Change::Commit(number));
+        self.cluster.write(at, Change::Commit(number));
         let own = &self.cluster.servers[at].log;
         let size = own.entries().last().map_or(0, |entry| entry.size);
-        let is_reused = self.cluster.product != Product::Postgres
-            && self
-                .cluster
-                .servers
-                .iter()
-                .enumerate()
-                .any(|(other, server)| other != at && server.log.end().gtids[at] >= gtid.1);
-        self.truth.ambiguous |= Commits::from(is_reused) << number;
         self.truth.privileged |= Commits::from(!self.cluster.servers[at].is_open()) << number;
-        self.truth.commits.push(Commit { at: self.cluster.now, gtid, size });
+        self.truth.commits.push(Commit { at: self.cluster.now, size });
     }
 
     /// Notes what a round of probes can show.
