@@ -36,7 +36,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
         let rival = writer.filter(|(_, writer)| writer.role == Role::Writer && successor.is_none());
         let is_stage = case.op().owed.is_none();
         let is_newest = case.others(id).all(|(_, other)| by_history(other, state).is_le());
-        let was_writer = is_stage && rival.is_none() && is_newest && case.is_current_writer(state);
+        let was_writer = is_stage && rival.is_none() && is_newest && case.is_current_writer(target);
         if state.role == Role::Writer {
             // Fencing the current writer begins a planned move.
             let concerns = [Concern::Access, Concern::Fence, Concern::Handover];
@@ -73,9 +73,12 @@ pub(super) fn is_target(case: Case<'_>, id: ServerId) -> bool {
     case.is_own(id) && only.is_none_or(|only| *only == case.op().nodes[id].target.address)
 }
 
-/// The newest primary that the call is not about.
+/// The newest primary that the call is not about. For an obligation, it must have the promotion.
 pub(super) fn writer(case: Case<'_>) -> Option<Seen<'_>> {
-    newest(case.snapshot.reachable().filter(|(id, state)| state.is_primary() && !is_target(case, *id)))
+    let promotion = case.op().owed.as_ref().and_then(|owed| owed.promotion);
+    let primaries =
+        case.snapshot.reachable().filter(|(id, state)| state.is_primary() && !is_target(case, *id));
+    newest(primaries.filter(|(_, state)| promotion.is_none_or(|promotion| !state.predates(promotion))))
 }
 
 /// Why an obligation leaves a primary alone; `None` if it must be fenced.

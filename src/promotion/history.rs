@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::record::Stage;
 use super::request::{Case, Seen};
-use super::snapshot::{Log, Role, Snapshot, State};
+use super::snapshot::{Log, Role, ServerId, Snapshot, State};
 
 /// The commits that one server has and another lacks. The variants are ordered by how much that may be.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -55,6 +55,16 @@ pub(super) fn lags_behind(standby: &State, source: &State) -> bool {
     !standby.is_primary() && standby.stream.is_some() && continues
 }
 
+/// Whether the last promotion of `other` may lie in the part of a standby's log that it has not replayed.
+pub(super) fn may_have_received(standby: &State, other: &State) -> bool {
+    match &standby.log {
+        Log::Wal { timeline, received, replayed, .. } => {
+            received > replayed && other.record.as_ref().is_some_and(|record| record.timeline <= *timeline)
+        }
+        Log::Gtids { executed, received } => executed != received,
+    }
+}
+
 /// The commits that `server` has and `other` lacks.
 pub(super) fn surplus(server: &State, other: &State) -> Surplus {
     match (&server.log, &other.log) {
@@ -97,8 +107,10 @@ pub(super) fn has_all_of(candidate: &State, primary: &State) -> bool {
 /// Whether the last commit of `server` is a fence that `other` has replayed. A fenced PostgreSQL server continues to
 /// write checkpoints, so its position proves nothing.
 fn ends_at_shared_fence(server: &State, other: &State) -> bool {
+    // One attempt may fence several servers, so the token alone does not identify a record.
     let fence = |state: &State| {
-        state.record.as_ref().filter(|record| record.stage == Stage::Fenced).map(|record| record.token)
+        let record = state.record.as_ref().filter(|record| record.stage == Stage::Fenced)?;
+        Some((record.token, record.since, record.timeline, record.notes.promoted, record.notes.own.clone()))
     };
     server.role != Role::Writer
         && server.late_commits == 0
@@ -107,6 +119,18 @@ fn ends_at_shared_fence(server: &State, other: &State) -> bool {
 }
 
 impl Case<'_> {
+    /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none is known.
+    pub fn detachment(self, standby: Seen<'_>, primary: ServerId) -> Option<(ServerId, String)> {
+        let mut chain = self.snapshot.chain(standby);
+        if let Some(stalled) = chain.find_map(|(id, state)| Some((id, state.stalled.clone()?))) {
+            return Some(stalled);
+        }
+        let (id, last) = self.snapshot.chain(standby).last()?;
+        let is_circle = self.snapshot.upstream(last).is_some();
+        (is_circle || (last.is_primary() && id != primary))
+            .then(|| (standby.0, format!("it gets its log from {}", self.name(id))))
+    }
+
     /// Whether this execution has fenced a primary while it was the current writer.
     pub fn has_fenced_writer(self, state: &State) -> bool {
         let fence = state.record.as_ref().filter(|record| record.is_fence() && self.wrote(record));
@@ -119,10 +143,22 @@ impl Case<'_> {
         fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
     }
 
+    /// Whether a server accepts writes without a recorded promotion, while the daemon knows of another writer.
+    pub fn is_usurper(self, (id, state): Seen<'_>) -> bool {
+        let is_recorded = state.record.as_ref().is_some_and(|record| {
+            !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
+        });
+        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| {
+            log.has_rival() || log.timeline != state.timeline() || log.is_of_other_than(&state.names)
+        });
+        state.role == Role::Writer && !is_recorded && knows_another
+    }
+
     /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
     /// answer are its standbys.
-    pub fn is_current_writer(self, state: &State) -> bool {
-        let undisputed = self.all_answer() || !(self.is_outdated(state) || self.has_foreign_fence(state));
+    pub fn is_current_writer(self, (id, state): Seen<'_>) -> bool {
+        let undisputed = self.all_answer()
+            || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
         undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))
     }
 }

@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use super::history::{Surplus, by_promotion, has_all_of, lags_behind, newest, surplus};
+use super::history::{Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus};
 use super::loss::{Estimate, estimate};
 use super::request::{Case, Seen, none_of};
 use super::snapshot::{Concern, Log, Role, ServerId, State};
@@ -41,6 +41,11 @@ enum Relation {
 
 fn relation(server: &State, candidate: &State) -> Relation {
     match (by_promotion(server, candidate), server.timeline().cmp(&candidate.timeline())) {
+        (Ordering::Less, timelines) if may_have_received(server, candidate) => match timelines {
+            Ordering::Less => Relation::Older,
+            Ordering::Equal => Relation::Peer,
+            Ordering::Greater => Relation::Newer,
+        },
         (Ordering::Less, _) => Relation::Replaced,
         (Ordering::Greater, _) if lags_behind(candidate, server) => Relation::Peer,
         (Ordering::Equal, Ordering::Less) => Relation::Older,
@@ -167,7 +172,15 @@ impl<'a> Lineup<'a> {
         let head = if own.is_primary() { Some(own) } else { self.source.map(|(_, source)| source) };
         let head_writes = head.is_some_and(|head| head.role == Role::Writer || case.has_fenced_writer(head));
         let writes = server.role == Role::Writer;
-        let beyond = head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own));
+        let beyond = match self.may_have_overwritten_log((id, server)) {
+            true => Surplus::Unknown,
+            false => head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own)),
+        };
+        // A primary that is behind its standby was restored, and has overwritten an unknown part.
+        let is_overwritten = matches!((beyond, &own.log), (Surplus::Known(_), Log::Wal { .. }))
+            && !server.is_primary()
+            && head.is_some_and(|head| head.timeline() == server.timeline());
+        let beyond = if is_overwritten { Surplus::Unknown } else { beyond };
         // Positions on different histories cannot show that nothing is lost.
         let diverged = if beyond == Surplus::None && matches!(own.log, Log::Wal { .. }) {
             Surplus::Unknown
@@ -215,6 +228,17 @@ impl<'a> Lineup<'a> {
         }
     }
 
+    /// Whether a PostgreSQL standby may hold a part of the log that the writer has lost and written again. Both parts
+    /// then have the same timeline and the same positions.
+    fn may_have_overwritten_log(&self, standby @ (_, state): Seen<'_>) -> bool {
+        let log = self.case.op().writer_log.as_deref();
+        let (head, _) = self.source.unwrap_or(self.candidate);
+        matches!(state.log, Log::Wal { .. })
+            && !state.is_primary()
+            && log.is_some_and(|log| log.was_rewound() && log.timeline >= state.timeline())
+            && self.case.detachment(standby, head).is_some()
+    }
+
     /// Whether this execution has promoted the candidate and recorded that.
     fn is_completed(&self) -> bool {
         let own = self.candidate.1;
@@ -227,7 +251,7 @@ impl<'a> Lineup<'a> {
         let (case, (id, own)) = (self.case, self.candidate);
         let fenced_for_it = |(_, state): &Seen<'_>| case.has_fenced_writer(state) && has_all_of(own, state);
         match self.source {
-            Some(source) => Some(source).filter(|(_, source)| case.is_current_writer(source)),
+            Some(source) => Some(source).filter(|source| case.is_current_writer(*source)),
             None => case.others(id).find(fenced_for_it).filter(|_| own.is_primary()),
         }
     }
@@ -239,7 +263,7 @@ impl<'a> Lineup<'a> {
             return Ok(Unseen::default());
         }
         if !case.all_answer() {
-            return Unseen::assess(case, self.candidate, source);
+            return Unseen::assess(case, self.candidate, self.source);
         }
         // Every server answers, so nothing more can be saved. But a writer that restarted may have lost commits.
         let position = own.log.position().max(source.map_or(0, |source| source.log.position()));
@@ -280,7 +304,7 @@ impl<'a> Lineup<'a> {
             refusals.extend(case.defects(server, &[Concern::Access, Concern::Fence]));
         }
         // While the writer works, a move that could not end well is not worth the outage.
-        if let Some(writer) = self.handover().filter(|(_, source)| case.is_current_writer(source)) {
+        if let Some(writer) = self.handover().filter(|source| case.is_current_writer(*source)) {
             refusals.extend(
                 [writer, self.candidate].into_iter().flat_map(|one| case.defects(one, &[Concern::Handover])),
             );
@@ -320,10 +344,7 @@ impl<'a> Lineup<'a> {
     /// Waits until the candidate, and every standby between it and its source, replicates.
     fn replicates(&self) -> Result<(), Verdict> {
         let Some((source, _)) = self.pending() else { return Ok(()) };
-        let snapshot = self.case.snapshot;
-        let chain = std::iter::successors(Some(self.candidate), |(_, standby)| snapshot.upstream(standby));
-        let mut standbys = chain.take(snapshot.servers.len()).take_while(|(_, state)| !state.is_primary());
-        match standbys.find_map(|(id, state)| Some((id, state.stalled.as_ref()?))) {
+        match self.case.detachment(self.candidate, source) {
             None => Ok(()),
             Some((id, why)) => Err(Verdict::Wait {
                 awaited: Awaited::Stream(id),
@@ -342,7 +363,7 @@ impl<'a> Lineup<'a> {
         let mut plan = Plan {
             writer: Some(id),
             how: self.how(),
-            unfenced: unseen.suspects.clone(),
+            unfenced: unseen.owed(case),
             loss: unseen.estimate.and_then(|estimate| estimate.at_least),
             ..Plan::default()
         };
@@ -426,7 +447,7 @@ impl<'a> Lineup<'a> {
             let is_pending = pending == Some(server);
             // On a MySQL server that may have lost the end of its log, a record would reuse a GTID.
             let record = is_pending && (state.role == Role::Writer || matches!(state.log, Log::Wal { .. }));
-            Step::Fence { server, record, was_writer: is_pending && case.is_current_writer(state) }
+            Step::Fence { server, record, was_writer: is_pending && case.is_current_writer((server, state)) }
         }));
         steps.extend(pending.map(Step::Replay));
         steps.extend(unseen.guard_steps(case));

@@ -17,6 +17,7 @@ mod mistakes;
 mod oracle;
 mod oversight;
 mod policy;
+mod promotions;
 mod readme;
 mod reference;
 mod simulate;
