@@ -82,6 +82,10 @@ pub(super) fn surplus(server: &State, other: &State) -> Surplus {
                 None => Surplus::Unknown,
             };
             match timeline.cmp(others_timeline) {
+                // A primary that is behind the fork was restored.
+                Ordering::Less if server.is_primary() && others_fork.is_some_and(|fork| *received < fork) => {
+                    Surplus::Unknown
+                }
                 Ordering::Less => beyond(others_fork),
                 Ordering::Greater => beyond(forked_at),
                 // Each primary writes a log of its own, whatever the number of its timeline. One that is behind

@@ -13,6 +13,7 @@ use super::snapshot::{Concern, Log, Role, ServerId, State};
 use super::unseen::Unseen;
 use super::verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
 use super::{amount, confirm, demote, question};
+use crate::cluster::WriterLog;
 use crate::config::LagUnit;
 use crate::workflow::{Hazard, Retry};
 
@@ -232,11 +233,16 @@ impl<'a> Lineup<'a> {
     /// then have the same timeline and the same positions.
     fn may_have_overwritten_log(&self, standby @ (_, state): Seen<'_>) -> bool {
         let log = self.case.op().writer_log.as_deref();
-        let (head, _) = self.source.unwrap_or(self.candidate);
+        let (head, heads) = self.source.unwrap_or(self.candidate);
+        // The daemon watches only one log, so it misses a rewind while another server has a later timeline.
+        let is_doubtful = |log: &WriterLog| {
+            (log.was_rewound() && log.timeline >= state.timeline())
+                || (heads.is_primary() && log.timeline > heads.timeline())
+        };
         matches!(state.log, Log::Wal { .. })
             && !state.is_primary()
-            && log.is_some_and(|log| log.was_rewound() && log.timeline >= state.timeline())
-            && self.case.detachment(standby, head).is_some()
+            && log.is_some_and(is_doubtful)
+            && [standby, self.candidate].into_iter().any(|one| self.case.detachment(one, head).is_some())
     }
 
     /// Whether this execution has promoted the candidate and recorded that.
