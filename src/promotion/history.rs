@@ -147,15 +147,19 @@ impl Case<'_> {
         fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
     }
 
-    /// Whether a server accepts writes without a recorded promotion, while the daemon knows of another writer.
+    /// Whether a server accepts writes while the daemon knows of another writer, and no promotion decides between them.
     pub fn is_usurper(self, (id, state): Seen<'_>) -> bool {
         let is_recorded = state.record.as_ref().is_some_and(|record| {
             !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
         });
-        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| {
-            log.has_rival() || log.timeline != state.timeline() || log.is_of_other_than(&state.names)
+        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| match is_recorded {
+            // The server that its promotion has replaced is no reason for doubt, but one that has written since is.
+            true => log.has_rival() && log.was_rewound(),
+            false => {
+                log.has_rival() || log.timeline != state.timeline() || log.is_of_other_than(&state.names)
+            }
         });
-        state.role == Role::Writer && !is_recorded && knows_another
+        state.role == Role::Writer && knows_another
     }
 
     /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not

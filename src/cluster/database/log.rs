@@ -106,11 +106,11 @@ impl WriterLog {
             true if other.timeline == self.timeline => {
                 Self { marks: other.marks.clone(), at: other.at, ..self.clone() }
             }
-            true => Self {
-                rewound: self.rewound || other.rewound,
-                rivals: self.rivals.iter().chain(&other.rivals).copied().collect(),
-                ..other.clone()
-            },
+            true => {
+                let open = self.rivals.iter().chain(&self.server).chain(&other.rivals).copied();
+                let rivals = open.filter(|server| Some(*server) != other.server).collect();
+                Self { rewound: self.rewound || other.rewound, rivals, ..other.clone() }
+            }
             false => self.clone(),
         }
     }
