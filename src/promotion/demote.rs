@@ -117,6 +117,8 @@ pub(super) fn exemption(
 
 /// Adds the step that counts a server's own commits, and lets it follow `writer` if it has none.
 pub(super) fn rejoin(case: Case<'_>, (id, state): Seen<'_>, writer: Option<Seen<'_>>, plan: &mut Plan) {
+    // Nothing is measured against a primary that this server's history has replaced.
+    let writer = writer.filter(|(_, writer)| by_promotion(writer, state).is_ge());
     let upstream = case.snapshot.upstream(state).map(|(upstream, _)| upstream);
     if state.stalled.is_none() && upstream.is_some() && upstream == writer.map(|(writer, _)| writer) {
         return;
