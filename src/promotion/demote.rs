@@ -6,7 +6,7 @@ use super::question;
 use super::request::{Case, Seen, none_of};
 use super::snapshot::{Concern, Role, ServerId, State};
 use super::verdict::{Plan, Step, Verdict};
-use crate::workflow::{Hazard, OwedFence};
+use crate::workflow::{Hazard, OwedFence, TookOver};
 
 pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
     let writer = writer(case);
@@ -132,7 +132,15 @@ pub(super) fn rejoin(case: Case<'_>, (id, state): Seen<'_>, writer: Option<Seen<
     let replaced_at =
         promotions.find(|(promotion, cut)| state.predates(*promotion) && !state.predates(cut.after));
     let exact = writer.and_then(|(_, writer)| writer.log.as_cut());
-    match exact.or_else(|| replaced_at.map(|(_, cut)| cut.clone())) {
+    // A later promotion may have given up commits within the cut, unless it continues this one.
+    let is_kept = |promotion| {
+        writer.is_none()
+            || of_writer.is_some_and(|(_, cut)| cut.after == promotion)
+            || record.is_some_and(|record| record.promotion() == Some(promotion))
+    };
+    let cut =
+        replaced_at.map(|(promotion, cut)| TookOver { late: cut.late || !is_kept(promotion), ..cut.clone() });
+    match exact.or(cut) {
         Some(cut) => plan.steps.push(Step::Count { server: id, against: Some(cut) }),
         None => plan.remarks.extend(writer.filter(|_| state.is_primary()).map(|(writer, _)| {
             let (name, writer) = (case.name(id), case.name(writer));
