@@ -81,7 +81,8 @@ impl Cluster {
         State {
             names: vec![address(at)],
             record: applied.record.as_deref().cloned(),
-            stalled: (is_standby && stream.is_none()).then(|| "it is not connected".to_owned()),
+            stalled: (is_standby && (stream.is_none() || (server.is_paused && !postgres)))
+                .then(|| "it does not replicate".to_owned()),
             stream,
             last_commit: applied
                 .last_transaction_at

@@ -50,26 +50,34 @@ impl Attempt {
         self.sight.servers[server].promotion < promotion
     }
 
-    /// Whether an operator has accepted the loss of these commits of a reachable server.
-    fn may_give_up(&self, world: &World, server: usize, commits: Commits) -> bool {
-        commits & !world.truth.given_up == 0
-            || self.approved.iter().any(|hazard| {
-                matches!(hazard, Hazard::Ahead { server: named, by }
-                    if *named == address(server) && by.is_none_or(|by| by >= world.truth.size(commits)))
-            })
+    /// Notes the commits of reachable servers whose loss an operator has accepted, with at least their amount.
+    fn note_given_up(&self, world: &mut World, candidate: usize) {
+        for hazard in &self.approved {
+            let Hazard::Ahead { server, by } = hazard else { continue };
+            let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else { continue };
+            let lacked = self.lacked(world, at, candidate);
+            if by.is_none_or(|by| by >= world.truth.size(lacked)) || self.looks_alike(world, at, candidate) {
+                world.truth.given_up |= lacked;
+            }
+        }
+    }
+
+    /// Whether a server was restarted or has changed its role since the snapshot.
+    fn has_changed(&self, world: &World, at: usize) -> bool {
+        let (was, is) = (self.sight.servers[at], &world.cluster.servers[at]);
+        was.starts != is.starts || was.is_primary != is.is_primary()
     }
 
     fn check_kept(&self, world: &mut World, server: usize, candidate: usize, doing: &str) {
-        let lacked = self.lacked(world, server, candidate);
+        self.note_given_up(world, candidate);
+        let lacked = self.lacked(world, server, candidate) & !world.truth.given_up;
         let (own, witnessed) = (&world.cluster.servers[server], &self.sight.witnessed);
         let was_rewound = witnessed.is_rewound && witnessed.progress.0 == own.timeline();
         let is_unknowable = !own.is_primary()
             && !was_rewound
             && own.log.end().position <= world.cluster.servers[candidate].log.end().position
             && self.looks_alike(world, server, candidate);
-        if self.may_give_up(world, server, lacked) {
-            world.truth.given_up |= lacked;
-        } else if !self.is_replaced(world, server, candidate) && !is_unknowable {
+        if lacked != 0 && !self.is_replaced(world, server, candidate) && !is_unknowable {
             let rule = if self.sight.writer == Some(server) { "rule 3, 4" } else { "rule 3" };
             let lacked = numbers(lacked);
             world.violate(format!(
@@ -99,8 +107,8 @@ impl Attempt {
             return;
         }
         let candidate = plan.writer.filter(|_| self.promotes()).map(|id| self.server(id));
-        let is_unchanged = |at: &usize| self.sight.servers[*at].starts == world.cluster.servers[*at].starts;
-        if let Some(candidate) = candidate.filter(|at| seen.accepts_writes && is_unchanged(at)) {
+
+        if let Some(candidate) = candidate.filter(|at| seen.accepts_writes && !self.has_changed(world, *at)) {
             self.check_kept(world, at, candidate, "a writer is fenced");
         }
         let is_only_writer = self.sight.servers.iter().filter(|seen| seen.accepts_writes).count() == 1;
@@ -202,6 +210,10 @@ impl Attempt {
         let lacked = self.lacked(world, at, writer);
         if lacked != 0 {
             world.reach("commits counted");
+            let [own, writers] = [at, writer].map(|at| self.sight.servers[at]);
+            if !self.promotes() && !writers.is_open && writers.promotion < own.promotion {
+                world.violate(format!("rule 1: a loss of s{at} is measured against the fenced s{writer}"));
+            }
         }
         if counted.is_nothing() {
             self.check_overwrite(world, at, writer);
@@ -210,9 +222,12 @@ impl Attempt {
 
     /// Checks the advice, or the step, that makes a server follow the writer.
     pub fn check_overwrite(&self, world: &mut World, at: usize, writer: usize) {
-        let lacked = self.lacked(world, at, writer);
-        let has_changed = self.sight.servers[at].is_primary != world.cluster.servers[at].is_primary();
-        if !has_changed && !self.may_give_up(world, at, lacked) && !self.looks_alike(world, at, writer) {
+        let lacked = self.lacked(world, at, writer) & !world.truth.given_up;
+        if lacked != 0
+            && !self.has_changed(world, at)
+            && !self.has_changed(world, writer)
+            && !self.looks_alike(world, at, writer)
+        {
             let lacked = numbers(lacked);
             world.violate(format!(
                 "rule 3: s{at} may be overwritten, and s{writer} lacks its commits {lacked:?}"

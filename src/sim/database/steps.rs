@@ -29,13 +29,14 @@ impl Attempt {
             Step::Recheck => self.observe(world, !plan.unfenced.is_empty()),
             Step::Promote => {
                 let at = self.session(world, writer()?)?;
+                if world.cluster.servers[at].is_primary() {
+                    return Err(End::NotApplied);
+                }
                 self.check_promotion(world, plan, at);
                 self.has_promoted = true;
-                if !world.cluster.servers[at].is_primary() {
-                    world.cluster.servers[at].replayed = world.cluster.servers[at].log.len();
-                    self.took_over = Some(cut(world, at));
-                    world.cluster.promote(at);
-                }
+                world.cluster.servers[at].replayed = world.cluster.servers[at].log.len();
+                self.took_over = Some(cut(world, at));
+                world.cluster.promote(at);
             }
             Step::Admit(admission) => self.admit(world, writer()?, plan, *admission)?,
             Step::Count { server, against } => {
