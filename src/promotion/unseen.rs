@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::loss::{Doubt, Estimate, estimate};
 use super::question;
 use super::request::{Case, Seen};
-use super::snapshot::{Log, Role, ServerId, State, Stream};
+use super::snapshot::{Log, Role, ServerId, Stream};
 use super::verdict::{Awaited, Step, Verdict};
 use crate::config::UnreachableWriter;
 use crate::workflow::{Hazard, Retry};

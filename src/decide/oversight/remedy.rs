@@ -69,6 +69,9 @@ impl Daemon {
         let rank = |at: &usize| (promoted.contains(at), Some(region(*at)) == last_writer, Reverse(*at));
         let (to, from, advice) = match problem {
             Problem::NoWriter => {
+                // A replaced server may have accepted writes last, between its return and its fence.
+                let successor = promoted.iter().find(|at| database.probed()[**at].role != NodeRole::Standby);
+                let last_writer = successor.map(|at| region(*at)).or(last_writer);
                 let Some(to) = self.next_writer(database, last_writer) else {
                     return Remedy::none(
                         "No standby can take over: start or repair the last writer.".to_owned(),
