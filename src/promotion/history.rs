@@ -116,7 +116,9 @@ fn ends_at_shared_fence(server: &State, other: &State) -> bool {
         let record = state.record.as_ref().filter(|record| record.stage == Stage::Fenced)?;
         Some((record.token, record.since, record.timeline, record.notes.promoted, record.notes.own.clone()))
     };
+    let is_replayed = matches!(server.log, Log::Wal { received, replayed, .. } if replayed >= received);
     server.role != Role::Writer
+        && is_replayed
         && server.late_commits == 0
         && fence(server).is_some()
         && fence(server) == fence(other)
