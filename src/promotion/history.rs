@@ -87,7 +87,10 @@ pub(super) fn surplus(server: &State, other: &State) -> Surplus {
                     Surplus::Unknown
                 }
                 Ordering::Less => beyond(others_fork),
-                Ordering::Greater => beyond(forked_at),
+                Ordering::Greater => match forked_at {
+                    Some(fork) if others < fork && other.is_primary() => Surplus::Unknown,
+                    _ => beyond(&forked_at.map(|fork| fork.min(*others))),
+                },
                 // Each primary writes a log of its own, whatever the number of its timeline. One that is behind
                 // its standby was restored, and has overwritten an unknown part.
                 Ordering::Equal if server.is_primary() && (other.is_primary() || received < others) => {
