@@ -1,6 +1,8 @@
 //! Role `reader`, as a stage or as an obligation: makes sure that no application can write at some servers, and counts
 //! the commits that only they have.
 
+use std::cmp::Ordering;
+
 use super::history::{by_history, by_promotion, newest, surplus};
 use super::question;
 use super::request::{Case, Seen, none_of};
@@ -117,8 +119,12 @@ pub(super) fn exemption(
 
 /// Adds the step that counts a server's own commits, and lets it follow `writer` if it has none.
 pub(super) fn rejoin(case: Case<'_>, (id, state): Seen<'_>, writer: Option<Seen<'_>>, plan: &mut Plan) {
-    // Nothing is measured against a primary that this server's history has replaced.
-    let writer = writer.filter(|(_, writer)| by_promotion(writer, state).is_ge());
+    // Nothing is measured against a primary that was replaced, or against a fenced one that has not replaced this server.
+    let writer = writer.filter(|(_, writer)| match by_promotion(writer, state) {
+        Ordering::Greater => case.snapshot.reachable().all(|(_, other)| by_promotion(writer, other).is_ge()),
+        Ordering::Equal => writer.role == Role::Writer,
+        Ordering::Less => false,
+    });
     let upstream = case.snapshot.upstream(state).map(|(upstream, _)| upstream);
     if state.stalled.is_none() && upstream.is_some() && upstream == writer.map(|(writer, _)| writer) {
         return;
