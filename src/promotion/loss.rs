@@ -38,7 +38,7 @@ pub(super) enum Doubt {
     NeverFollowed,
     /// An earlier move fenced the writer, and may have promoted a server that does not answer.
     UnfinishedMove,
-    /// The candidate's history is that of a server which was opened by hand next to another writer.
+    /// Two servers have accepted writes, and the candidate has the history of only one.
     Usurped,
     /// No position of the last writer is known.
     NoPosition,

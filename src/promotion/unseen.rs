@@ -180,7 +180,9 @@ fn loss(case: Case<'_>, own @ (_, candidate): Seen<'_>, source: Option<Seen<'_>>
             position.max(source.map_or(0, |source| source.log.position())),
         ),
     };
-    if is_usurped && (source.is_some() || estimate.at_least.is_none()) {
+    let is_contested =
+        case.op().writer_log.as_ref().is_some_and(|log| log.is_contested()) && !candidate.is_primary();
+    if is_contested || (is_usurped && (source.is_some() || estimate.at_least.is_none())) {
         estimate.doubt.get_or_insert(Doubt::Usurped);
     }
     // A fence proves nothing about a server that the same move may have promoted.

@@ -41,6 +41,9 @@ pub struct WriterLog {
     /// The other servers that accepted writes when they last answered, by their position in the configuration.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     rivals: Vec<usize>,
+    /// One of these has accepted writes at the same time as the writer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    contested: bool,
 }
 
 /// The checks since the writer last answered.
@@ -90,6 +93,7 @@ impl WriterLog {
             rewound: false,
             name: String::new(),
             rivals: Vec::new(),
+            contested: false,
         }
     }
 
@@ -123,6 +127,11 @@ impl WriterLog {
     /// Whether another server than this writer accepted writes when it last answered.
     pub fn has_rival(&self) -> bool {
         !self.rivals.is_empty()
+    }
+
+    /// Whether such a server has accepted writes at the same time, so that this log is not all that can be lost.
+    pub fn is_contested(&self) -> bool {
+        self.contested
     }
 
     /// Whether the writer is known to be another server than the one with these names.
@@ -196,6 +205,7 @@ impl WriterLog {
         );
         let mut open: Vec<usize> = silent.chain(writers.clone().map(|(server, _)| server)).collect();
         let alone = writers.clone().count() == 1;
+        let contested = writers.clone().count() > 1 || known.as_ref().is_some_and(Self::is_contested);
         let all_answer = answers.clone().count() == round.views.len();
         let undisputed = alone && all_answer;
         for (server, facts) in writers {
@@ -255,6 +265,7 @@ impl WriterLog {
         }
         if let Some(known) = &mut known {
             open.retain(|server| Some(*server) != known.server);
+            known.contested = contested && !open.is_empty();
             known.rivals = open;
         }
         known
