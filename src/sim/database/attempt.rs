@@ -45,7 +45,7 @@ pub(super) struct Attempt {
     /// This execution has shut applications out of their writer.
     pub has_shut_out: bool,
     pub has_promoted: bool,
-    began: u64,
+    pub began: u64,
     patient: bool,
 }
 

@@ -127,7 +127,13 @@ impl World {
                 server.connection.is_some_and(|connection| connection.heard_at < self.cluster.now);
             !server.is_congested && !is_cut_off && server.privileged != Some(Privileged::Fleeting)
         });
-        if is_ready && is_predictable {
+        // A limit of the rules: after a promotion by hand, only the old fence record shows that the old writer has
+        // nothing of its own. The move replaces that record, and then asks.
+        let is_reopened = |at: usize| {
+            servers[at].is_open()
+                && servers[at].applied().record.as_ref().is_some_and(|record| record.is_fence())
+        };
+        if is_ready && is_predictable && !self.cluster.all().any(is_reopened) {
             let has_moved = copy.move_to(target, false);
             self.judge(copy, has_moved, "a move succeeds if the cluster is ready");
         } else if self.healthy_writer().is_some() && !servers[target].is_primary() {

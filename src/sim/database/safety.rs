@@ -52,10 +52,11 @@ impl Attempt {
 
     /// Notes the commits of reachable servers whose loss an operator has accepted, with at least their amount.
     fn note_given_up(&self, world: &mut World, candidate: usize) {
-        for hazard in &self.approved {
+        // Twice, because a question may name only what a standby has beyond another server that it names.
+        for hazard in self.approved.iter().chain(&self.approved) {
             let Hazard::Ahead { server, by } = hazard else { continue };
             let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else { continue };
-            let lacked = self.lacked(world, at, candidate);
+            let lacked = self.lacked(world, at, candidate) & !world.truth.given_up;
             if by.is_none_or(|by| by >= world.truth.size(lacked)) || self.looks_alike(world, at, candidate) {
                 world.truth.given_up |= lacked;
             }
@@ -112,7 +113,8 @@ impl Attempt {
             self.check_kept(world, at, candidate, "a writer is fenced");
         }
         let is_only_writer = self.sight.servers.iter().filter(|seen| seen.accepts_writes).count() == 1;
-        let is_planned = self.sight.writer == Some(at) && seen.accepts_writes && is_only_writer;
+        let is_planned =
+            self.sight.writer == Some(at) && seen.accepts_writes && is_only_writer && self.fenced.is_empty();
         let all_answer = self.sight.servers.iter().all(|seen| seen.answers);
         let is_replaced = self.sight.servers.iter().any(|other| other.promotion > seen.promotion);
         if is_planned && all_answer && !is_replaced && seen.has_visible_writer && self.approved.is_empty() {
@@ -175,7 +177,7 @@ impl Attempt {
         let (probed_at, probed) = self.sight.witnessed.probes[writer];
         let bound = most.time.as_secs() + TOLERANCE;
         // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts that loss.
-        let unobserved = probed_at.max(seen.heard_at) + bound..=seen.reachable_at;
+        let unobserved = probed_at.max(seen.heard_at) + bound..=seen.reachable_at.min(self.began);
         if numbers(lost).into_iter().any(|number| unobserved.contains(&world.truth.commits[number].at)) {
             world.violate(format!(
                 "rule 1: nothing observed the writer s{writer} during {unobserved:?}, and nobody is asked"

@@ -1,6 +1,7 @@
 //! What each step of a plan does to the servers, as in `agent::database::postgres` and `agent::database::mysql`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::World;
 use super::attempt::{Attempt, CATCH_UP, End};
@@ -204,7 +205,8 @@ impl Attempt {
             region: self.op.nodes[id].region.clone(),
             timeline: number.filter(|_| server.product != Product::Postgres).unwrap_or(server.timeline()),
             owed: None,
-            since: wall(world.cluster.now),
+            // Two servers do not write their records in the same microsecond.
+            since: wall(world.cluster.now) + Duration::from_micros(at as u64),
             notes: Notes { of: execution_of(&self.key).to_owned(), own, ..notes }.over(earlier),
         };
         world
