@@ -56,6 +56,7 @@ pub struct History {
     pub damaged: bool,
     /// When the server was first stopped, or cut off from the sites.
     pub failed: [Option<f64>; 3],
+    pub stopped_by_guard: [bool; 3],
     pub promoted_by_hand: [bool; 3],
     /// When the test last replaced the server's data.
     pub restored: [Option<f64>; 3],
@@ -117,6 +118,7 @@ pub fn check_loss(
     messages: &[String],
 ) -> Result<(), Flag> {
     let only_planned = !history.damaged
+        && !history.stopped_by_guard.contains(&true)
         && history.approvals.is_empty()
         && executions.iter().all(|execution| execution["cause"].get("flip").is_none());
     for (region, name) in REGIONS.iter().enumerate() {
@@ -137,10 +139,12 @@ pub fn check_loss(
         if layout.product == Product::SpanningPatroni {
             continue;
         }
-        // A writer that the test has made was not replaced by a promotion, so an alert or a count is all it can get.
-        if history.was_tampered_with(region) && messages.iter().any(|message| names_two_writers(message))
-            || history.was_tampered_with(region) && counted(messages) >= own.len()
-        {
+        // No promotion has replaced a writer that the test has made. An alert or a count covers its commits. Its guard
+        // stops it before the daemon can see them.
+        let was_noticed = messages.iter().any(|message| names_two_writers(message))
+            || counted(messages) >= own.len()
+            || history.stopped_by_guard[region];
+        if history.was_tampered_with(region) && was_noticed {
             continue;
         }
         let moves_away = executions.iter().filter(|execution| execution["activate"] != *name);

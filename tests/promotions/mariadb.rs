@@ -2,9 +2,13 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::server::Server;
 use crate::story::within;
+
+/// A file in the data directory with the server's id, so that a restore brings back the id too.
+const ID_FILE: &str = "server-id";
 
 /// Settings that keep the files small.
 const STORAGE: [&str; 6] = [
@@ -44,7 +48,10 @@ pub fn command_line(server: &Server) -> Vec<String> {
         common.into_iter().chain(STORAGE).chain(REPLICATION).map(str::to_owned).collect();
     let directory = server.directory().display();
     words.extend([
-        format!("--server-id={}", server.region + 1),
+        format!(
+            "--server-id={}",
+            std::fs::read_to_string(server.data().join(ID_FILE)).unwrap_or("1".to_owned())
+        ),
         format!("--bind-address={}", server.host.address),
         format!("--datadir={}", server.data().display()),
         format!("--socket={directory}/socket"),
@@ -73,7 +80,10 @@ pub fn create_model(server: &Server) {
 
 /// Makes the server a replica that starts from the model and applies the writer's whole binary log.
 pub fn rebuild(server: &Server, writer: &Server, model: &Path) -> Result<(), String> {
+    // With its old id, the server would skip the transactions that it wrote as a writer.
+    static NEXT_ID: AtomicU32 = AtomicU32::new(2);
     server.load(model);
+    std::fs::write(server.data().join(ID_FILE), NEXT_ID.fetch_add(1, Ordering::Relaxed).to_string()).unwrap();
     server.start();
     within(60.0, || server.answers());
     let source = format!(

@@ -40,8 +40,8 @@ pub fn play(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<&'static str>, Fla
 
 struct Round {
     history: History,
-    /// How often guards had stopped their servers before the round.
-    guard_stops: usize,
+    /// How often each guard had stopped its server before the round.
+    guard_stops: Vec<usize>,
     events: BTreeSet<&'static str>,
 }
 
@@ -49,7 +49,7 @@ impl Round {
     fn new(cluster: &Cluster) -> Self {
         let history =
             History { began: now(), earlier_messages: cluster.mocks.messages().len(), ..History::default() };
-        let guard_stops = cluster.guards.iter().map(Guard::stops).sum();
+        let guard_stops = cluster.guards.iter().map(Guard::stops).collect();
         Self { history, guard_stops, events: BTreeSet::new() }
     }
 
@@ -86,7 +86,9 @@ impl Round {
         let layout = cluster.layout;
         let mut commits = cluster.applications.commits();
         let Ok(rows) = cluster.servers[writer].rows() else { return Ok(false) };
-        self.history.damaged |= cluster.guards.iter().map(Guard::stops).sum::<usize>() > self.guard_stops;
+        for (region, guard) in cluster.guards.iter().enumerate() {
+            self.history.stopped_by_guard[region] = guard.stops() > self.guard_stops[region];
+        }
         let is_lost = |commit: &&Commit| !rows.contains(&commit.row);
         let missing: Vec<Commit> = commits.iter().filter(is_lost).copied().collect();
         commits.retain(|commit| commit.sent > self.history.began);
