@@ -107,6 +107,7 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Writte
     let mut measured: BTreeMap<_, _> = measured.map(|(key, value)| (key.clone(), value.clone())).collect();
     // Replaced servers may have the same transactions, so their counts cannot be added up.
     let counted = execution.losses.iter().map(|loss| loss.transactions).max();
+    let counted = counted.filter(|count| *count > 0 || execution.losses.iter().all(|loss| !loss.at_least));
     measured.extend(counted.map(|count| (LOST_TRANSACTIONS.to_owned(), count.to_string())));
     Report { execution, broke, known, moved, ttl, measured, steps }
 }

@@ -189,11 +189,14 @@ impl Counted {
         if self.is_nothing() {
             return format!("nothing that {server} had committed is missing in {writer}");
         }
+        let count = match (self.exact, self.transactions) {
+            (true, count) => amount(count, LagUnit::Entries),
+            (false, 0) => "an unknown number of transactions".to_owned(),
+            (false, count) => format!("at least {}", amount(count, LagUnit::Entries)),
+        };
         format!(
-            "{}{} that {server} had committed {} missing in {writer}{}; {server} may hold the only copy, so save what \
-             you need before you change its data",
-            if self.exact { "" } else { "at least " },
-            amount(self.transactions, LagUnit::Entries),
+            "{count} that {server} had committed {} missing in {writer}{}; {server} may hold the only copy, so save \
+             what you need before you change its data",
             if self.transactions == 1 { "is" } else { "are" },
             self.bytes.map_or_else(String::new, |bytes| format!(", in {bytes} bytes of its log")),
         )

@@ -131,6 +131,8 @@ pub const STOPPED_BY_GUARD: &str = "stopped_by_guard";
 pub const PROMOTION: &str = "promotion";
 /// Output of a promotion or a fence: how many transactions of the replaced servers the new writer lacks.
 pub const LOST_TRANSACTIONS: &str = "lost_transactions";
+/// Output beside [`LOST_TRANSACTIONS`] if that count is only a lower bound.
+pub const LOST_AT_LEAST: &str = "lost_count_is_lower_bound";
 
 impl Execution {
     /// The databases and services that it moves.

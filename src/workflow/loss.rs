@@ -18,6 +18,9 @@ pub struct CountedLoss {
     pub server: Option<HostPort>,
     /// How many transactions.
     pub transactions: u64,
+    /// More may be lost, because the histories have diverged at an unknown transaction.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub at_least: bool,
     /// The agent's text.
     pub detail: String,
     /// When they were counted.
@@ -30,7 +33,8 @@ impl CountedLoss {
         fn overlap<T: PartialEq>(one: &Option<T>, other: &Option<T>) -> bool {
             one.is_none() || other.is_none() || one == other
         }
-        (&self.cluster, self.transactions) == (&earlier.cluster, earlier.transactions)
+        (&self.cluster, self.transactions, self.at_least)
+            == (&earlier.cluster, earlier.transactions, earlier.at_least)
             && overlap(&self.region, &earlier.region)
             && overlap(&self.server, &earlier.server)
     }
@@ -39,6 +43,12 @@ impl CountedLoss {
     pub fn summary(&self) -> String {
         let (cluster, place) = (&self.cluster, self.region.as_deref().unwrap_or("the replaced servers"));
         match self.transactions {
+            0 if self.at_least => format!(
+                "An unknown number of transactions of `{cluster}` may be lost: they exist only in {place}"
+            ),
+            count if self.at_least => {
+                format!("{count} or more transactions of `{cluster}` are lost: they exist only in {place}")
+            }
             0 => format!("No transaction of `{cluster}` was lost in {place}"),
             1 => format!("1 transaction of `{cluster}` is lost: it exists only in {place}"),
             count => format!("{count} transactions of `{cluster}` are lost: they exist only in {place}"),

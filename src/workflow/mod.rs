@@ -43,7 +43,9 @@ pub use engine::{
 pub use fence::{Fence, Memory};
 pub use file::parse;
 pub use hazard::{Approval, Hazard, text::with_phrases};
-pub use headline::{LOST_TRANSACTIONS, Move, Moved, PROMOTION, STOPPED_BY_GUARD, Shut, headline};
+pub use headline::{
+    LOST_AT_LEAST, LOST_TRANSACTIONS, Move, Moved, PROMOTION, STOPPED_BY_GUARD, Shut, headline,
+};
 pub use judge::{DEFER_AFTER, Recovery, recovery};
 pub use loss::CountedLoss;
 pub use model::{

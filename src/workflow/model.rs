@@ -225,6 +225,7 @@ pub enum Side {
 
 /// What a stage does, before the regions of the move are known.
 #[derive(Clone, PartialEq, Debug)]
+#[allow(clippy::large_enum_variant, reason = "there is one for each stage of a file")]
 pub enum Spec {
     /// Requests capacity in a region.
     Capacity {

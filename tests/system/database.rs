@@ -796,10 +796,7 @@ async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
     let mut old = call(DEMOTE, pair.reader("west"));
     old.token = Token { epoch: 2, index: 99_999 };
     let outcome = perform(old).await;
-    assert!(
-        matches!(&outcome, Outcome::Stale { reason } if reason.contains(" has seen 3.")),
-        "{outcome:?}"
-    );
+    assert!(matches!(&outcome, Outcome::Stale { reason } if reason.contains(" has seen 3.")), "{outcome:?}");
     let done = applied(apply(PROMOTE, pair.writer("west")).await, "logins given back to app, web");
     assert_eq!(done.owed, None);
     assert_eq!(

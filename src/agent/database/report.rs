@@ -10,8 +10,8 @@ use crate::base::{Timestamp, show_span};
 use crate::io::{Clock, show};
 use crate::promotion::{Counted, How, Log, Plan, ServerId, Snapshot, State, lsn};
 use crate::workflow::{
-    Act, DatabaseRole, LOST_TRANSACTIONS, Outcome, OwedFence, PROMOTION, Retry, STOPPED_BY_GUARD, Shut,
-    TookOver,
+    Act, DatabaseRole, LOST_AT_LEAST, LOST_TRANSACTIONS, Outcome, OwedFence, PROMOTION, Retry,
+    STOPPED_BY_GUARD, Shut, TookOver,
 };
 
 pub(super) struct Report<'a> {
@@ -147,6 +147,9 @@ impl<'a> Report<'a> {
         }
         let writer = plan.writer.map_or_else(|| "the new writer".to_owned(), |writer| self.name(writer));
         self.remarks.push(counted.describe(&name, &writer));
+        if !counted.exact {
+            self.output(LOST_AT_LEAST, &true);
+        }
         // Servers of one history hold the same commits.
         if self.lost < Some(counted.transactions) {
             self.lost = Some(counted.transactions);

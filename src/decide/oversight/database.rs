@@ -165,11 +165,26 @@ impl Database {
 
     /// The servers for which an obligation is to be opened now. An agent may settle one without fencing, so a server
     /// that keeps accepting writes gets the next one only after a wait.
-    pub(super) fn take_restorable(&mut self, assessment: &Assessment, now: Mono) -> Vec<usize> {
+    pub(super) fn take_restorable(
+        &mut self,
+        last: &Promotion,
+        assessment: &Assessment,
+        now: Mono,
+    ) -> Vec<usize> {
+        let timeline = self.successor(last).servers.iter().map(|at| self.probed[*at].progress.0).max();
         let probed = &self.probed;
         let is_cured = |at: usize| matches!(probed[at].role, NodeRole::Fenced | NodeRole::Standby);
         self.restored.retain(|at, _| assessment.may_restore && !is_cured(*at));
-        let mut due = assessment.restore.clone();
+        // A server that has followed the successor and was then promoted by hand had no fence. Patroni also begins
+        // timelines in a region that was replaced, so there only the agent can tell.
+        let op = &self.scope.op;
+        let has_followed = |at: usize| match (&op.mysql, &op.patroni) {
+            (Some(_), _) => Some(probed[at].progress.0) >= timeline,
+            (None, None) => Some(probed[at].progress.0) > timeline,
+            (None, Some(_)) => false,
+        };
+        let mut due: Vec<usize> =
+            assessment.restore.iter().copied().filter(|at| !has_followed(*at)).collect();
         due.retain(|at| {
             let wait = match self.restored.get(at) {
                 Some((opened, wait)) if now.since(*opened) < *wait => return false,

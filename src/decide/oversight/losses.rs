@@ -12,7 +12,8 @@ use super::stored::{StateChange, Stored};
 use crate::base::{Now, Timestamp};
 use crate::decide::{Daemon, Event};
 use crate::workflow::{
-    Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_TRANSACTIONS, Outcome,
+    Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_AT_LEAST,
+    LOST_TRANSACTIONS, Outcome,
 };
 
 /// Prefix of the state keys; the execution's id follows.
@@ -118,14 +119,16 @@ impl Losses {
             region: (op.role == DatabaseRole::Reader).then_some(region),
             server: fence.and_then(|fence| fence.server.clone()),
             transactions,
+            at_least: outputs.contains_key(LOST_AT_LEAST),
             detail: detail.clone(),
             at,
         };
         let message = format!("{} ({execution}).\n{detail}", loss.summary());
         // A planned move loses nothing, which is no news. After an estimate it is.
-        let is_news = transactions > 0 || fence.is_some_and(|fence| !fence.undone);
+        let harmless = transactions == 0 && !loss.at_least;
+        let is_news = !harmless || fence.is_some_and(|fence| !fence.undone);
         if self.keep(execution, loss) && is_news {
-            notices.push(Notice { incident: incident("loss"), message, harmless: transactions == 0 });
+            notices.push(Notice { incident: incident("loss"), message, harmless });
         }
         notices
     }

@@ -200,7 +200,7 @@ impl Daemon {
             report(DatabaseEvent::Superseded, describe::superseded(database, &last));
         }
         let mut fences = Vec::new();
-        for server in database.take_restorable(assessment, now.mono) {
+        for server in database.take_restorable(&last, assessment, now.mono) {
             let owed = database.restoring_fence(&last, server);
             // Under Patroni one obligation covers all servers of a region.
             if !fences.contains(&owed.what) {
