@@ -8,3 +8,18 @@ script:
   - {at: 36s, voters: {db: ffs}}
 until: 70s
 expect: |
+  0s         answers  table 1: shop = fra for 5s (not dialled yet: the policy's first choice)
+  10s        order    run move fra ams
+  10s5ms     reply    move-6-xth3
+  10s10ms    call     promote (database), attempt 1
+  11s        world    db is fws
+  11s10ms    outcome  promote: applied, done
+  11s20ms    answers  table 2: shop = ams for 5s (dialled by move-6-xth3/dial: a workflow's stage)
+  11s30ms    call     announce (notify), attempt 1
+  12s30ms    outcome  announce: applied, done
+  12s40ms    over     move succeeded
+  31s        world    db is wfs
+  36s        world    db is ffs
+  54s        database Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby. To make ams the writer:
+                      pointsman workflow run move --from fra --to ams --reason no_writer
+  54s        tell     on-call: Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby. To make ams the writer:
