@@ -163,7 +163,7 @@ impl<'a> Cluster<'a> {
         let commits = self.applications.commits();
         let recent = commits.iter().find(|commit| commit.region == writer && commit.sent > now() - 1.0);
         let has = |row: u64| server.sql(&[&format!("SELECT 1 FROM shop.orders WHERE id = {row}")]);
-        recent.is_some_and(|commit| has(commit.row).is_ok_and(|rows| !rows.is_empty()))
-            && server.streams_from(&self.servers[writer])
+        server.streams_from(&self.servers[writer])
+            && recent.is_some_and(|commit| has(commit.row).is_ok_and(|rows| !rows.is_empty()))
     }
 }

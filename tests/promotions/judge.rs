@@ -88,11 +88,11 @@ impl History {
 
 /// Checks that two servers accepted writes at the same time only if somebody had accepted that risk.
 pub fn check_overlap(layout: Layout, history: &History, commits: &[Commit]) -> Result<bool, Flag> {
-    // The first commit after each change of sides. A commit that overlaps its predecessor proves no order.
-    let changes = commits.windows(2).filter(|pair| pair[0].region != pair[1].region);
-    let changes: Vec<Commit> =
-        changes.filter(|pair| pair[0].acknowledged < pair[1].sent).map(|pair| pair[1]).collect();
-    let overlaps = changes.windows(3).filter(|three| three[2].sent - three[0].sent < OVERLAP_WINDOW);
+    // The commits on both sides of each change of region. Two commits that overlap prove no order.
+    let is_change =
+        |pair: &&[Commit]| pair[0].region != pair[1].region && pair[0].acknowledged < pair[1].sent;
+    let changes: Vec<&[Commit]> = commits.windows(2).filter(is_change).collect();
+    let overlaps = changes.windows(3).filter(|three| three[2][1].sent - three[0][1].sent < OVERLAP_WINDOW);
     let accepted = !history.approvals.is_empty()
         || layout.unattended && !layout.guards
         // A frozen leader continues to write when it is thawed, until its Patroni notices.
@@ -100,9 +100,9 @@ pub fn check_overlap(layout: Layout, history: &History, commits: &[Commit]) -> R
     let mut found = false;
     for three in overlaps {
         found = true;
-        if !accepted && !three.iter().any(|commit| history.was_tampered_with(commit.region)) {
-            let (one, other) = (REGIONS[three[0].region], REGIONS[three[1].region]);
-            let at = three[0].sent - history.began;
+        if !accepted && !three.concat().iter().any(|commit| history.was_tampered_with(commit.region)) {
+            let (one, other) = (REGIONS[three[1][0].region], REGIONS[three[1][1].region]);
+            let at = three[1][0].sent - history.began;
             return Err(Flag(Breach::TwoWriters, format!("{one} and {other}, {at:.1} s into the round")));
         }
     }

@@ -120,7 +120,7 @@ impl Run {
             }
             let (began, plan) = (now(), plan::Plan::of(seed, number, layout));
             story.note(format!("==== round {number}: {plan}"));
-            let result = round::play(&mut cluster, &plan);
+            let result = round::play(&mut cluster, &plan, number == 1);
             let events = result.as_ref().map_or_else(|_| vec!["flagged"], Clone::clone);
             eprintln!("seed {seed} round {number} ({layout}), {:.0} s: {plan} => {events:?}", now() - began);
             let mut totals = self.totals.lock().unwrap();

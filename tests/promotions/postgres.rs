@@ -8,8 +8,9 @@ use crate::story::within;
 pub const BINARIES: &str = "/usr/lib/postgresql/15/bin";
 
 /// Small, idle when nobody writes, and quick to notice a lost connection.
-pub const SETTINGS: [(&str, &str); 12] = [
+pub const SETTINGS: [(&str, &str); 13] = [
     ("fsync", "off"),
+    ("jit", "off"),
     ("autovacuum", "off"),
     ("max_connections", "40"),
     ("shared_buffers", "8MB"),
@@ -19,7 +20,7 @@ pub const SETTINGS: [(&str, &str); 12] = [
     ("wal_keep_size", "64MB"),
     ("wal_receiver_timeout", "4s"),
     ("wal_sender_timeout", "4s"),
-    ("wal_retrieve_retry_interval", "500ms"),
+    ("wal_retrieve_retry_interval", "1s"),
     ("log_min_error_statement", "panic"),
 ];
 

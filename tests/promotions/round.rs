@@ -19,9 +19,10 @@ use crate::story::{now, sleep, within};
 const PASSES: usize = 4;
 
 /// Plays a round. Returns what has happened in it, for the totals.
-pub fn play(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<&'static str>, Flag> {
+pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<&'static str>, Flag> {
     let mut round = Round::new(cluster);
-    let old = match sole_writer(cluster).filter(|_| leftover(cluster).is_none()) {
+    // Later rounds begin with the cluster that the previous round has repaired.
+    let old = match sole_writer(cluster).filter(|_| !is_first) {
         Some(writer) => writer,
         None => round.recover(cluster, true)?,
     };

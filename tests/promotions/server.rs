@@ -12,7 +12,7 @@ use crate::common::postgres::give_away;
 use crate::common::{Program, Scratch};
 use crate::layout::Product;
 use crate::sql::{Rows, Session};
-use crate::story::within;
+use crate::story::sleep;
 use crate::{mariadb, patroni, postgres};
 
 pub struct Server {
@@ -182,10 +182,17 @@ fn end(state: &mut State, signal: Signal) {
     for signal in [signal, Signal::KILL] {
         let first = children(program.pid());
         first.iter().for_each(|pid| send(*pid, signal));
-        if first.is_empty() || within(6.0, || program.has_ended()) {
+        if first.is_empty() || has_ended_soon(&mut program) {
             break;
         }
     }
+}
+
+fn has_ended_soon(program: &mut Program) -> bool {
+    (0..600).any(|_| {
+        sleep(0.01);
+        program.has_ended()
+    })
 }
 
 fn signal_descendants(parent: u32, signal: Signal) {

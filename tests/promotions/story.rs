@@ -65,7 +65,7 @@ pub fn within(seconds: f64, mut condition: impl FnMut() -> bool) -> bool {
         if waited > seconds {
             return false;
         }
-        sleep((waited / 4.0).clamp(0.05, 0.5));
+        sleep((waited / 3.0).clamp(0.2, 1.0));
     }
     true
 }
