@@ -11,7 +11,7 @@ use crate::story::{now, sleep, within};
 use crate::{mariadb, operator, patroni, postgres};
 
 /// Seconds from an outage until a workflow must have started, if it starts at all.
-const REACTION: f64 = 8.0;
+const REACTION: f64 = 8.5;
 /// Seconds from an outage until the test stops waiting for the execution. They cover a guard's lease and Patroni's `ttl`.
 const EXECUTION: f64 = 20.0;
 

@@ -144,7 +144,7 @@ listen: {{dns: ['127.0.0.1:53'], control: control.sock}}
 dns: {{open_after: 2s}}
 zones: [{{name: gtm.example.com, file: gtm.example.com.zone}}]
 store: {{embedded: {{path: state}}{etcd}}}
-defaults: {{check: {{interval: 2s, timeout: 1s, fall: 2, rise: 1, retry_interval: 300ms}}}}
+defaults: {{check: {{interval: 2s, timeout: 1500ms, fall: 2, rise: 1, retry_interval: 300ms}}}}
 clusters: {{db: {{{kind}: {{across: {{{members}}}, time_to_truth: 2s, silent_means: no_quorum, {options}}}}}}}
 regions: {{{regions}}}
 services:

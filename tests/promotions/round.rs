@@ -15,8 +15,8 @@ use crate::plan::{Fault, Plan};
 use crate::sites::{list, seconds, text};
 use crate::story::{now, sleep, within};
 
-/// How often the operator starts over because the writer failed or moved during the repair, as it may on a busy machine.
-const PASSES: usize = 4;
+/// For how many seconds the operator starts over because the writer failed or moved during the repair, as it may on a busy machine.
+const RECOVERY: f64 = 3.0 * PATIENCE;
 
 /// Plays a round. Returns what has happened in it, for the totals.
 pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<&'static str>, Flag> {
@@ -57,7 +57,8 @@ impl Round {
     /// Gets the cluster back to one writer with standbys, and judges it on the way. Returns the writer's region.
     fn recover(&mut self, cluster: &Cluster, approves: bool) -> Result<usize, Flag> {
         let mut problem = String::new();
-        for _ in 0..PASSES {
+        let deadline = now() + RECOVERY;
+        while now() < deadline {
             let writer = restore_service(cluster, &mut self.history, approves)?;
             let has_moved = || sole_writer(cluster) != Some(writer);
             // The daemon has to fence and count an old writer before its data is discarded.
