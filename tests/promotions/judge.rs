@@ -143,6 +143,7 @@ pub fn check_loss(
         // stops it before the daemon can see them.
         let was_noticed = messages.iter().any(|message| names_two_writers(message))
             || counted(messages) >= own.len()
+            || has_lower_bound(messages)
             || history.stopped_by_guard[region];
         if history.was_tampered_with(region) && was_noticed {
             continue;
@@ -182,6 +183,14 @@ pub fn names_two_writers(message: &str) -> bool {
     static ALERT: LazyLock<Regex> =
         LazyLock::new(|| Regex::new("more than one writer|the last promotion replaced it").unwrap());
     ALERT.is_match(message)
+}
+
+/// Whether some text reports missing commits whose exact number is unknown.
+pub fn has_lower_bound(texts: &[String]) -> bool {
+    static BOUND: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(an unknown number of|at least [1-9]\d*) transactions? that \S+ had committed").unwrap()
+    });
+    texts.iter().any(|text| BOUND.is_match(text))
 }
 
 /// The sum of the counted losses in some texts. A count that is repeated is added once.

@@ -131,21 +131,28 @@ impl Round {
         if countable == 0 || cluster.layout.product == Product::SpanningPatroni {
             return Ok(());
         }
-        let counts = || {
+        let announcements = || {
             let report = |execution: &Value| {
                 cluster.sites.get(&format!("/v1/executions/{}/report", text(&execution["id"])))
             };
             let reports: Vec<String> =
                 self.executions(cluster).iter().map(|one| report(one).to_string()).collect();
-            [judge::counted(&reports), judge::counted(&self.messages(cluster))]
+            [reports, self.messages(cluster)]
         };
-        if !within(PATIENCE / 3.0, || counts().iter().all(|count| *count >= countable)) {
-            let [report, channel] = counts();
+        // PostgreSQL does not record the last transaction before a promotion or restore by hand.
+        let bound_is_enough = cluster.layout.product != Product::Mariadb
+            && (0..cluster.layout.regions).any(|region| self.history.was_tampered_with(region));
+        let is_counted = |texts: &Vec<String>| judge::counted(texts) >= countable;
+        let is_enough =
+            |texts: &Vec<String>| is_counted(texts) || bound_is_enough && judge::has_lower_bound(texts);
+        if !within(PATIENCE / 3.0, || announcements().iter().all(is_enough)) {
+            let [report, channel] = announcements().map(|texts| judge::counted(&texts));
             let details =
                 format!("{countable} commits are lost; the reports count {report}, the channel {channel}");
             return Err(Flag(Breach::UncountedLoss, details));
         }
-        self.events.insert("loss, counted");
+        let is_exact = announcements().iter().all(is_counted);
+        self.events.insert(if is_exact { "loss, counted" } else { "loss, lower bound" });
         Ok(())
     }
 
