@@ -15,13 +15,14 @@ use crate::plan::{Fault, Plan};
 use crate::sites::{list, seconds, text};
 use crate::story::{now, sleep, within};
 
-/// How often the operator starts over because the writer failed or moved during the repair, as it may on a busy machine.
-const PASSES: usize = 4;
+/// For how many seconds the operator starts over because the writer failed or moved during the repair, as it may on a busy machine.
+const RECOVERY: f64 = 3.0 * PATIENCE;
 
 /// Plays a round. Returns what has happened in it, for the totals.
-pub fn play(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<&'static str>, Flag> {
+pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<&'static str>, Flag> {
     let mut round = Round::new(cluster);
-    let old = match sole_writer(cluster).filter(|_| leftover(cluster).is_none()) {
+    // Later rounds begin with the cluster that the previous round has repaired.
+    let old = match sole_writer(cluster).filter(|_| !is_first) {
         Some(writer) => writer,
         None => round.recover(cluster, true)?,
     };
@@ -56,7 +57,8 @@ impl Round {
     /// Gets the cluster back to one writer with standbys, and judges it on the way. Returns the writer's region.
     fn recover(&mut self, cluster: &Cluster, approves: bool) -> Result<usize, Flag> {
         let mut problem = String::new();
-        for _ in 0..PASSES {
+        let deadline = now() + RECOVERY;
+        while now() < deadline {
             let writer = restore_service(cluster, &mut self.history, approves)?;
             let has_moved = || sole_writer(cluster) != Some(writer);
             // The daemon has to fence and count an old writer before its data is discarded.
@@ -129,21 +131,28 @@ impl Round {
         if countable == 0 || cluster.layout.product == Product::SpanningPatroni {
             return Ok(());
         }
-        let counts = || {
+        let announcements = || {
             let report = |execution: &Value| {
                 cluster.sites.get(&format!("/v1/executions/{}/report", text(&execution["id"])))
             };
             let reports: Vec<String> =
                 self.executions(cluster).iter().map(|one| report(one).to_string()).collect();
-            [judge::counted(&reports), judge::counted(&self.messages(cluster))]
+            [reports, self.messages(cluster)]
         };
-        if !within(PATIENCE / 3.0, || counts().iter().all(|count| *count >= countable)) {
-            let [report, channel] = counts();
+        // PostgreSQL does not record the last transaction before a promotion or restore by hand.
+        let bound_is_enough = cluster.layout.product != Product::Mariadb
+            && (0..cluster.layout.regions).any(|region| self.history.was_tampered_with(region));
+        let is_counted = |texts: &Vec<String>| judge::counted(texts) >= countable;
+        let is_enough =
+            |texts: &Vec<String>| is_counted(texts) || bound_is_enough && judge::has_lower_bound(texts);
+        if !within(PATIENCE / 3.0, || announcements().iter().all(is_enough)) {
+            let [report, channel] = announcements().map(|texts| judge::counted(&texts));
             let details =
                 format!("{countable} commits are lost; the reports count {report}, the channel {channel}");
             return Err(Flag(Breach::UncountedLoss, details));
         }
-        self.events.insert("loss, counted");
+        let is_exact = announcements().iter().all(is_counted);
+        self.events.insert(if is_exact { "loss, counted" } else { "loss, lower bound" });
         Ok(())
     }
 
