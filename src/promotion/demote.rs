@@ -121,7 +121,10 @@ pub(super) fn exemption(
 pub(super) fn rejoin(case: Case<'_>, (id, state): Seen<'_>, writer: Option<Seen<'_>>, plan: &mut Plan) {
     // Nothing is measured against a primary that was replaced, or against a fenced one that has not replaced this server.
     let writer = writer.filter(|(_, writer)| match by_promotion(writer, state) {
-        Ordering::Greater => case.snapshot.reachable().all(|(_, other)| by_promotion(writer, other).is_ge()),
+        Ordering::Greater => {
+            let is_superseded = case.op().promoted.is_some_and(|promotion| writer.predates(promotion));
+            !is_superseded && case.snapshot.reachable().all(|(_, other)| by_promotion(writer, other).is_ge())
+        }
         Ordering::Equal => writer.role == Role::Writer,
         Ordering::Less => false,
     });
