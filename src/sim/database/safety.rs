@@ -177,7 +177,10 @@ impl Attempt {
         let (probed_at, probed) = self.sight.witnessed.probes[writer];
         let bound = most.time.as_secs() + TOLERANCE;
         // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts that loss.
-        let unobserved = probed_at.max(seen.heard_at) + bound..=seen.reachable_at.min(self.began);
+        let replicated_at =
+            world.cluster.servers[candidate].log.end().last_transaction_at.unwrap_or_default();
+        let unobserved =
+            probed_at.max(seen.heard_at).max(replicated_at) + bound..self.began.min(seen.reachable_at + 1);
         if numbers(lost).into_iter().any(|number| unobserved.contains(&world.truth.commits[number].at)) {
             world.violate(format!(
                 "rule 1: nothing observed the writer s{writer} during {unobserved:?}, and nobody is asked"
