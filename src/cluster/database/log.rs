@@ -223,7 +223,11 @@ impl WriterLog {
                         false => Self { server: Some(server), ..known },
                     }
                 }
-                Some(known) if undisputed || (alone && known.timeline == facts.timeline) => {
+                Some(known)
+                    if undisputed
+                        || known.server == Some(server)
+                        || (alone && known.timeline == facts.timeline) =>
+                {
                     Self { rewound: true, ..new }
                 }
                 // An old writer that a promotion has replaced.
