@@ -258,6 +258,7 @@ impl<'a> Lineup<'a> {
         let fenced_for_it = |(_, state): &Seen<'_>| case.has_fenced_writer(state) && has_all_of(own, state);
         match self.source {
             Some(source) => Some(source).filter(|source| case.is_current_writer(*source)),
+            None if !case.all_answer() && case.is_usurper(self.candidate) => None,
             None => case.others(id).find(fenced_for_it).filter(|_| own.is_primary()),
         }
     }
