@@ -25,6 +25,8 @@ pub(super) enum Fault {
     Repoint,
     PrivilegedWriter,
     DaemonCrash,
+    /// The daemon is down for a long time, while a server that is cut off from other regions works and then dies.
+    Blackout,
     /// Roles are disarmed or automation is switched off, or the reverse.
     Switch,
 }
@@ -47,6 +49,7 @@ pub(super) fn choose_faults(rng: &mut fastrand::Rng) -> Vec<Fault> {
         PrivilegedWriter,
         DaemonCrash,
         DaemonCrash,
+        Blackout,
         Switch,
     ];
     optional.into_iter().filter(|_| rng.u32(..3) == 0).chain([Crash]).collect()
@@ -180,6 +183,16 @@ impl World {
                 server.privileged = Some(if rng.bool() { Privileged::Visible } else { Privileged::Fleeting });
             }
             Fault::DaemonCrash => self.daemon.crash(),
+            Fault::Blackout => {
+                self.daemon.crash();
+                self.cluster.regions[region].is_isolated = true;
+                for _ in 0..3 {
+                    self.pass(6);
+                    self.work();
+                }
+                self.cluster.servers[at].stop(Power::Dead);
+                self.pass(1);
+            }
             Fault::Switch => self.daemon.switches = (rng.bool(), rng.bool()),
         }
     }

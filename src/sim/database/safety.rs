@@ -66,7 +66,7 @@ impl Attempt {
     /// Whether a server was restarted or has changed its role since the snapshot.
     fn has_changed(&self, world: &World, at: usize) -> bool {
         let (was, is) = (self.sight.servers[at], &world.cluster.servers[at]);
-        was.starts != is.starts || was.is_primary != is.is_primary()
+        was.answers && (was.starts != is.starts || was.is_primary != is.is_primary())
     }
 
     fn check_kept(&self, world: &mut World, server: usize, candidate: usize, doing: &str) {
@@ -78,7 +78,8 @@ impl Attempt {
             && !was_rewound
             && own.log.end().position <= world.cluster.servers[candidate].log.end().position
             && self.looks_alike(world, server, candidate);
-        if lacked != 0 && !self.is_replaced(world, server, candidate) && !is_unknowable {
+        let has_changed = world.cluster.all().any(|at| self.has_changed(world, at));
+        if lacked != 0 && !has_changed && !self.is_replaced(world, server, candidate) && !is_unknowable {
             let rule = if self.sight.writer == Some(server) { "rule 3, 4" } else { "rule 3" };
             let lacked = numbers(lacked);
             world.violate(format!(
@@ -109,7 +110,7 @@ impl Attempt {
         }
         let candidate = plan.writer.filter(|_| self.promotes()).map(|id| self.server(id));
 
-        if let Some(candidate) = candidate.filter(|at| seen.accepts_writes && !self.has_changed(world, *at)) {
+        if let Some(candidate) = candidate.filter(|_| seen.accepts_writes) {
             self.check_kept(world, at, candidate, "a writer is fenced");
         }
         let is_only_writer = self.sight.servers.iter().filter(|seen| seen.accepts_writes).count() == 1;
@@ -154,7 +155,12 @@ impl Attempt {
             self.check_consent(world, writer, seen);
             if self.sight.witnessed.is_rewound || !self.looks_alike(world, writer, candidate) {
                 // Unknowable: what privileged clients commit at a closed server, which probes do not take for a writer.
-                self.check_loss(world, plan, [writer, candidate], lost & !world.truth.privileged);
+                self.check_loss(
+                    world,
+                    plan,
+                    [writer, candidate],
+                    lost & !world.truth.privileged & !world.truth.given_up,
+                );
             }
         }
     }
@@ -203,7 +209,8 @@ impl Attempt {
                 "rule 1: the loss of {known:?} of s{writer} exceeds the bounds, and nobody is asked"
             ));
         }
-        if plan.loss.is_none_or(|loss| loss.amount() < size) {
+        let takes_over = !self.sight.servers[candidate].is_open;
+        if plan.loss.map_or(takes_over || size > 0, |loss| loss.amount() < size) {
             world.violate(format!(
                 "rule 1: commits of s{writer} are lost, among them {known:?}, and the report has less"
             ));

@@ -88,11 +88,7 @@ pub(super) struct Glimpse {
 
 /// The last promotion in a server's log.
 pub(super) fn promotion_in(server: &Server) -> Token {
-    let records = server.log.entries().iter().filter_map(|entry| match &entry.change {
-        Change::Record { record, .. } => record.notes.promoted,
-        _ => None,
-    });
-    records.max().unwrap_or_default()
+    server.log.end().record.as_ref().and_then(|record| record.notes.promoted).unwrap_or_default()
 }
 
 /// The numbers of the commits in a set.
