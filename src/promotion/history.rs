@@ -161,7 +161,14 @@ impl Case<'_> {
             // The server that its promotion has replaced is no reason for doubt, but one that has written since is.
             true => log.has_rival() && log.was_rewound(),
             false => {
-                log.has_rival() || log.timeline != state.timeline() || log.is_of_other_than(&state.names)
+                {
+                    // An operation reorders servers only within their region.
+                    let node = log.server().and_then(|server| self.op().nodes.get(server));
+                    log.has_rival()
+                        || log.timeline != state.timeline()
+                        || log.is_of_other_than(&state.names)
+                        || node.is_some_and(|node| node.region != self.region(id))
+                }
             }
         });
         state.role == Role::Writer && knows_another

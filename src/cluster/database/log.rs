@@ -134,6 +134,11 @@ impl WriterLog {
         self.contested
     }
 
+    /// The writer's position in the configuration, if it has answered.
+    pub fn server(&self) -> Option<usize> {
+        self.server
+    }
+
     /// Whether the writer is known to be another server than the one with these names.
     pub fn is_of_other_than(&self, names: &[String]) -> bool {
         !self.name.is_empty() && !names.contains(&self.name)
