@@ -257,7 +257,11 @@ impl<'a> Lineup<'a> {
         let (case, (id, own)) = (self.case, self.candidate);
         let fenced_for_it = |(_, state): &Seen<'_>| case.has_fenced_writer(state) && has_all_of(own, state);
         match self.source {
-            Some(source) => Some(source).filter(|source| case.is_current_writer(*source)),
+            Some(source) => {
+                // A candidate with commits that the source lacks may have got them from a server that does not answer.
+                let is_only_origin = case.all_answer() || surplus(own, source.1) == Surplus::None;
+                Some(source).filter(|source| is_only_origin && case.is_current_writer(*source))
+            }
             None if !case.all_answer() && case.is_usurper(self.candidate) => None,
             None => case.others(id).find(fenced_for_it).filter(|_| own.is_primary()),
         }
