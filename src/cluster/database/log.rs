@@ -224,7 +224,15 @@ impl WriterLog {
                 {
                     known.note(mark);
                     match mark.position < known.last().position {
-                        true => Self { rewound: true, ..new },
+                        true => {
+                            // The times at which it reached the remaining positions still show how far a standby is behind.
+                            known
+                                .marks
+                                .iter_mut()
+                                .for_each(|kept| kept.position = kept.position.min(mark.position));
+                            known.marks.dedup_by_key(|kept| kept.position);
+                            Self { rewound: true, marks: known.marks, ..new }
+                        }
                         false => Self { server: Some(server), ..known },
                     }
                 }
