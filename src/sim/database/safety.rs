@@ -23,17 +23,20 @@ use crate::workflow::{Act, Hazard, NodeRole, Owed};
 /// By how many seconds a time that the daemon has measured may differ from the true one.
 const TOLERANCE: u64 = 2;
 
+/// Unknowable: a MySQL server that has lost a part of its log gives the same GTIDs to other transactions. The GTID sets
+/// of two servers that have different ones of these do not show what either lacks.
+fn shares_gtids(world: &World, one: usize, other: usize) -> bool {
+    let [one, other] = [one, other].map(|at| &world.cluster.servers[at].log);
+    world.cluster.product != Product::Postgres
+        && (one.has_reused_gtid_in(other) || other.has_reused_gtid_in(one))
+}
+
 impl Attempt {
     /// The commits that `server` had at the snapshot, and that `other` had neither then nor has now.
-    ///
-    /// Unknowable: a MySQL server that has lost a part of its log gives the same GTIDs to other transactions. The GTID
-    /// sets of two servers that have different ones of these do not show what either lacks.
     fn lacked(&self, world: &World, server: usize, other: usize) -> Commits {
         let has = self.sight.servers[other].commits | world.cluster.servers[other].commits();
         let lacked = self.sight.servers[server].commits & !has;
-        let [own, others] = [server, other].map(|at| &world.cluster.servers[at].log);
-        let is_reused = || own.has_reused_gtid_in(others) || others.has_reused_gtid_in(own);
-        if lacked != 0 && world.cluster.product != Product::Postgres && is_reused() { 0 } else { lacked }
+        if lacked != 0 && shares_gtids(world, server, other) { 0 } else { lacked }
     }
 
     /// Unknowable: PostgreSQL does not show that two logs differ under one timeline number. An observer learns it only by
@@ -47,7 +50,12 @@ impl Attempt {
     fn is_replaced(&self, world: &World, server: usize, candidate: usize) -> bool {
         let promotion =
             promotion_in(&world.cluster.servers[candidate]).max(self.sight.servers[candidate].promotion);
-        self.sight.servers[server].promotion < promotion
+        let [own, candidate] = [server, candidate].map(|at| &world.cluster.servers[at]);
+        // Unknowable: a promotion in the unreplayed log of a PostgreSQL standby that is on an earlier timeline.
+        let is_earlier = own.product == Product::Postgres && own.timeline() < candidate.timeline();
+        let replayed =
+            own.applied().record.as_ref().and_then(|record| record.notes.promoted).unwrap_or_default();
+        self.sight.servers[server].promotion < promotion || (is_earlier && replayed < promotion)
     }
 
     /// Notes the commits of reachable servers whose loss an operator has accepted, with at least their amount.
@@ -57,7 +65,10 @@ impl Attempt {
             let Hazard::Ahead { server, by } = hazard else { continue };
             let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else { continue };
             let lacked = self.lacked(world, at, candidate) & !world.truth.given_up;
-            if by.is_none_or(|by| by >= world.truth.size(lacked)) || self.looks_alike(world, at, candidate) {
+            if by.is_none_or(|by| by >= world.truth.size(lacked))
+                || self.looks_alike(world, at, candidate)
+                || world.cluster.all().any(|other| shares_gtids(world, at, other))
+            {
                 world.truth.given_up |= lacked;
             }
         }
@@ -145,7 +156,7 @@ impl Attempt {
             return;
         };
         let (seen, lost) = (self.sight.servers[writer], self.lacked(world, writer, candidate));
-        if plan.how == How::Handover && lost != 0 {
+        if plan.how == How::Handover && lost != 0 && !self.has_changed(world, writer) {
             let lost = numbers(lost);
             world.violate(format!(
                 "rule 1: \"nothing is lost\", but s{candidate} lacks {lost:?} of the writer s{writer}"
@@ -185,8 +196,8 @@ impl Attempt {
         // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts that loss.
         let replicated_at =
             world.cluster.servers[candidate].log.end().last_transaction_at.unwrap_or_default();
-        let unobserved =
-            probed_at.max(seen.heard_at).max(replicated_at) + bound..self.began.min(seen.reachable_at + 1);
+        let unobserved = self.sight.witnessed.answered_at[writer].max(seen.heard_at).max(replicated_at)
+            + bound..self.began.min(seen.reachable_at + 1);
         if numbers(lost).into_iter().any(|number| unobserved.contains(&world.truth.commits[number].at)) {
             world.violate(format!(
                 "rule 1: nothing observed the writer s{writer} during {unobserved:?}, and nobody is asked"

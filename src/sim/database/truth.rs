@@ -49,6 +49,8 @@ pub(super) struct Witnessed {
     pub writer: Option<usize>,
     /// When each server was last seen to accept writes, and its commits then.
     pub probes: [(u64, Commits); SERVERS_MAX],
+    /// When each server last answered, in any role.
+    pub answered_at: [u64; SERVERS_MAX],
     /// When each commit was first seen at a writer.
     pub first_seen: Vec<(u64, Commits)>,
     /// The servers that accepted writes when they last answered.
@@ -181,6 +183,7 @@ impl World {
         let writers = cluster.writers();
         for at in cluster.all().filter(|at| cluster.answers(*at)) {
             witnessed.is_open[at] = writers.contains(&at);
+            witnessed.answered_at[at] = cluster.now;
         }
         if let Some(writer) = witnessed.writer.filter(|at| writers == [*at] && cluster.answers(*at)) {
             let own = &cluster.servers[writer];
