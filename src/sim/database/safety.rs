@@ -192,6 +192,13 @@ impl Attempt {
         world.reach("bounded loss");
         let (seen, most) = (self.sight.servers[writer], self.op.maximum_lag);
         let (probed_at, probed) = self.sight.witnessed.probes[writer];
+        let own = &world.cluster.servers[candidate];
+        let ends_at_fence = own.applied().record.as_ref().is_some_and(|record| record.is_fence());
+        if ends_at_fence && promotion_in(own) < seen.promotion {
+            world.violate(format!(
+                "rule 1: s{candidate} never followed the writer s{writer}, and nobody is asked"
+            ));
+        }
         let bound = most.time.as_secs() + TOLERANCE;
         // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts that loss.
         let replicated_at =
