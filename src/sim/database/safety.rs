@@ -193,7 +193,9 @@ impl Attempt {
         let (seen, most) = (self.sight.servers[writer], self.op.maximum_lag);
         let (probed_at, probed) = self.sight.witnessed.probes[writer];
         let own = &world.cluster.servers[candidate];
-        let ends_at_fence = own.applied().record.as_ref().is_some_and(|record| record.is_fence());
+        let region = &world.daemon.op.nodes[writer].region;
+        let ends_at_fence =
+            own.applied().record.as_ref().is_some_and(|record| record.is_fence() && record.region != *region);
         if ends_at_fence && promotion_in(own) < seen.promotion {
             world.violate(format!(
                 "rule 1: s{candidate} never followed the writer s{writer}, and nobody is asked"
