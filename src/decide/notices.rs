@@ -333,14 +333,16 @@ impl Daemon {
     }
 }
 
-/// Identifies a question by the kinds of its hazards, or else by its text. Other numbers do not make it a new one.
+/// Identifies a question by its hazards, or else by its text without numbers.
+///
+/// A question with a larger amount is a new one, because the earlier approval does not cover it.
 fn subject(decision: &Decision) -> String {
     let stage = decision.stage.as_deref().unwrap_or("whole");
-    let kinds = decision.hazards.iter().map(|hazard| serde_json::json!(hazard)["kind"].to_string());
-    let identity = match kinds.collect::<BTreeSet<_>>() {
-        kinds if kinds.is_empty() => numberless(&decision.what),
+    let hazards = decision.hazards.iter().map(|hazard| serde_json::json!(hazard).to_string());
+    let identity = match hazards.collect::<BTreeSet<_>>() {
+        hazards if hazards.is_empty() => numberless(&decision.what),
         // A question that can no longer be approved needs another answer.
-        kinds => format!("{} {}", String::from_iter(kinds), decision.choices.contains(&Word::Approve)),
+        hazards => format!("{} {}", String::from_iter(hazards), decision.choices.contains(&Word::Approve)),
     };
     format!("{stage}/asked-{:08x}", stable_hash(identity.as_bytes()) >> 32)
 }
@@ -401,14 +403,15 @@ mod tests {
     }
 
     #[test]
-    fn a_question_with_hazards_is_identified_by_their_kinds() {
+    fn a_question_with_hazards_is_identified_by_them() {
         use crate::workflow::Hazard;
         let about = |what: &str, hazards: &[Hazard]| {
             let (what, hazards) = (what.to_owned(), hazards.to_vec());
             subject(&Decision { stage: None, what, choices: Vec::new(), commands: Vec::new(), hazards })
         };
         let loss = |amount| Hazard::Loss { at_least: Some(amount) };
-        assert_eq!(about("one text", &[loss(1)]), about("another text", &[loss(2)]));
+        assert_eq!(about("one text", &[loss(1)]), about("another text", &[loss(1)]));
+        assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(2)]));
         assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(1), Hazard::WriterAlive]));
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn promoted(case: Case<'_>, writer @ (id, state): Seen<'_>) -> Result
             demote::rejoin(case, other, Some(writer), &mut plan);
         }
     }
-    Ok(Verdict::Already(plan))
+    Ok(Verdict::Already(plan.into()))
 }
 
 pub(super) fn reader(case: Case<'_>) -> Result<Verdict, Verdict> {
@@ -76,7 +76,7 @@ pub(super) fn reader(case: Case<'_>) -> Result<Verdict, Verdict> {
         writer.map_or(Ok(()), |writer| follows(case, target, writer))?;
         demote::rejoin(case, target, writer, &mut plan);
     }
-    Ok(Verdict::Already(plan))
+    Ok(Verdict::Already(plan.into()))
 }
 
 /// The servers that the promotion in a server's record could not fence.

@@ -66,7 +66,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
         );
         return Err(Verdict::Ask { question, hazards });
     }
-    Ok(if plan.steps.is_empty() { Verdict::Already(plan) } else { Verdict::Go(plan) })
+    Ok(if plan.steps.is_empty() { Verdict::Already(plan.into()) } else { Verdict::Go(plan.into()) })
 }
 
 /// Whether the call is about this server.

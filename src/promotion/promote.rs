@@ -391,7 +391,7 @@ impl<'a> Lineup<'a> {
             }
         } else if !preparation.is_empty() {
             plan.steps = preparation.into_iter().chain([Step::Recheck]).collect();
-            return Ok(Verdict::Go(plan));
+            return Ok(Verdict::Go(plan.into()));
         }
 
         let is_new = !self.is_completed() || !self.ahead.is_empty();
@@ -437,7 +437,7 @@ impl<'a> Lineup<'a> {
         if unseen.estimate.is_some_and(|estimate| estimate.doubt.is_some()) {
             plan.remarks.push("approved: an unknown number of commits are lost".to_owned());
         }
-        Ok(if own.role == Role::Writer { Verdict::Already(plan) } else { Verdict::Go(plan) })
+        Ok(if own.role == Role::Writer { Verdict::Already(plan.into()) } else { Verdict::Go(plan.into()) })
     }
 
     /// The steps before the last check. None if the candidate is the only possible writer already.

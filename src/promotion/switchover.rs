@@ -56,7 +56,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
             }
             let names = (leader.name.clone(), candidate.name.clone());
             let steps = vec![Step::CatchUp(old.0), Step::Switchover { leader: old.0, names }, Step::Recheck];
-            Ok(Verdict::Go(Plan { steps, writer: Some(new.0), how: How::Handover, ..Plan::default() }))
+            Ok(Verdict::Go(Plan { steps, writer: Some(new.0), how: How::Handover, ..Plan::default() }.into()))
         }
     }
 }
@@ -84,14 +84,14 @@ fn admit(
     };
     let how = if asked { "Patroni has switched over to" } else { "Patroni had chosen" };
     let admission = Admission::New { number: state.timeline(), after: state.promotion().unwrap_or_default() };
-    Ok(Verdict::Already(Plan {
+    Ok(Verdict::Already(Box::new(Plan {
         steps: vec![Step::Admit(admission)],
         writer: Some(id),
         how: if asked { How::Handover } else { How::Unchanged },
         loss,
         remarks: vec![format!("{how} {}, on timeline {}", member.name, state.timeline())],
         ..Plan::default()
-    }))
+    })))
 }
 
 /// Role `reader`: another region must have the leader. A primary that runs on without its Patroni is fenced.
@@ -118,5 +118,5 @@ fn reader(case: Case<'_>) -> Result<Verdict, Verdict> {
     let absent = case.snapshot.absent().filter(|(id, _)| case.is_own(*id));
     plan.remarks
         .extend(absent.map(|(id, _)| format!("{} does not answer, and is left to Patroni", case.name(id))));
-    Ok(if plan.steps.is_empty() { Verdict::Already(plan) } else { Verdict::Go(plan) })
+    Ok(if plan.steps.is_empty() { Verdict::Already(plan.into()) } else { Verdict::Go(plan.into()) })
 }

@@ -116,7 +116,7 @@ fn hazards(verdict: Verdict) -> Vec<Hazard> {
 #[track_caller]
 fn plan(verdict: Verdict) -> Plan {
     let (Verdict::Go(plan) | Verdict::Already(plan)) = verdict else { panic!("{verdict:?}") };
-    plan
+    *plan
 }
 
 #[track_caller]

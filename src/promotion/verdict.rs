@@ -11,9 +11,9 @@ use crate::workflow::{Hazard, Retry, Statement, TookOver};
 #[derive(Clone, PartialEq, Debug)]
 pub enum Verdict {
     /// Perform these steps.
-    Go(Plan),
+    Go(Box<Plan>),
     /// The server has the role already. The steps complete and prove that.
-    Already(Plan),
+    Already(Box<Plan>),
     /// An operator must accept these hazards.
     Ask {
         /// The question, with all that is known.

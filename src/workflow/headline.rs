@@ -61,6 +61,9 @@ pub struct Shut {
     /// SQL statements that let them in again, if the agent reported them.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub way_back: String,
+    /// The agent has seen that they can write again. An answer that merely names no fence does not prove that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lifted: bool,
 }
 
 impl Shut {
@@ -70,7 +73,7 @@ impl Shut {
         if let Outcome::Applied { outputs, .. } = outcome {
             let fenced = database.role == DatabaseRole::Reader && has_fenced(outputs);
             let region = Some(database.region.clone());
-            return fenced.then(|| Self { since: at, region, way_back: String::new() });
+            return fenced.then(|| Self { since: at, region, way_back: String::new(), lifted: false });
         }
         match outcome.shut() {
             Some(shut) => Some(shut.clone()),
@@ -92,7 +95,7 @@ impl Shut {
         };
         let regions = database.nodes.iter().map(|node| node.region.as_str());
         let region = regions.into_iter().find(named).map(str::to_owned);
-        (!way_back.is_empty()).then_some(Self { since: at, region, way_back })
+        (!way_back.is_empty()).then_some(Self { since: at, region, way_back, lifted: false })
     }
 }
 

@@ -55,3 +55,23 @@ impl CountedLoss {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lower_bound_of_zero_is_not_reported_as_no_loss() {
+        let loss = |at_least| CountedLoss {
+            cluster: "db".to_owned(),
+            region: None,
+            server: None,
+            transactions: 0,
+            at_least,
+            detail: String::new(),
+            at: Timestamp::UNIX_EPOCH,
+        };
+        assert!(loss(false).summary().starts_with("No transaction"));
+        assert!(loss(true).summary().contains("may be lost") && !loss(true).repeats(&loss(false)));
+    }
+}

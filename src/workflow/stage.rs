@@ -122,8 +122,6 @@ pub(super) struct Stage {
     pub left_unfenced: Option<String>,
     /// Applications that an attempt has shut out of their database and that were not let in again.
     pub shut: Option<Shut>,
-    /// The agent has reported that as data, not only in its text.
-    shut_is_data: bool,
     /// It was given up, but may still take effect.
     pub doubtful: bool,
     /// Since when it has waited for an operator.
@@ -157,7 +155,6 @@ impl Stage {
             touched: false,
             left_unfenced: None,
             shut: None,
-            shut_is_data: false,
             doubtful: false,
             waits_since: None,
             settled_itself: None,
@@ -410,19 +407,8 @@ impl Stage {
             (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => self.touched,
         };
         let told = Shut::told(&answer.outcome, &self.plan.op, &self.words, at);
-        // Agents that report a fence as data do so in every answer while it stands. Those of release 0.1 do not.
-        let reports = match &answer.outcome {
-            Outcome::NotApplied { .. } => true,
-            // The server that the agent cannot reach may be the one that is fenced.
-            Outcome::Ask { hazards, .. } => !hazards.iter().any(|it| matches!(it, Hazard::Unfenced { .. })),
-            _ => false,
-        };
-        let is_lifted = self.shut_is_data && reports && act == Act::Apply && !answer.lost;
-        if told.is_some() {
-            self.shut_is_data = answer.outcome.shut().is_some();
-        }
         self.shut = match (self.shut.take(), told) {
-            (_, None) if is_lifted => None,
+            (_, Some(Shut { lifted: true, .. })) => None,
             (Some(earlier), Some(later)) => Some(Shut { since: earlier.since, ..later }),
             (earlier, later) => later.or(earlier),
         };

@@ -112,6 +112,11 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_by_itself() 
 
     // Patroni replaces the writer within its region; the region stays the writer.
     let first = regions.west.wait_for_leader();
+    let written = regions.west.sql("SELECT pg_current_wal_lsn()");
+    let replayed = format!("SELECT replay_lsn >= '{written}' FROM pg_stat_replication");
+    until("the standby to have the promotion", Duration::from_secs(60), || {
+        regions.west.try_sql(&replayed).as_deref() == Ok("t")
+    });
     regions.west.kill_leader();
     until("west to have another writer", Duration::from_secs(60), || {
         regions.west.leader().is_some_and(|leader| leader != first) && writes(&regions.west)

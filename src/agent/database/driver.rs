@@ -98,6 +98,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             for id in promotion::shut_out(snapshot, &self.request()) {
                 self.report.found_shut(id, snapshot.state(id));
             }
+            self.report.saw_all = (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
         }
         let outcome = match self.converge().await {
             Err(outcome @ (Outcome::NotApplied { .. } | Outcome::Ask { .. })) => outcome,
@@ -313,8 +314,12 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             ));
         }
         let is_nothing = counted.as_ref().is_ok_and(|counted| counted.is_nothing());
+        // The operator must hear that a server on a timeline of its own cannot be rewound, whatever it holds.
+        let has_branched = self.survey.snapshot().state(id).is_some_and(|state| {
+            matches!(state.log, promotion::Log::Wal { timeline, .. } if cut.timeline.is_some_and(|at| at < timeline))
+        });
         self.report.counted(id, plan, self.survey.snapshot(), counted);
-        if is_nothing {
+        if is_nothing || has_branched {
             self.follow(plan, id).await;
         }
         Ok(())

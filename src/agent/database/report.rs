@@ -27,6 +27,8 @@ pub(super) struct Report<'a> {
     pub promoted: bool,
     /// The regions that may not have the writer any more, and whether guards stop their servers.
     barred: BTreeMap<&'a str, bool>,
+    /// Every server has answered, so `shut` is complete.
+    pub saw_all: bool,
     /// What came of the attempt to give the role back.
     given_back: Option<Result<String, String>>,
     proof: Option<String>,
@@ -45,6 +47,7 @@ impl<'a> Report<'a> {
             requested: false,
             promoted: false,
             barred: BTreeMap::new(),
+            saw_all: false,
             given_back: None,
             proof: None,
             remarks: Vec::new(),
@@ -258,10 +261,7 @@ impl<'a> Report<'a> {
             format!("The server in {region} may not be the writer any more; `pointsman guard {cluster} {region} --forget` allows it again")
         });
         let more: Vec<String> = self.state(&outcome).into_iter().chain(barred).collect();
-        let shut = self.shut.first_key_value().filter(|_| !self.promoted).map(|(id, roles)| {
-            let (region, way_back) = (Some(op.nodes[*id].region.clone()), (self.unfence)(roles));
-            Box::new(Shut { since: self.since.unwrap_or_else(|| Clock.now().wall), region, way_back })
-        });
+        let shut = self.still_shut().map(Box::new);
         let add = |reason: String| match more.as_slice() {
             [] => reason,
             more => format!("{}. {}", reason.trim_end_matches(['.', ' ']), more.join(". ")),
@@ -279,6 +279,20 @@ impl<'a> Report<'a> {
             }
             done @ Outcome::Applied { .. } => done,
         }
+    }
+
+    /// The fence that the attempt leaves, or that it leaves none. `None` if that is not known.
+    fn still_shut(&self) -> Option<Shut> {
+        if self.promoted {
+            return None;
+        }
+        let since = self.since.unwrap_or_else(|| Clock.now().wall);
+        let Some((id, roles)) = self.shut.first_key_value() else {
+            let lifted = self.saw_all || matches!(self.given_back, Some(Ok(_)));
+            return lifted.then_some(Shut { since, region: None, way_back: String::new(), lifted });
+        };
+        let region = Some(self.task.op.nodes[*id].region.clone());
+        Some(Shut { since, region, way_back: (self.unfence)(roles), lifted: false })
     }
 
     /// Where applications can write, as far as this execution has changed that.

@@ -82,7 +82,12 @@ fn the_last_promotion_is_read_back_also_from_a_journal_of_the_first_release() {
 #[test]
 fn a_fence_that_a_later_attempt_has_lifted_leaves_the_headline() {
     let mut run = begun(RIVAL);
-    let shut = Shut { since: run.now.wall, region: Some("region-b".to_owned()), way_back: String::new() };
+    let shut = Shut {
+        since: run.now.wall,
+        region: Some("region-b".to_owned()),
+        way_back: String::new(),
+        lifted: false,
+    };
     let mut answer = |outcome| {
         let call = run.calls.remove(0);
         run.answer(call, outcome);
@@ -99,7 +104,8 @@ fn a_fence_that_a_later_attempt_has_lifted_leaves_the_headline() {
         is_shut
     };
     let failed = |shut| Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut };
-    assert!(answer(failed(Some(Box::new(shut)))));
+    assert!(answer(failed(Some(Box::new(shut.clone())))));
     assert!(answer(Outcome::Unreachable { reason: "no answer".to_owned(), shut: None }));
-    assert!(!answer(failed(None)));
+    assert!(answer(failed(None)));
+    assert!(!answer(failed(Some(Box::new(Shut { lifted: true, ..shut })))));
 }

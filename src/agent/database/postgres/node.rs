@@ -102,7 +102,7 @@ SELECT set_config(name, value, false)
                ('idle_in_transaction_session_timeout', '30s'), ('statement_timeout', $1::text),
                ('idle_session_timeout', $1::text), ('tcp_keepalives_idle', '5'),
                ('tcp_keepalives_interval', '2'), ('tcp_keepalives_count', '3'),
-               ('client_connection_check_interval', '2s'))
+               ('client_connection_check_interval', '2s'), ('jit', 'off'))
        AS wanted (name, value)
   JOIN pg_settings USING (name)";
 
