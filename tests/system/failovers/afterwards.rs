@@ -11,6 +11,7 @@ fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
     let Some([mut fra, mut ams, lon]) = postgres(&[]) else { return };
     let world = World::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
     let planned = world.move_to_ams();
+    world.until_seen_as_writer(&ams);
     fra.shut_down();
     ams.kill();
     world.settled_after(&planned);

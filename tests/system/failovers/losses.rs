@@ -51,6 +51,7 @@ fn a_standby_that_never_followed_the_last_writer_is_not_promoted_unasked() {
     let setup = Setup { options: "unreachable_writer: promote", triggers: &["ams"], ..Setup::default() };
     let world = World::postgres(&[&fra, &ams, &lon], setup);
     let planned = world.move_to_ams();
+    world.until_seen_as_writer(&ams);
     insert(&ams, 40_000).unwrap();
     ams.kill();
 

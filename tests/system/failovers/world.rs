@@ -188,9 +188,11 @@ stages:
         daemon.write("password", "points\n");
         let mut world = Self { daemon, shops, runtime, program: setup.program.unwrap_or_else(tested) };
         world.daemon.start_by(command_of(&world.program));
-        until("all regions to be healthy, and readiness to be tested", PATIENCE, || {
+        until("healthy regions, armed role changes and a test of readiness", PATIENCE, || {
+            let status = world.daemon.get("/v1/status");
             REGIONS[..members.len()].iter().all(|region| world.daemon.health(region) == "healthy")
-                && world.daemon.get("/v1/status")["readiness"].is_array()
+                && status["disarmed"].is_null()
+                && status["readiness"].is_array()
         });
         world
     }
@@ -258,6 +260,15 @@ stages:
     pub fn move_to_ams(&self) -> Value {
         self.start_move();
         self.succeeds("ams")
+    }
+
+    /// Waits until the checks have seen this server as the writer. Only then is its failure that of its region.
+    #[track_caller]
+    pub fn until_seen_as_writer(&self, server: &Postgres) {
+        until("the checks to see the writer", PATIENCE, || {
+            self.daemon.get("/v1/status")["groups"][0]["evidence"]["leader"]
+                == server.target().address.to_string()
+        });
     }
 
     /// The newest execution must succeed without a further order, and send clients to this region.

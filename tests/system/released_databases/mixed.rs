@@ -95,6 +95,10 @@ fn a_pending_approval_survives_a_downgrade() {
     let after = world.asks();
     assert!(after.contains(&question), "before: {question}\nafter: {after}");
     until("the standby's region to be checked", PATIENCE, || world.daemon.health("ams") != "unknown");
+    // The released version does not find its phrase for the loss in the stored question, so it asks once more.
+    world.order(&["workflow", "approve"]);
+    let again = world.asks();
+    assert!(again.contains("KiB"), "{again}");
     approve_and_fence(&world, &mut fra, &ams);
 }
 
@@ -105,6 +109,7 @@ fn two_obligations_survive_a_downgrade() {
     let Some([mut fra, mut ams, lon]) = postgres(&[]) else { return };
     let mut world = World::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
     let planned = world.move_to_ams();
+    world.until_seen_as_writer(&ams);
     fra.shut_down();
     ams.kill();
     world.settled_after(&planned);

@@ -280,6 +280,11 @@ fn the_etcd_store_opens_whole_without_the_directory_of_the_site() {
 fn transcript() {
     let Some(mut site) = Site::restore(Store::Etcd) else { return };
     site.start(5);
+    // Some metrics and events exist only after a call, and `next` only between two calls.
+    until("an attempt at the obligation to end", PATIENCE, || {
+        !site.daemon.event("workflow.outcome").is_null()
+            && site.daemon.get("/v1/obligations")[0]["next"].is_string()
+    });
     let time = site.time() + Duration::from_secs(10);
     replay(&mut site.daemon, &samples(), time);
 }

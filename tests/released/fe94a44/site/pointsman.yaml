@@ -15,6 +15,8 @@ clusters:
         fra: ["host=127.0.34.1 port=11001 user=pointsman"]
         ams: ["host=127.0.34.1 port=11002 user=pointsman"]
       time_to_truth: 2s
+      # Longer than the tests leave the daemon down, which would otherwise make the loss unknown.
+      maximum_lag_time_on_failover: 5m
   ledger-db:
     postgres:
       across:
