@@ -134,6 +134,11 @@ impl WriterLog {
         self.contested
     }
 
+    /// The writer's position in the configuration, if it has answered.
+    pub fn server(&self) -> Option<usize> {
+        self.server
+    }
+
     /// Whether the writer is known to be another server than the one with these names.
     pub fn is_of_other_than(&self, names: &[String]) -> bool {
         !self.name.is_empty() && !names.contains(&self.name)
@@ -219,7 +224,15 @@ impl WriterLog {
                 {
                     known.note(mark);
                     match mark.position < known.last().position {
-                        true => Self { rewound: true, ..new },
+                        true => {
+                            // The times at which it reached the remaining positions still show how far a standby is behind.
+                            known
+                                .marks
+                                .iter_mut()
+                                .for_each(|kept| kept.position = kept.position.min(mark.position));
+                            known.marks.dedup_by_key(|kept| kept.position);
+                            Self { rewound: true, marks: known.marks, ..new }
+                        }
                         false => Self { server: Some(server), ..known },
                     }
                 }
