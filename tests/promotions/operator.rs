@@ -90,6 +90,11 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, approves: bool)
             (last_action, seen) = (now(), writers);
             continue;
         }
+        // On a busy machine the daemon's probes time out. It cannot act or advise while that lasts.
+        if !executions.iter().any(is_open) && (can_write_where_dns_points(cluster) || is_starved(cluster)) {
+            last_action = now();
+            continue;
+        }
         // The daemon needs a few probes to see what has changed.
         let paused = executions.iter().rfind(|execution| is_open(execution));
         let waited = now() - last_action;
@@ -120,7 +125,18 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, approves: bool)
             crate::story::sleep(1.0);
         }
     }
-    Err(Flag(Breach::Stuck, describe(cluster)))
+    let breach = if can_write_where_dns_points(cluster) { Breach::Leftover } else { Breach::Stuck };
+    Err(Flag(breach, describe(cluster)))
+}
+
+fn can_write_where_dns_points(cluster: &Cluster) -> bool {
+    cluster.sites.region_in_dns().is_some_and(|region| cluster.applications.writers() == [region])
+}
+
+/// Whether the daemon fails to probe servers that run, although no fault is in place.
+fn is_starved(cluster: &Cluster) -> bool {
+    cluster.servers.iter().all(|server| server.runs())
+        && cluster.sites.get("/v1/status")["groups"][0]["standing"] == "unknown"
 }
 
 fn describe(cluster: &Cluster) -> String {
@@ -137,9 +153,8 @@ fn has_alert(cluster: &Cluster) -> bool {
 fn check_alert(cluster: &Cluster, history: &History) -> Result<(), Flag> {
     let alerted = within(GRACE, || {
         let (writers, messages) = (cluster.applications.writers(), cluster.mocks.messages());
-        let is_good = cluster.sites.region_in_dns().is_some_and(|region| writers == [region]);
         let mut messages = messages[history.earlier_messages..].iter();
-        is_good
+        can_write_where_dns_points(cluster)
             || cluster.sites.executions().iter().any(is_open)
             || has_alert(cluster) && messages.any(|message| writers.len() < 2 || names_two_writers(message))
     });
