@@ -15,6 +15,9 @@ use crate::sql::{Rows, Session};
 use crate::story::sleep;
 use crate::{mariadb, patroni, postgres};
 
+/// Number of rows that one query reads.
+const PAGE: usize = 500;
+
 pub struct Server {
     pub product: Product,
     /// Index of its region.
@@ -157,7 +160,17 @@ impl Server {
 
     /// The numbers of the application's rows.
     pub fn rows(&self) -> Result<BTreeSet<u64>, String> {
-        Ok(self.sql(&["SELECT id FROM shop.orders"])?.iter().map(|row| row[0].parse().unwrap()).collect())
+        // The MySQL client limits the size of a result.
+        let mut rows = BTreeSet::new();
+        loop {
+            let last = rows.last().copied().unwrap_or(0);
+            let page = self
+                .sql(&[&format!("SELECT id FROM shop.orders WHERE id > {last} ORDER BY id LIMIT {PAGE}")])?;
+            rows.extend(page.iter().map(|row| row[0].parse::<u64>().unwrap()));
+            if page.len() < PAGE {
+                return Ok(rows);
+            }
+        }
     }
 
     /// Whether the server is connected to another one as its standby.
