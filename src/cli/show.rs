@@ -15,7 +15,7 @@ use crate::geo::Database;
 use crate::health::Verdict;
 use crate::io::Clock;
 use crate::region::Duty;
-use crate::workflow::ExecutionView;
+use crate::workflow::{ExecutionView, ObligationView};
 
 /// Most services listed one by one. For sites with thousands there are `explain` and `--output json`.
 const SERVICES_LISTED_MAX: usize = 50;
@@ -28,20 +28,26 @@ pub(super) fn status(common: &Common) -> Done {
     let status: Status = client::get(common, "/v1/status", &[])?;
     match common.output {
         Output::Json => print_json(&status),
-        Output::Text => {
-            let executions = match status.workflows.is_empty() {
-                true => Vec::new(),
-                false => client::get(common, "/v1/executions", &[])?,
-            };
-            let under_way = super::workflow::under_way(&executions);
-            print(&pasted(common, &show_status(&status, &under_way)));
-        }
+        Output::Text => print(&pasted(common, &show_status(&status, &unfinished(common, &status)?))),
     }
     let unfit: Vec<_> = status.regions.iter().filter(|region| !region.health.serves()).collect();
     match unfit.is_empty() {
         true => Ok(()),
         false => Err(Exit::No(String::new())),
     }
+}
+
+/// The executions that are not over, and the obligations that no region of the status shows. Both outlive a reload
+/// that removes their workflow or region.
+fn unfinished(common: &Common, status: &Status) -> Result<String, Exit> {
+    let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
+    let obligations: Vec<ObligationView> = client::get(common, "/v1/obligations", &[])?;
+    let is_shown = |owed: &ObligationView| status.regions.iter().any(|region| region.name == owed.place());
+    let removed = obligations.iter().filter(|owed| !is_shown(owed)).map(|owed| {
+        let (id, region, what) = (owed.id, owed.place(), &owed.what);
+        format!("{region} is no longer configured, but obligation {id} is open ({what}): pointsman workflow list\n")
+    });
+    Ok(super::workflow::under_way(&executions) + &removed.collect::<String>())
 }
 
 /// Shows the status on the whole terminal, and again every [`AGAIN`], until the user ends it.
@@ -53,9 +59,7 @@ pub(super) fn top(common: &Common) -> Done {
     loop {
         let text = match client::get::<Status>(common, "/v1/status", &[]) {
             Ok(status) => {
-                let executions: Vec<ExecutionView> =
-                    client::get(common, "/v1/executions", &[]).unwrap_or_default();
-                pasted(common, &show_status(&status, &super::workflow::under_way(&executions)))
+                pasted(common, &show_status(&status, &unfinished(common, &status).unwrap_or_default()))
             }
             Err(Exit::No(why) | Exit::Missing(why)) => format!("{why}\n"),
         };

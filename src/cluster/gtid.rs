@@ -103,6 +103,20 @@ impl GtidSet {
         }
     }
 
+    /// Whether the MariaDB server with this set and this `server_id` lacks transactions of `other` that it committed
+    /// itself, as after a restore. A replica skips those without an error, and its position then hides the gap.
+    pub fn lacks_own(&self, server_id: &str, other: &Self) -> bool {
+        let (Self::Mariadb(own), Self::Mariadb(others), Ok(id)) = (self, other, server_id.parse::<u32>())
+        else {
+            return false;
+        };
+        others.iter().any(|(domain, theirs)| {
+            // A server that was rebuilt from a copy has only a position.
+            let has = own.get(domain).map_or(0, |ours| ours.get(&id).copied().unwrap_or_else(|| end(ours)));
+            theirs.get(&id).is_some_and(|number| *number > has)
+        })
+    }
+
     /// How many transactions of `other` are missing here.
     pub fn lacks(&self, other: &Self) -> u64 {
         match (self, other) {
@@ -208,6 +222,13 @@ mod tests {
 
     fn mysql(text: &str) -> GtidSet {
         GtidSet::mysql(&text.replace('A', A).replace('B', B)).unwrap()
+    }
+
+    #[test]
+    fn a_restored_mariadb_lacks_transactions_of_its_own() {
+        let lacks = |own| mariadb(own).lacks_own("1", &mariadb("0-1-145,0-2-200"));
+        assert!(lacks("0-1-100") && lacks("0-1-100,0-2-200") && lacks("0-2-50") && lacks(""));
+        assert!(!lacks("0-1-145") && !lacks("0-1-145,0-2-150") && !lacks("0-2-150"));
     }
 
     fn mariadb(text: &str) -> GtidSet {

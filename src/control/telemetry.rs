@@ -504,7 +504,10 @@ fn workflows(daemon: &Daemon, running: &Running) {
         gauge!("pointsman_drill_passed_timestamp_seconds", "workflow" => workflow)
             .set(ended.as_second() as f64);
     }
-    for region in daemon.setup().config.regions.names() {
+    // An obligation outlives a reload that removes its region.
+    let mut regions: std::collections::BTreeSet<&str> = obligations.iter().map(|owed| owed.place()).collect();
+    regions.extend(daemon.setup().config.regions.names());
+    for region in regions {
         let owed = obligations.iter().filter(|obligation| obligation.place() == region).count();
         gauge!("pointsman_obligations_open", "region" => region.to_owned()).set(owed as f64);
     }

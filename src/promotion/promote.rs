@@ -58,6 +58,7 @@ fn relation(server: &State, candidate: &State) -> Relation {
 pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
     let candidate = case.candidate()?;
     one_cluster(case, candidate)?;
+    no_gap(case, candidate)?;
     let lineup = Lineup::of(case, candidate)?;
     let unseen = lineup.unseen()?;
     none_of(lineup.defects())?;
@@ -118,6 +119,18 @@ fn one_cluster(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict>
         }
     }
     none_of(case.snapshot.reachable().flat_map(|server| case.defects(server, &[Concern::Cluster])).collect())
+}
+
+/// Refuses a replica whose position hides that it lacks transactions.
+fn no_gap(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict> {
+    let has_more = |(_, other): &Seen<'_>| !candidate.is_primary() && candidate.lacks_own(other);
+    let Some((other, _)) = case.others(id).find(has_more) else { return Ok(()) };
+    let (new, other) = (case.name(id), case.name(other));
+    let why = format!(
+        "{other} has transactions that {new} once committed and has lost, and replication skips them because they \
+         carry its server_id: rebuild {new} as a copy of the writer"
+    );
+    Err(Verdict::refuse(why, Retry::Never))
 }
 
 impl<'a> Lineup<'a> {

@@ -25,6 +25,14 @@ pub(super) fn promotion(
     }
     text.extend(unseen.estimate.iter().flat_map(|estimate| loss(case, &new, estimate)));
     text.extend(ahead.iter().map(|(server, surplus)| format!("{}.", more(case, *server, *surplus, &new))));
+    let is_better = |((other, state), surplus): &&(Seen<'_>, Surplus)| {
+        state.role == Role::Standby && matches!(surplus, Surplus::Known(_)) && !case.is_own(*other)
+    };
+    let best = ahead.iter().filter(is_better).max_by_key(|(_, surplus)| *surplus);
+    text.extend(best.map(|((other, _), _)| {
+        let region = case.region(*other);
+        format!("To keep them, cancel this execution and run the workflow with `--to {region}`.")
+    }));
     text.push(standing(case, &new, candidate));
     text.push(format!("Make {new} the writer of `{}`?", case.op().cluster));
     text.join(" ")
@@ -96,8 +104,8 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
             Doubt::Rewound => format!("the writer's log went backwards, and {new} may not have followed it"),
             Doubt::Unobserved(Duration::MAX) => "this site has never observed the old writer".to_owned(),
             Doubt::Unobserved(span) => format!(
-                "the old writer was not observed for {} before it was found lost (maximum_lag_time_on_failover is \
-                 {time})",
+                "the old writer was not observed for {}, and may have accepted writes in that time \
+                 (maximum_lag_time_on_failover is {time})",
                 show_span(whole_seconds(span))
             ),
         };

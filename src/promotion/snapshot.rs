@@ -273,6 +273,15 @@ impl State {
         self.record.as_ref().map_or(Some(Token::default()), Record::promotion)
     }
 
+    /// Whether `other` has commits of this server that replication will not bring back.
+    pub fn lacks_own(&self, other: &Self) -> bool {
+        let (Log::Gtids { executed, .. }, Log::Gtids { executed: others, .. }) = (&self.log, &other.log)
+        else {
+            return false;
+        };
+        self.names.iter().any(|id| executed.lacks_own(id, others))
+    }
+
     /// Whether its history certainly lacks the promotion with this token.
     pub fn predates(&self, promotion: Token) -> bool {
         match (self.promotion(), &self.record) {

@@ -294,6 +294,12 @@ fn nobody(name: &str, each: &Move, (seen, all): (&SeenDatabase, &Seen), view: &E
         false => format!("Nobody can write to `{name}`{since}: {nodes}"),
         true => format!("Nobody who can be seen writes to `{name}`{since}: {nodes}"),
     };
+    // Running the move again would lead to the server that has just gone silent.
+    let is_silent =
+        seen.nodes.iter().any(|(region, node)| each.to.contains(region) && node.role == NodeRole::Silent);
+    if is_silent && view.state.is_over() && each.done.is_some() {
+        return who;
+    }
     format!("{who}{}", back(each, all, view))
 }
 

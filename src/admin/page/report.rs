@@ -38,12 +38,18 @@ pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
     for (key, value) in &report.measured {
         let (what, unit) = match key.as_str() {
             "seconds_without_writer" => ("nobody could write", "s"),
+            LOST_TRANSACTIONS if execution.losses.iter().any(|loss| loss.at_least) => {
+                ("lost, as counted", "transactions or more")
+            }
             LOST_TRANSACTIONS => ("lost, as counted", "transactions"),
             "lost_bytes_at_least" => ("lost at least", "bytes of the old writer's log"),
             "lost_transactions_at_least" => ("lost at least", "transactions"),
             _ => ("lost at least", "s of what was written"),
         };
         figures.push((what, format!("{value} {unit}")));
+    }
+    if !report.measured.contains_key(LOST_TRANSACTIONS) && execution.losses.iter().any(|loss| loss.at_least) {
+        figures.push(("lost", "an unknown number of transactions".to_owned()));
     }
     if let Some(ended) = execution.ended {
         figures.push(("it was over", moment(ended)));

@@ -90,7 +90,8 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<u
             if one.1.read_only {
                 (Standing::ReadOnly, format!("{place} is the writer and read-only by default"))
             } else if followers > 0 {
-                (Standing::Quorum, format!("{place} is the writer; {followers} standby follows"))
+                let follow = if followers == 1 { "standby follows" } else { "standbys follow" };
+                (Standing::Quorum, format!("{place} is the writer; {followers} {follow}"))
             } else {
                 (Standing::Degraded, format!("{place} is the writer; no standby follows"))
             }

@@ -161,15 +161,16 @@ impl Daemon {
         }
         let is_moving = || {
             let mut watches = scope.workflows.iter().flat_map(|workflow| self.watches_of(*workflow));
-            scope.op.spanning_patroni().is_some()
-                || self.engine.holder(&scope.op.cluster).is_some_and(|holder| holder.runs)
+            self.engine.holder(&scope.op.cluster).is_some_and(|holder| holder.runs)
                 || watches.any(|watch| matches!(watch.state, TriggerState::Holding { .. }))
         };
         // The time in which a server may restart, and in which a trigger would notice that it has not.
         let cluster = &self.setup.config.clusters[scope.id];
         let restart = cluster.time_to_truth + cluster.schedule.interval * cluster.schedule.fall;
         match kind {
-            AlertKind::NoWriter if is_moving() => restart + MOVE_GRACE,
+            AlertKind::NoWriter if is_moving() || scope.op.spanning_patroni().is_some() => {
+                restart + MOVE_GRACE
+            }
             AlertKind::NoWriter => restart + OUTAGE_GRACE,
             AlertKind::MisdirectedClients if is_moving() => MOVE_GRACE,
             // One of two writers has gone out of sight, which must not leave a time without any alert.

@@ -3,6 +3,7 @@
 use super::world::{
     DIAL, PATIENCE, PROMOTE, Setup, World, insert, is_fenced, is_standby, names, obligations, postgres,
 };
+use crate::common::daemon::complete;
 use crate::common::postgres::query;
 use crate::common::until;
 
@@ -26,6 +27,50 @@ fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
     assert!(is_fenced(&ams));
     insert(&lon, 1).unwrap();
     assert_eq!(world.answer(), "lon");
+}
+
+#[test]
+fn an_obligation_stays_visible_after_a_reload_has_removed_its_region() {
+    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let world = World::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    fra.kill();
+    world.asks();
+    world.order(&["workflow", "approve"]);
+    world.succeeds("ams");
+
+    let page = world.shops[1].url("/healthz");
+    let only_ams = format!(
+        "\
+mode: act
+regions: {{ams: {{layers: {{service: [{{http: {{url: {page:?}}}}}]}}}}}}
+services: {{shop: {{names: [shop.gtm.example.com], policy: {{failover: [ams]}}, answers: {{ams: 192.0.2.1}}}}}}
+"
+    );
+    world.daemon.write("pointsman.yaml", &complete(&only_ams));
+    let reload = world.cli(&["reload"]);
+    assert!(reload.succeeded(), "{reload}");
+    assert!(world.cli(&["status"]).out.contains("fra is no longer configured"));
+    assert_eq!(world.daemon.metric("pointsman_obligations_open{region=\"fra\"}"), Some(1.0));
+
+    fra.start();
+    until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
+    assert!(is_fenced(&fra));
+}
+
+#[test]
+fn a_finished_move_is_not_recommended_again_while_its_writer_is_frozen() {
+    let Some([fra, ams]) = postgres(&[]) else { return };
+    let world = World::postgres(&[&fra, &ams], Setup::default());
+    world.move_to_ams();
+    world.until_seen_as_writer(&ams);
+    ams.pause();
+    let mut shown = String::new();
+    until("the headline to show the outage", PATIENCE, || {
+        shown = world.describe("show");
+        shown.contains("Nobody who can be seen")
+    });
+    ams.resume();
+    assert!(!shown.contains("--to ams"), "{shown}");
 }
 
 /// A secrets manager that still points at the old writer creates such roles.

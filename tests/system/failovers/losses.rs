@@ -95,6 +95,8 @@ fn a_replica_that_is_ahead_of_its_restarted_writer_keeps_its_commits() {
     world.succeeds("ams");
     assert!(ams.accepts_writes() && !fra.accepts_writes());
     assert_eq!(ams.notes().len(), 30);
+    // As a replica it would skip the 30 transactions, because they carry its own server_id.
+    assert!(world.describe("show").contains("rebuild fra as a copy of ams"));
 }
 
 #[test]

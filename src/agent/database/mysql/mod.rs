@@ -171,6 +171,14 @@ impl Server for Node {
     }
 
     async fn follow(&mut self, task: Task<'_>, (writer, state): (&DatabaseNode, &State)) -> Option<String> {
+        let own = &self.state;
+        if matches!(&state.log, Log::Gtids { executed, .. } if own.executed.lacks_own(&own.id, executed)) {
+            let (name, writer) = (task.op.name_of(&self.spec), task.op.name_of(writer));
+            return Some(format!(
+                "{name} has lost transactions of its own that {writer} has, and replication would skip them: rebuild \
+                 {name} as a copy of {writer}"
+            ));
+        }
         let follows = self
             .state
             .source

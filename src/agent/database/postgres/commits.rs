@@ -61,9 +61,12 @@ pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Resul
     let row = node.session.row(BEYOND, &[&open, &cut.snapshot, &own, &COUNTED_MAX], task.statement()).await?;
     // A standby may have received commits that it has not replayed.
     let is_replayed = node.facts.replayed >= node.facts.received || node.facts.starved;
+    // A server on a later timeline has left the common log at its own fork.
+    let fork = node.facts.forked_at.filter(|_| cut.timeline.is_some_and(|at| at < node.facts.timeline));
+    let common = fork.map_or(cut.position, |fork| cut.position.min(fork.into()));
     let counted = Counted {
         transactions: row.get::<_, i64>(0).unsigned_abs(),
-        bytes: Some(u64::from(node.facts.received).saturating_sub(cut.position)),
+        bytes: Some(u64::from(node.facts.received).saturating_sub(common)),
         exact: row.get::<_, bool>(1) && is_replayed && !cut.late,
     };
     Ok(counted.by_ids(cut, node.facts.timeline, !node.facts.in_recovery, row.get(2)))

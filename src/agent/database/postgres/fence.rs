@@ -194,7 +194,7 @@ async fn remarks(node: &Node, task: Task<'_>, shut: &[String]) -> Result<Vec<Str
     }
     match row.get::<_, i64>(3) {
         0 => {}
-        n => remarks.push(format!("{n} subscriptions go on writing there")),
+        n => remarks.push(format!("{n} subscriptions continue to write there")),
     }
     Ok(remarks)
 }

@@ -70,11 +70,14 @@ pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: 
 /// The sessions that replay waits for, with the statement that ends them; `None` if it waits for none.
 async fn blockers(target: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
     // Only a conflict about a lock names the sessions. Any open transaction may cause one of the other kinds.
+    // `pg_blocking_pids` finds nothing for the process that replays.
     const BLOCKERS: &str = "
         SELECT session.pid, coalesce(session.usename::text, '')
           FROM pg_stat_activity AS replay, pg_stat_activity AS session
          WHERE replay.backend_type = 'startup' AND session.pid <> pg_backend_pid()
-           AND (session.pid = ANY (pg_blocking_pids(replay.pid))
+           AND (session.pid IN (SELECT held.pid
+                                  FROM pg_locks AS wanted JOIN pg_locks AS held USING (locktype, database, relation)
+                                 WHERE wanted.pid = replay.pid AND NOT wanted.granted AND held.granted)
                 OR (replay.wait_event ~ '^(RecoveryConflict|BufferPin)'
                     AND session.backend_type = 'client backend' AND session.xact_start IS NOT NULL))
          ORDER BY session.xact_start LIMIT 20";
