@@ -261,8 +261,8 @@ clusters:
                                 # approves) or promote (two may be writable for a while; an operator is asked
                                 # all the same beyond the next two bounds, and while a standby hears from it)
       maximum_lag_on_failover: 1MiB     # how much of its log may be lost, as in Patroni; default: 1MiB
-      maximum_lag_time_on_failover: 10s # how many seconds of its writes may be lost; default: 10s. If the writer
-                                # was not observed for longer than this, the loss is unknown and an operator is asked
+      maximum_lag_time_on_failover: 10s # how many seconds of its writes may be lost; default: 10s. If the
+                                # writer was not observed for longer, the loss is unknown
       application:              # what a fence shuts out
         roles: [app]            # roles that lose their login; default: all that can log in, apart from
                                 # superusers, replication roles and our own

@@ -83,7 +83,9 @@ mod tests {
     #[test]
     fn an_agent_cannot_make_the_daemon_run_a_program() {
         let program = json!({"exec": {"argv": ["true"], "env": {}, "observe": null, "idempotent": true}});
-        let promotion = json!({"database": {"cluster": "db", "role": "writer", "region": "us", "nodes": [],
+        let node = json!({"region": "eu", "target":
+            {"address": {"host": "db.eu", "port": 5432}, "user": "", "database": "", "tls": "disable"}});
+        let promotion = json!({"database": {"cluster": "db", "role": "writer", "region": "us", "nodes": [node],
             "application": {"roles": []}, "unreachable_writer": "ask"}});
         let answer = json!({"applied": {"detail": "", "owed": {"region": "eu", "what": "", "op": program}}});
         let owed = |op| match owing_only_fences(from_value(answer.clone()).unwrap(), &from_value(op).unwrap())

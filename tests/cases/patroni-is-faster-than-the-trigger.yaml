@@ -17,6 +17,7 @@ expect: |
   1m25s      reply    eu-west is released; workflows may move back to it by themselves
   1m25s      flip     eu-west healthy -> degraded (generation 1): eu-west/quorum/ledger-db: connection refused; the writer goes on
   1m30s      clock    pointsman workflow run move --from eu-west --to us-east --reason 'the writer of ledger-db has moved to us-east at 1970-01-01T00:01:20Z'
+  1m30s      tell     on-call: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432). To send them to us-east:
   1m30s5ms   answers  table 5: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s5ms   reply    move-17-xth3
   1m30s10ms  call     promote (database), attempt 1
@@ -24,9 +25,10 @@ expect: |
   1m31s20ms  answers  table 6: ledger-api = us-east for 5s (dialled by move-17-xth3/dial: a workflow's stage)
   1m31s25ms  answers  table 7: ledger-api = us-east for 10s (dialled by move-17-xth3/dial: a workflow's stage)
   1m31s30ms  over     move succeeded
+  1m40s      tell     on-call: The alert misdirected_clients for `ledger-db` is resolved: eu-west (192.0.2.1:5432) refuses connections, eu-west (192.0.2.3:5432) refuses connections, eu-west (192.0.2.5:5432) refuses connections, us-east (192.0.2.2:5432) accepts writes, us-east (192.0.2.4:5432) is a standby.
   2m         world    ledger-db is sssws
   2m10s      flip     eu-west degraded -> healthy (generation 2): every layer passes
   3m         order    dial ledger-api eu-west=100 --even-if-standby
   3m         reply    ledger-api is dialled: eu-west 100
   3m         answers  table 8: ledger-api = eu-west for 10s (dialled by alice: scenario (--even-if-standby: `ledger-db` in eu-west is a standby; its writer is in us-east))
-  5m         tell     on-call: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432). To send them to us-east:
+  3m10s      tell     on-call: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432). To send them to us-east:

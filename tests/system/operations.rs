@@ -703,6 +703,7 @@ fn prometheus_takes_the_metrics_and_the_alerts() {
         "pointsman_alias_state",
         "pointsman_cluster_parts",
         "pointsman_cluster_sides",
+        "pointsman_database_alert",
         "pointsman_site_connected",
         "pointsman_site_leads",
         "pointsman_site_same_config",

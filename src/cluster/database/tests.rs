@@ -379,7 +379,9 @@ fn how_far_the_writer_was_is_known_by_its_own_word_and_by_its_standbys() {
 
     // A writer that was left behind says nothing about the current one; a new writer begins a log of its own.
     let old = DatabaseFacts { timeline: 1, ..writer(9000) };
-    assert_eq!(last(&hear(log.clone(), 60, &[old])), (350, 47));
+    assert_eq!(last(&hear(log.clone(), 60, &[writer(350), old.clone()])), (350, 60));
+    // The writer itself on an earlier timeline was restored.
+    assert!(hear(log.clone(), 60, &[old]).unwrap().was_rewound());
     let fenced = DatabaseFacts { fenced: true, ..writer(9000) };
     assert_eq!(last(&hear(log.clone(), 60, &[fenced])), (350, 47));
     let new = DatabaseFacts { timeline: 3, ..writer(340) };

@@ -102,6 +102,7 @@ impl Daemon {
                 let newest = database.probed().iter().map(|server| server.progress.0).max();
                 let is_trusted = promoted.contains(&to)
                     || (!database.alerts.is_present(AlertKind::ReplacedWriter)
+                        && database.having(NodeRole::Fenced).next().is_none()
                         && Some(database.probed()[to].progress.0) == newest);
                 let dial = self.dial_to(routes, region(to), now).filter(|_| is_trusted);
                 let run =

@@ -49,7 +49,14 @@ pub(super) fn read_foreign(private: &str, public: &str) -> Result<ForeignKey, St
     let algorithm = Algorithm::from_number(number).ok_or_else(|| {
         format!("algorithm {number} is not supported; ECDSAP256SHA256 (13) and ED25519 (15) are")
     })?;
-    let secret = field("PrivateKey").and_then(|text| <[u8; 32]>::try_from(decode([text])?).ok());
+    let secret = field("PrivateKey").and_then(|text| {
+        let mut secret = decode([text])?;
+        // An ECDSA key is written as a number, so one in 256 lacks a leading zero byte.
+        if algorithm == Algorithm::EcdsaP256Sha256 && (28..32).contains(&secret.len()) {
+            secret.splice(..0, vec![0; 32 - secret.len()]);
+        }
+        <[u8; 32]>::try_from(secret).ok()
+    });
     let secret = secret.ok_or("the .private file has no sound `PrivateKey:`")?;
     // The record has the form "example. 3600 IN DNSKEY 257 3 13 base64 base64 ; comment". Comments may also
     // have lines of their own.
@@ -79,6 +86,16 @@ fn decode<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::sign::SigningKey;
+
+    #[test]
+    fn an_ecdsa_key_without_its_leading_zero_is_read() {
+        let public = format!("example. DNSKEY 257 3 13 {}AQ==", "AQEB".repeat(21));
+        let key = |secret: String| {
+            read_foreign(&format!("Algorithm: 13\nPrivateKey: {secret}"), &public).unwrap().key
+        };
+        let (short, whole) = ("AQEB".repeat(10) + "AQ==", format!("AAEB{}AQE=", "AQEB".repeat(9)));
+        assert_eq!(key(short).reveal(), key(whole).reveal());
+    }
 
     #[test]
     fn what_is_written_reads_back() {

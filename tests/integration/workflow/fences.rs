@@ -94,7 +94,7 @@ fn a_fence_that_a_later_attempt_has_lifted_leaves_the_headline() {
         settle(&mut run);
         let is_shut = view(&run).headline.starts_with("Applications were shut out");
         match view(&run).decisions.is_empty() {
-            true => drop(run.sleep_till_woken()),
+            true => run.sleep_till_woken(),
             false => {
                 let stage = of(&run, "promote");
                 say(&mut run, stage, Word::Retry);

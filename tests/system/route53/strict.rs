@@ -197,12 +197,15 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
     for meanwhile in [weighted("AAAA", "us", 50), newer] {
         zone.lock().unwrap().meanwhile = Some(meanwhile.clone());
         let late = perform(&to("eu"), Act::Apply, 20, "back").await;
-        assert!(late.starts_with("NotApplied") && late.ends_with("retry: Backoff }"), "{late}");
+        assert!(late.starts_with("NotApplied") && late.ends_with("retry: Backoff, shut: None }"), "{late}");
         assert!(sets().contains(&meanwhile) && sets().len() == after.len());
         assert!(sets().contains(&weighted("A", "us", 100)), "{:#?}", sets());
     }
     let late = perform(&to("eu"), Act::Apply, 20, "back").await;
-    assert!(late.contains("3.40 move-8-efgh/dns") && late.ends_with("retry: Backoff }"), "{late}");
+    assert!(
+        late.contains("3.40 move-8-efgh/dns") && late.ends_with("retry: Backoff, shut: None }"),
+        "{late}"
+    );
 
     let forged = error("SignatureDoesNotMatch", "should have been: x-amz-security-token:session");
     for (status, refusal, expected) in [
