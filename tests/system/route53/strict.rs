@@ -209,12 +209,12 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
 
     let forged = error("SignatureDoesNotMatch", "should have been: x-amz-security-token:session");
     for (status, refusal, expected) in [
-        (400, error("InvalidChangeBatch", "no such type"), "Never }"),
-        (400, error("Throttling", "Rate exceeded"), "Backoff }"),
-        (400, error("PriorRequestNotComplete", ""), "Backoff }"),
-        (503, String::new(), "Backoff }"),
-        (403, error("ExpiredToken", ""), "Backoff }"),
-        (403, forged, "Never }"),
+        (400, error("InvalidChangeBatch", "no such type"), "Never, shut: None }"),
+        (400, error("Throttling", "Rate exceeded"), "Backoff, shut: None }"),
+        (400, error("PriorRequestNotComplete", ""), "Backoff, shut: None }"),
+        (503, String::new(), "Backoff, shut: None }"),
+        (403, error("ExpiredToken", ""), "Backoff, shut: None }"),
+        (403, forged, "Never, shut: None }"),
         (500, error("InternalFailure", "oh"), "InternalFailure: oh\" }"),
     ] {
         zone.lock().unwrap().refusal = Some((status, refusal.clone()));
