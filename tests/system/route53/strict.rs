@@ -215,7 +215,7 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
         (503, String::new(), "Backoff, shut: None }"),
         (403, error("ExpiredToken", ""), "Backoff, shut: None }"),
         (403, forged, "Never, shut: None }"),
-        (500, error("InternalFailure", "oh"), "InternalFailure: oh\" }"),
+        (500, error("InternalFailure", "oh"), "InternalFailure: oh\", shut: None }"),
     ] {
         zone.lock().unwrap().refusal = Some((status, refusal.clone()));
         let outcome = perform(&to("eu"), Act::Apply, 50, "back").await;
