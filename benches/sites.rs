@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pointsman::decide::SharedEvent;
-use pointsman::store::SharedStore;
+use pointsman::store::{Identity, SharedStore};
 use serde_json::Value;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
@@ -114,7 +114,10 @@ fn connections(sites: usize, report: usize) -> (f64, f64) {
     for site in 0..sites {
         let (name, begins, options) = (format!("c{site}"), Arc::clone(&begins), options.clone());
         let task = async move {
-            let mut store = SharedStore::connect(options, name.clone(), name.clone());
+            let mut store = SharedStore::connect(
+                options,
+                Identity { site: name.clone(), instance: name.clone(), stored: name.clone() },
+            );
             while !matches!(store.event().await, Some(SharedEvent::Joined(_))) {}
             begins.wait().await;
             store.own(vec![(format!("sites/{name}"), Some("x".repeat(report)))]);

@@ -1050,6 +1050,9 @@ store:                          # where state is kept; the default is this one
     username: pointsman         # default: none; with a password only
     password: {file: secrets/etcd-password}
     lease: 5s                   # a site that is silent for this long leads no more; default: 5s; 2s to 60s
+    compaction:                 # lets the leader compact the history of the whole etcd cluster, for all of
+                                # its clients; default: none, and etcd must compact itself (docs/sites.md)
+      retain: 1h                # required; how much history is kept; at least 2s
     secret: {file: secrets/sites}              # encrypts the keys of signed zones, which the sites then
                                 # share; the same at all of them (openssl rand -hex 32); default: none, and an
                                 # operator copies key files

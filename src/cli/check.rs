@@ -10,7 +10,7 @@ use super::{Done, Exit, promotion};
 use crate::base::{listed, show_span};
 use crate::config::{Config, SwitchedBy};
 use crate::control;
-use crate::decide::{Lookup, Setup};
+use crate::decide::{Lookup, Setup, spare_sites};
 use crate::io::read_secret_now;
 use crate::region::{Guarantee, JITTER, together_max};
 use crate::sys;
@@ -148,6 +148,39 @@ fn report(
         }
     }
     out.push_str(&orders(config));
+    out.push_str(&sites(setup));
+    out
+}
+
+/// How many sites each trigger can lose, and who compacts etcd.
+fn sites(setup: &Setup) -> String {
+    let config = &setup.config;
+    let Some(etcd) = &config.store.etcd else { return String::new() };
+    let mut workflows: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
+    for (workflow, use_) in setup.workflows.iter().zip(&config.workflows) {
+        for trigger in &use_.when {
+            workflows.entry(trigger.region).or_default().insert(&workflow.name);
+        }
+    }
+    let mut out = String::new();
+    for (region, workflows) in workflows.into_iter().filter(|_| config.sites.len() > 1) {
+        let (name, workflows) = (config.regions.name(region), listed(&Vec::from_iter(workflows)));
+        let spare = match spare_sites(config, region) {
+            None => "too few sites are outside it, so an operator must start it".to_owned(),
+            Some(0) => "it can lose no site outside that region".to_owned(),
+            Some(spare) => format!("it can lose {spare} of the sites outside that region"),
+        };
+        out.push_str(&format!("  {workflows}, for {name}: {} sites must agree; {spare}\n", config.evidence));
+    }
+    out.push_str(&match etcd.retain_history {
+        Some(retain) => format!(
+            "  the leader compacts the whole etcd cluster, and keeps {} of history\n",
+            show_span(retain)
+        ),
+        None => "  Pointsman does not compact etcd: start etcd with `--auto-compaction-retention`, or set \
+                 `store.etcd.compaction`, or its history will fill its quota\n"
+            .to_owned(),
+    });
     out
 }
 

@@ -120,6 +120,11 @@ fn show_status(status: &Status, under_way: &str) -> String {
         out.push_str(&format!("{}\n", paint(&alert.what, Paint::Bad, colour)));
         out.extend(alert.command.iter().map(|command| format!("  {command}\n")));
     }
+    for stall in &status.stalls {
+        let (workflow, region, why) = (&stall.workflow, &stall.region, &stall.why);
+        let text = format!("{region} is lost, and {workflow} has not failed over: {why}. To override:");
+        out.push_str(&format!("{}\n  {}\n", paint(&text, Paint::Bad, colour), stall.command));
+    }
     out.push_str(&super::ready::lines(&status.readiness));
     out.push_str(&sites(status));
     out.push_str(&paint(under_way, Paint::Warn, colour));
@@ -188,7 +193,44 @@ fn sites(status: &Status) -> String {
             ]
         })
         .collect();
-    format!("\n{}", table(&["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"], &rows))
+    format!(
+        "\n{}{}",
+        table(&["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"], &rows),
+        shared_store(status)
+    )
+}
+
+/// The size of etcd, and the copies that an operator can choose from if it has lost shared state.
+fn shared_store(status: &Status) -> String {
+    let mut out = String::new();
+    if let Some(usage) = status.store_usage {
+        let (used, quota) = (usage.bytes as f64, usage.quota_or_default() as f64);
+        let kind = if usage.quota.is_some() { "its quota" } else { "the default quota" };
+        let history = if usage.compacted { "" } else { "; its history has never been compacted" };
+        let mebibytes = f64::from(1 << 20);
+        let line = format!(
+            "etcd uses {:.1} MiB, {:.0} % of {kind}{history}",
+            used / mebibytes,
+            100.0 * used / quota
+        );
+        out = match used < 0.75 * quota {
+            true => format!("{line}\n"),
+            false => format!(
+                "{}\n",
+                paint(&format!("{line}: compact and defragment it"), Paint::Bad, text::colour(false))
+            ),
+        };
+    }
+    if let Some(store) = &status.store_behind {
+        let sites = status
+            .sites
+            .iter()
+            .map(|site| (site.name.as_str(), site.copy.as_deref().unwrap_or("not reported")));
+        let rows: Vec<_> =
+            sites.chain([("(etcd)", store.as_str())]).map(|(of, has)| vec![of.into(), has.into()]).collect();
+        out.push_str(&format!("\n{}", table(&["COPY", "CONTENT"], &rows)));
+    }
+    out
 }
 
 fn databases(geo: &GeoView, now: Timestamp) -> String {

@@ -6,6 +6,8 @@ use crate::decide::What;
 
 pub(super) fn run(common: &Common, command: StoreCommand) -> Done {
     match command {
-        StoreCommand::Adopt { why } => order::give(common, why, What::Adopt),
+        StoreCommand::Adopt { from, why } => {
+            order::give(common, why, from.map_or(What::Adopt, |site| What::AdoptCopy { site }))
+        }
     }
 }

@@ -86,12 +86,13 @@ impl Tried {
         let asked: Vec<Option<String>> =
             self.requests.iter().map(|request| request.workflow.clone()).collect();
         let handle = way.handle()?;
-        let look = handle.look(move |daemon, _| {
+        let look = handle.look(move |daemon, running| {
             let (setup, basis) = (daemon.setup(), daemon.readiness_basis());
             let all = asked.contains(&None) || last.is_none_or(|last| last.is_outdated(setup, basis, began));
             let is_due = (all || !asked.is_empty()) && daemon.senses().first_round_over();
             let wanted = |workflow: &str| all || asked.iter().flatten().any(|name| name == workflow);
-            is_due.then(|| (Arc::downgrade(setup), all.then_some(basis), daemon.prospects(wanted)))
+            is_due
+                .then(|| (Arc::downgrade(setup), all.then_some(basis), daemon.prospects(wanted, running.now)))
         });
         let Some((setup, basis_of_all, prospects)) = look.await.ok()? else { return Some(()) };
         // Release the handle while targets are slow, or it would keep the channel open.
@@ -147,7 +148,7 @@ async fn look_at(
     prospect: Prospect,
     known: &mut BTreeMap<String, Vec<Finding>>,
 ) -> Readiness {
-    let mut findings: Vec<Finding> = Vec::new();
+    let mut findings = prospect.findings;
     match prospect.plans {
         Err(why) => findings.push(Finding::stops(why)),
         Ok(plans) => {

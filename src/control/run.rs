@@ -34,14 +34,14 @@ use crate::agent::{Agents, Guards};
 use crate::base::{Mono, Now, show_span};
 use crate::cluster::NodeView;
 use crate::config::Mode;
-use crate::decide::{Daemon, Order, OrderResult, Setup, SharedEvent, SharedWork, What, Write};
+use crate::decide::{Daemon, Order, OrderResult, Setup, SharedEvent, SharedWork, Ticket, What, Write};
 use crate::dns::Counts;
 use crate::io::{Certificate, Clock, Net, PemFiles};
 use crate::notify::Notifier;
 use crate::probe::{Inbox, Probes, Report};
 use crate::serve::{Server, Sockets, UpdateRequest, renew};
 use crate::sign::{ZoneKeys, ZoneView};
-use crate::store::{self, Batch, SharedStore, Store, StoreError};
+use crate::store::{self, Batch, Identity, SharedStore, Store, StoreError};
 use crate::sys::{Succession, Successor, Systemd};
 use crate::table::{Signed, Table};
 use crate::workflow::{Call, Memory, Outcome, Receipt};
@@ -176,7 +176,7 @@ struct Control {
     catch_up: CatchUp,
     replies: BTreeMap<Receipt, Reply>,
     /// Orders in force whose answers wait until the store has written them: text, ticket, where the answer goes.
-    unwritten: Vec<(String, u64, Reply)>,
+    unwritten: Vec<(String, Ticket, Reply)>,
     listener: Option<mpsc::UnboundedSender<TraceEvent>>,
     systemd: Systemd,
     /// When DNS opens at the latest, even if the first round of checks is not over.
@@ -240,7 +240,7 @@ impl Control {
                 daemon.keep(INSTANCE, &name);
                 name
             });
-            SharedStore::connect(etcd, setup.config.site.name.clone(), instance)
+            SharedStore::connect(etcd, Identity::of(&setup.config, instance))
         });
         daemon.serves(service.is_some());
         if new && shared.is_none() {
@@ -663,7 +663,7 @@ impl Control {
         for (words, ticket, reply) in std::mem::take(&mut self.unwritten) {
             match self.daemon.answer(&words, ticket, Clock.mono()) {
                 // An error means that the client has gone; the order stays in force.
-                Some(words) => drop(reply.send(Ok(words))),
+                Some(result) => drop(reply.send(result)),
                 None => self.unwritten.push((words, ticket, reply)),
             }
         }

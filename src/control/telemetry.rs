@@ -52,6 +52,17 @@ pub(super) fn describe() {
         "pointsman_site_same_config",
         "0 for a site that has another configuration than this one."
     );
+    describe_gauge!("pointsman_site_clock_offset_seconds", "How far a site's clock is ahead of this site's.");
+    describe_gauge!("pointsman_store_behind", "1 while etcd has lost shared state that a site's copy has.");
+    describe_gauge!("pointsman_store_size_bytes", "Size of etcd's database, for all of its clients.");
+    describe_gauge!(
+        "pointsman_store_quota_bytes",
+        "Etcd's quota, or its default if etcd does not report it."
+    );
+    describe_gauge!(
+        "pointsman_failover_stalled",
+        "1 while this site sees a trigger's region lost and its workflow has not failed over."
+    );
     describe_gauge!("pointsman_region_duty", "1 for the duty that a region has, else 0.");
     describe_gauge!("pointsman_region_generation", "Flips of a region, over all time.");
     describe_gauge!("pointsman_check_verdict", "1 for the verdict that a check has come to, else 0.");
@@ -333,12 +344,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
         gauge!("pointsman_tls_certificate_expiry_timestamp_seconds").set(ends.as_second() as f64);
     }
     counter!("pointsman_journal_facts_lost_total").absolute(daemon.facts_given_up());
-    for site in daemon.site_views() {
-        let labels = [("site", site.name)];
-        gauge!("pointsman_site_connected", &labels).set(bit(site.connected));
-        gauge!("pointsman_site_leads", &labels).set(bit(site.leads));
-        gauge!("pointsman_site_same_config", &labels).set(bit(site.same_config));
-    }
+    sites(daemon);
     regions(daemon, config);
     places(daemon, config);
     checks(daemon, config, running);
@@ -354,6 +360,29 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     keys(daemon.signed_zones(), running.now.wall);
     geo(daemon);
     queries(running);
+}
+
+fn sites(daemon: &Daemon) {
+    for site in daemon.site_views() {
+        let labels = [("site", site.name)];
+        gauge!("pointsman_site_connected", &labels).set(bit(site.connected));
+        gauge!("pointsman_site_leads", &labels).set(bit(site.leads));
+        gauge!("pointsman_site_same_config", &labels).set(bit(site.same_config));
+        if let Some(offset) = site.clock_offset_ms {
+            gauge!("pointsman_site_clock_offset_seconds", &labels).set(offset as f64 / 1000.0);
+        }
+    }
+    gauge!("pointsman_store_behind").set(bit(daemon.is_recovering()));
+    if let Some(usage) = daemon.store_usage() {
+        gauge!("pointsman_store_size_bytes").set(usage.bytes as f64);
+        gauge!("pointsman_store_quota_bytes").set(usage.quota_or_default() as f64);
+    }
+    // A workflow can have several triggers for one region.
+    let mut stalls = std::collections::BTreeMap::new();
+    daemon.stall_states().for_each(|(names, is)| *stalls.entry(names).or_insert(false) |= is);
+    for ((workflow, region), is) in stalls {
+        set("pointsman_failover_stalled", &[("workflow", workflow), ("region", region)], is);
+    }
 }
 
 fn geo(daemon: &Daemon) {

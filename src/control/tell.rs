@@ -121,7 +121,7 @@ pub(super) fn log(event: &Event) {
             warn!(event = kind, enabled, %owner, "automation switched {state} by {owner}: {reason}");
         }
         Event::Adopted { epoch, owner, reason, words } => {
-            warn!(event = kind, epoch, %owner, %reason, "what the databases remember is taken over: {words}");
+            warn!(event = kind, epoch, %owner, %reason, "state is adopted by order of {owner}: {words}");
         }
         Event::Database { cluster, what, words } => {
             let words = words.replace('\n', " ");
@@ -148,8 +148,9 @@ pub(super) fn log(event: &Event) {
             warn!(event = kind, %site, epoch, %reason, "{site} leads no more: {reason}");
         }
         Event::OrderDropped { reason } => {
-            warn!(event = kind, %reason, "an order that held at this site alone is dropped: {reason}");
+            warn!(event = kind, %reason, "an order is dropped: {reason}");
         }
+        Event::Sites { words, .. } => warn!(event = kind, "{}", words.replace('\n', " ")),
         Event::Store { healthy: true, .. } => info!(event = kind, "the store takes everything again"),
         Event::Store { healthy: false, reason } => {
             error!(event = kind, %reason, "the store takes nothing, workflows are paused, DNS goes on: {reason}");

@@ -16,14 +16,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::keys::StateKey;
 use super::trigger::TriggerState;
 use super::{Daemon, Event, Order, OrderResult};
 use crate::base::{Now, RegionId, Timestamp, Token};
 use crate::workflow::{By, Fence, Mark, Memory, Subject, Word};
 
-/// State key of [`Disarmed`]: why no role is changed.
-const DISARMED: &str = "store/disarmed";
-pub(super) const AHEAD: &str = "store/ahead";
 /// The command that ends it: it takes over what the databases remember.
 const ADOPT: &str = "pointsman store adopt --reason \"…\"";
 
@@ -33,6 +31,8 @@ pub(super) struct Arming {
     disarmed: Option<Disarmed>,
     /// The databases' fencing tokens are being read; until then no role is changed.
     reading: bool,
+    /// See [`StateKey::Unverified`].
+    unverified: bool,
     /// Regions that were seen to serve since role changes were disarmed: their next turn is a new one.
     served: BTreeSet<RegionId>,
     /// The index of the newest journal record when this process started.
@@ -68,12 +68,19 @@ pub struct Ahead {
 impl Ahead {
     /// Reads it from the stored state.
     pub fn read(state: &BTreeMap<String, Value>) -> Self {
-        let kept = state.get(AHEAD).and_then(|value| serde_json::from_value(value.clone()).ok());
+        let kept = state
+            .get(&StateKey::Ahead.to_string())
+            .and_then(|value| serde_json::from_value(value.clone()).ok());
         kept.unwrap_or_default()
     }
 }
 
 impl Ahead {
+    /// For a store that continues from an embedded one with this epoch, whose tokens the targets have seen.
+    pub(super) fn past(epoch: u64) -> Self {
+        Self { by: epoch, adopted: epoch }
+    }
+
     /// The same, raised if need be: so that a process with this epoch of the store is above an `earlier` one.
     #[must_use]
     pub(super) fn above(self, epoch: u64, earlier: u64) -> Self {
@@ -83,8 +90,16 @@ impl Ahead {
 
 impl Arming {
     pub(super) fn new(state: &BTreeMap<String, Value>, head: u64) -> Self {
-        let disarmed = state.get(DISARMED).and_then(|value| serde_json::from_value(value.clone()).ok());
-        Self { disarmed, head, ahead: Ahead::read(state), ..Self::default() }
+        let disarmed = state
+            .get(&StateKey::Disarmed.to_string())
+            .and_then(|value| serde_json::from_value(value.clone()).ok());
+        let unverified = state.contains_key(&StateKey::Unverified.to_string());
+        Self { disarmed, unverified, head, ahead: Ahead::read(state), ..Self::default() }
+    }
+
+    /// Whether the databases must be read, because the state was written from a site's copy.
+    pub(super) fn is_unverified(&self) -> bool {
+        self.unverified
     }
 }
 
@@ -120,6 +135,7 @@ impl Daemon {
             return;
         }
         self.arming.reading = false;
+        self.mark_verified();
         let is_new = self.arming.disarmed.as_ref().is_some_and(|disarmed| !disarmed.behind);
         let ahead = found.iter().filter(|memory| match &memory.says {
             Ok(Some(fence)) => is_new || self.is_ahead(fence),
@@ -136,9 +152,15 @@ impl Daemon {
             self.disarm(Disarmed { since, behind: false, why });
         } else if is_new {
             self.arming.disarmed = None;
-            self.remember(DISARMED, None::<&()>);
+            self.remember(StateKey::Disarmed, None::<&()>);
         }
         self.tell_engine();
+    }
+
+    fn mark_verified(&mut self) {
+        if std::mem::take(&mut self.arming.unverified) {
+            self.remember(StateKey::Unverified, None::<&()>);
+        }
     }
 
     /// Whether a database has a token that this state does not know, so that its role was changed by a process whose
@@ -158,7 +180,7 @@ impl Daemon {
         if self.arming.disarmed.as_ref().is_some_and(|known| known.why == disarmed.why) {
             return;
         }
-        self.remember(DISARMED, Some(&disarmed));
+        self.remember(StateKey::Disarmed, Some(&disarmed));
         self.arming.disarmed = Some(disarmed);
     }
 
@@ -201,7 +223,7 @@ impl Daemon {
     /// # Errors
     /// There is nothing to take over, or the order has no owner or no reason.
     pub fn adopt(&mut self, found: &[Memory], order: &Order, now: Now) -> Result<OrderResult, String> {
-        let ticket = self.ticket();
+        let ticket = self.ticket(&order.what);
         if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
             return Err("an order needs an owner and a reason".to_owned());
         }
@@ -219,8 +241,9 @@ impl Daemon {
             self.engine.raise(self.epoch);
         }
         self.adopt_promotions(found);
-        self.remember(AHEAD, Some(&ahead));
-        self.remember(DISARMED, None::<&()>);
+        self.mark_verified();
+        self.remember(StateKey::Ahead, Some(&ahead));
+        self.remember(StateKey::Disarmed, None::<&()>);
         let mut said = vec![format!("role changes are armed; their tokens go on at {}", self.epoch)];
         said.extend(found.iter().map(words));
         if behind {
@@ -280,11 +303,11 @@ impl Daemon {
     fn pass_over_old_turns(&mut self) -> Vec<String> {
         let setup = std::sync::Arc::clone(&self.setup);
         let mut said = Vec::new();
-        for position in 0..self.watches.len() {
-            let (trigger, workflow) =
-                (self.watches[position].trigger(&setup), &setup.workflows[self.watches[position].workflow]);
+        for position in 0..self.triggers.all().len() {
+            let watch = &self.triggers.all()[position];
+            let (trigger, workflow) = (watch.trigger(&setup), &setup.workflows[watch.workflow]);
             let (TriggerState::Holding { occasion, .. } | TriggerState::Blocked { occasion, .. }) =
-                self.watches[position].state
+                watch.state
             else {
                 continue;
             };
@@ -293,9 +316,9 @@ impl Daemon {
             }
             let (workflow, region) = (&workflow.name, setup.config.regions.name(trigger.region));
             let mark = Mark { workflow: workflow.clone(), region: region.to_string(), generation: occasion };
-            self.remember(&mark.key(), Some(&mark.generation));
+            self.remember(mark.key(), Some(&mark.generation));
             self.engine.has_run(mark);
-            self.watches[position].state.ran(occasion);
+            self.triggers.get_mut(position).state.ran(occasion);
             said.push(format!(
                 "`{workflow}` does not start for what {region} is now: it may have run for that already. If it has not, run it by hand"
             ));

@@ -24,6 +24,7 @@ pub fn command(what: &What, reason: &str, now: Timestamp) -> String {
         What::AutomationOff { expires } => format!("automation off --expires {}", span(*expires, now)),
         What::AutomationOn => "automation on".to_owned(),
         What::Adopt => "store adopt".to_owned(),
+        What::AdoptCopy { site } => format!("store adopt --from {}", q(site)),
         What::Update { zone, .. } => format!("zone export {}", q(zone)),
         What::ResetUpdates { zone, name, rtype } => {
             let of = name.iter().chain(rtype).map(|word| format!(" {}", q(word)));

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::daemon::{AUTOMATION, Aftermath, Daemon, Effects, ROUNDS_MAX};
+use super::daemon::{Aftermath, Daemon, Effects, ROUNDS_MAX};
 use super::event::Answer;
+use super::keys::StateKey;
 use super::publisher::Decided;
 use super::sense::place_name;
 use super::sites::Sites;
@@ -25,13 +26,9 @@ impl Daemon {
     /// calls.
     pub fn conclude(&mut self, now: Now) -> Effects {
         let mut effects = Effects::default();
-        for (cluster, region) in std::mem::take(&mut self.promoted) {
-            self.note_writer(&cluster, &region, now);
-            self.unasked.insert(cluster, now.mono);
-        }
-        self.take_over_new_names(now);
+        self.note_promotions(now);
         self.flips(now);
-        self.judge_together(now);
+        self.tend_sites(now);
         self.expire(now);
         self.follow_forgotten(now);
         let mut moved = Moved::default();
@@ -51,6 +48,7 @@ impl Daemon {
                 break;
             }
         }
+        self.watch_for_stalls(now);
         self.moved.extend(&moved);
         // Addresses of alias targets are reported by themselves.
         moved.answers.extend(&self.aliases.take_changed());
@@ -126,7 +124,7 @@ impl Daemon {
         for (place, state) in &self.senses.places {
             let kept = self.kept_places.entry(*place).or_default();
             if let Some(known) = state.known().filter(|known| differs(Some(known), kept.as_ref())) {
-                self.outbox.put(format!("place/{}", place_name(&config, place.0, place.1)), known);
+                self.outbox.put(StateKey::Place(&place_name(&config, place.0, place.1)), known);
                 *kept = Some(known.clone());
             }
         }
@@ -134,7 +132,7 @@ impl Daemon {
             let known = self.senses.regions[region].known();
             let differs = differs(known, self.kept[region].as_ref());
             if let Some(known) = known.filter(|_| differs) {
-                self.outbox.put(format!("region/{}", config.regions.name(region)), known);
+                self.outbox.put(StateKey::Region(config.regions.name(region)), known);
                 self.kept[region] = Some(known.clone());
             }
         }
@@ -142,12 +140,16 @@ impl Daemon {
 
     fn expire(&mut self, now: Now) {
         // Sites whose clocks differ would end an order one after the other: the one that leads ends it for all.
-        if !self.decides() && self.has_joined() {
+        if !self.decides() && self.has_leader() {
             return;
         }
-        for (region, word) in self.traffic.expire(now) {
+        let config = Arc::clone(&self.setup.config);
+        let clock = |region| {
+            Self::clock_of(self.sites.as_ref(), StateKey::Override(config.regions.name(region)), now)
+        };
+        for (region, word) in self.traffic.expire(clock) {
             let region = self.setup.config.regions.name(region).to_string();
-            self.outbox.remove(format!("override/{region}"));
+            self.outbox.remove(StateKey::Override(&region));
             self.events.push(Event::Released {
                 region,
                 word: Some(word.kind.word().to_owned()),
@@ -155,14 +157,17 @@ impl Daemon {
                 reason: format!("expired: {}", word.reason),
             });
         }
-        for (service, dial) in self.traffic.end_dials(now) {
+        let clock =
+            |service| Self::clock_of(self.sites.as_ref(), StateKey::Dial(config.services.name(service)), now);
+        for (service, dial) in self.traffic.end_dials(clock) {
             self.keep_service(service);
             let service = self.setup.config.services.name(service).to_string();
             let reason = format!("expired: {}", dial.reason);
             self.events.push(Event::DialReleased { service, by: None, reason });
         }
-        if let Some(off) = self.off.take_if(|off| off.expires.is_over(now)) {
-            self.outbox.remove(AUTOMATION.to_owned());
+        let clock = || Self::clock_of(self.sites.as_ref(), StateKey::Automation, now);
+        if let Some(off) = self.off.take_if(|off| off.expires.is_over(clock())) {
+            self.outbox.remove(StateKey::Automation);
             let reason = format!("expired: {}", off.reason);
             self.events.push(Event::Automation { enabled: true, owner: None, reason });
         }
@@ -180,7 +185,7 @@ impl Daemon {
             self.engine.dials_ahead().filter_map(|service| config.services.id(service)).collect();
         // Services of workflows that are about to start count too, so that clients get a short TTL and ask again
         // soon.
-        for watch in self.watches.iter().filter(|watch| watch.state.waits()) {
+        for watch in self.triggers.all().iter().filter(|watch| watch.state.waits()) {
             let stages = self.setup.workflows[watch.workflow].stages.iter();
             dialling.extend(stages.flat_map(|stage| stage.spec.services()).copied());
         }
@@ -237,7 +242,7 @@ impl Daemon {
     fn drive_engine(&mut self, now: Now, effects: &mut Effects) -> bool {
         self.show_engine(now);
         let gate = self.gate();
-        if self.sites.as_ref().is_some_and(|sites| !sites.runs_workflows()) {
+        if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
             return false;
         }
         let mut again = false;
@@ -300,7 +305,7 @@ impl Daemon {
 
     pub(super) fn keep_service(&mut self, id: ServiceId) {
         let config = &self.setup.config;
-        let key = format!("service/{}", config.services.name(id));
+        let key = StateKey::Service(config.services.name(id));
         let memory = self.traffic.memory(config, id);
         match memory == ServiceMemory::default() {
             true => self.outbox.remove(key),
@@ -332,7 +337,7 @@ impl Daemon {
     fn wake(&self, now: Now) -> Option<Mono> {
         let due = |watch: &Watch| watch.state.due_in(watch.trigger(&self.setup), now.mono);
         // A trigger that is due and has not started waits for something other than time.
-        let due = self.watches.iter().filter_map(due).filter(|due| !due.is_zero());
+        let due = self.triggers.all().iter().filter_map(due).filter(|due| !due.is_zero());
         let triggers = due.map(|due| now.mono + due);
         let notices = self.notices.wake().filter(|_| !self.stopping);
         let engine = self.engine.wake().filter(|_| self.sites.as_ref().is_none_or(Sites::leads));

@@ -39,22 +39,24 @@ use serde_json::Value;
 
 use super::aliases::{Aliases, Changed, Lookup};
 use super::arming::Arming;
+use super::dial_book::{DialBook, StoredDial, displaced, is_unusable};
 use super::journal::{Outbox, Write};
+use super::keys::StateKey;
 use super::notices::Notices;
 use super::oversight::Oversight;
 use super::positions::Positions;
 use super::publisher::Publisher;
 use super::seen::Nodes;
 use super::sense::{Change, place_name};
-use super::sites::{SharedWork, Sites};
+use super::sites::{SharedWork, Sites, Ticket};
 use super::traffic::Moved;
 use super::updates;
-use super::watch::Watch;
-use super::writer::{self, Writer};
+use super::watch::Triggers;
+use super::writer::Writers;
 use super::{Event, HealthTracker, Outside, ServiceMemory, Setup, Traffic};
-use crate::base::{Expiry, Mono, Named, Now, RegionId, ServiceId, Timestamp, listed};
+use crate::base::{Expiry, Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use crate::cluster::Round;
-use crate::config::{Config, SwitchedBy};
+use crate::config::Config;
 use crate::health::{Look, Sample};
 use crate::region::{Duty, Known, Override};
 use crate::sign::{SharedKeys, ZoneKeys, ZoneView};
@@ -125,7 +127,7 @@ pub enum OrderResult {
         /// The answer for the operator.
         words: String,
         /// The write that will hold the order.
-        ticket: u64,
+        ticket: Ticket,
     },
     /// The order is in force once it is written; the answer follows in [`Aftermath::replies`].
     Later(Receipt),
@@ -153,16 +155,9 @@ pub struct Daemon {
     pub(super) arming: Arming,
     pub(super) traffic: Traffic,
     pub(super) aliases: Aliases,
-    pub(super) watches: Vec<Watch>,
-    /// Promotions since the last conclusion: cluster, and region of its new writer.
-    pub(super) promoted: Vec<(String, String)>,
-    /// Clusters whose servers have not been asked since a promotion, each with the time of that promotion.
-    pub(super) unasked: BTreeMap<String, Mono>,
-    /// Where the writer of each cluster was last seen, by the cluster's name.
-    pub(super) writers: BTreeMap<String, Writer>,
+    pub(super) triggers: Triggers,
+    pub(super) writers: Writers,
     pub(super) engine: Engine,
-    /// For each workflow, the last order of the clock whose refusal the channels were told of.
-    pub(super) refusals_told: BTreeMap<String, String>,
     /// The other sites; `None` if this one decides alone.
     pub(super) sites: Option<Sites>,
     pub(super) epoch: u64,
@@ -188,8 +183,6 @@ pub struct Daemon {
     /// Services whose answers have changed since the last aftermath.
     pub(super) moved: Moved,
     pub(super) engine_moved: bool,
-    /// Starts that triggers have asked for: the trigger's position in `watches`, and the occasion.
-    pub(super) asked: BTreeMap<Receipt, (usize, u64)>,
     pub(super) events: Vec<Event>,
     pub(super) replies: Vec<(Receipt, Result<String, String>)>,
     pub(super) was_failing: bool,
@@ -207,7 +200,6 @@ pub struct Daemon {
 
 /// The most rounds within one conclusion, in which traffic, triggers and the engine react to each other.
 pub(super) const ROUNDS_MAX: usize = 64;
-pub(super) const AUTOMATION: &str = "automation";
 
 impl Daemon {
     /// Goes on from the stored state. `storeless`: why the store cannot be written to. Then no workflow starts or
@@ -217,27 +209,26 @@ impl Daemon {
         let Restored { epoch, head, state, engine, replayed } = restored;
         let shares = config.store.etcd.is_some();
         let sites = shares.then(|| Sites::new(&setup, &state, &replayed, head, epoch));
+        let storeless = storeless.or_else(|| unreadable(&state));
         let senses = HealthTracker::new(
             config,
-            |region| value(&state, &format!("region/{region}")),
-            |group| value(&state, &format!("group/{group}")),
-            |place| value(&state, &format!("place/{place}")),
+            |region| value(&state, StateKey::Region(region)),
+            |group| value(&state, StateKey::Group(group)),
+            |place| value(&state, StateKey::Place(place)),
         );
         let overrides = config.regions.ids().filter_map(|region| {
-            let word: Override = value(&state, &format!("override/{}", config.regions.name(region)))?;
+            let word: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
             Some((region, word))
         });
         let traffic = Traffic::new(config, overrides.collect(), |service| {
-            value::<ServiceMemory>(&state, &format!("service/{service}"))
+            value::<ServiceMemory>(&state, StateKey::Service(service))
         });
         let (nodes, notices) = (Nodes::new(&state), Notices::new(&state));
         let arming = Arming::new(&state, head);
-        let off = value(&state, AUTOMATION);
+        let off = value(&state, StateKey::Automation);
         let positions = Positions::restored(&state);
-        let writers = state
-            .keys()
-            .filter_map(|key| Some((key.strip_prefix(writer::KEY)?.to_owned(), value(&state, key)?)));
-        let writers = writers.collect();
+        let writers = Writers::new(&setup, &state);
+        let dials = local_dials(&state);
         let mut publisher = Publisher::new(&state, epoch, &setup, storeless.is_some());
         for (key, version) in sites.iter().flat_map(Sites::versions) {
             publisher.zones.share(key, version);
@@ -245,12 +236,10 @@ impl Daemon {
         let shared = sites.as_ref().map_or_else(|| state.clone(), Sites::state);
         let (updates, oversight) = (updates::restored(&shared), Oversight::new(&setup, &shared));
         let aliases = Aliases::new(&setup, &state);
-        let parked = state.into_iter().filter(|(key, _)| is_unknown_to(config, key)).collect();
+        let parked =
+            state.into_iter().filter(|(key, _)| is_unknown_to(config, StateKey::parse(key))).collect();
         let mut daemon = Self {
-            watches: Watch::all(&setup),
-            promoted: Vec::new(),
-            unasked: BTreeMap::new(),
-            refusals_told: BTreeMap::new(),
+            triggers: Triggers::new(&setup),
             positions,
             duties: config.regions.map(|_, _| Duty::Active),
             kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),
@@ -277,7 +266,6 @@ impl Daemon {
             outside: Outside::default(),
             moved: Moved::default(),
             engine_moved: true,
-            asked: BTreeMap::new(),
             events: Vec::new(),
             replies: Vec::new(),
             was_failing: false,
@@ -292,6 +280,11 @@ impl Daemon {
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let epoch = daemon.storeless.is_none().then_some(epoch);
         daemon.events.push(Event::Started { version, epoch });
+        daemon.inherit_dials(&dials);
+        // Orders that are given before the store is reached need tokens above those of the stored dials.
+        if let Some(head) = daemon.sites.as_ref().and_then(Sites::head) {
+            (daemon.epoch, daemon.head) = (head.epoch, head.next.saturating_sub(1));
+        }
         // Until the sites' store is reached, what it said last counts: a region may be quarantined.
         daemon.follow_engine(Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH });
         daemon
@@ -328,7 +321,7 @@ impl Daemon {
         self.changes(changes);
         self.look_for_writer(config.groups[group].cluster, began, now);
         if let Some(well) = self.senses.groups[group].take_well(&config.groups[group]) {
-            self.outbox.put(format!("group/{}", config.groups.name(group)), &well);
+            self.outbox.put(StateKey::Group(config.groups.name(group)), &well);
         }
     }
 
@@ -362,7 +355,7 @@ impl Daemon {
         if let (Op::Database(op), Outcome::Applied { .. }) = (call.op.itself(), &outcome)
             && op.role == DatabaseRole::Writer
         {
-            self.promoted.push((op.cluster.clone(), op.region.clone()));
+            self.writers.promoted(&op.cluster, &op.region);
         }
         self.oversee_outcome(call, &outcome);
         self.engine_moved = true;
@@ -394,14 +387,8 @@ impl Daemon {
             Ok(done) => {
                 for done in done {
                     let words = done.execution.map_or("done".to_owned(), |execution| execution.to_string());
-                    match self.asked.remove(&done.receipt) {
-                        Some((workflow, occasion)) => {
-                            if let Some(watch) = self.watches.get_mut(workflow) {
-                                watch.starting = None;
-                                watch.state.ran(occasion);
-                            }
-                        }
-                        None => self.replies.push((done.receipt, Ok(words))),
+                    if !self.triggers.settle(done.receipt, Ok(())) {
+                        self.replies.push((done.receipt, Ok(words)));
                     }
                 }
             }
@@ -421,14 +408,8 @@ impl Daemon {
     }
 
     pub(super) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
-        match self.asked.remove(&receipt) {
-            Some((workflow, _)) => {
-                if let Some(watch) = self.watches.get_mut(workflow) {
-                    watch.starting = None;
-                    watch.state.block(refusal.to_string());
-                }
-            }
-            None => self.replies.push((receipt, Err(refusal.to_string()))),
+        if !self.triggers.settle(receipt, Err(refusal)) {
+            self.replies.push((receipt, Err(refusal.to_string())));
         }
     }
 
@@ -517,25 +498,28 @@ impl Daemon {
         self.publisher.zones.seal(&mut self.outbox);
     }
 
-    /// Why another configuration must be refused: a workflow has moved a service to a region that its new policy does
-    /// not have. The service would silently go to the policy's first region, whose database may no longer be the
-    /// writer.
+    /// Why another configuration must be refused: it would move clients that a dial has placed, for example to the
+    /// first region of a policy, whose database may no longer be the writer.
     pub fn stranded(&self, new: &Config) -> Option<String> {
-        let old = &self.setup.config;
-        old.services.iter().find_map(|(id, _)| {
-            let name = old.services.name(id);
-            let service = &new.services[new.services.id(name)?];
-            let dial = self.traffic.dial(id)?;
-            let regions = &service.regions;
-            let kept = regions.iter().any(|region| dial.share(new.regions.name(*region)) > 0);
-            let dialled: Vec<&str> = dial.shares.keys().map(String::as_str).collect();
-            (service.switched_by == SwitchedBy::Workflow && !kept).then(|| {
-                format!(
-                    "{name} is dialled to {}, which its new policy does not name: dial it elsewhere first, or keep the region",
-                    listed(&dialled)
-                )
-            })
-        })
+        displaced(&self.setup.config, new, |service| self.traffic.dial(service))
+    }
+
+    /// Gives services the dials that were stored for their DNS names, and stores each dial with its present names.
+    fn inherit_dials(&mut self, dials: &DialBook) {
+        let config = Arc::clone(&self.setup.config);
+        for service in config.services.ids() {
+            let Some(StoredDial { dial: Some(dial), left, .. }) = dials.applying_to(&config, service) else {
+                continue;
+            };
+            if !is_unusable(&config, service, dial) {
+                self.traffic.take_over(&config, service, Some(dial.clone()), left.clone());
+            }
+            let stored = dials.get(config.services.name(service)).map(|stored| (&stored.dial, &stored.names));
+            let ServiceMemory { dial, names, .. } = self.traffic.memory(&config, service);
+            if stored != Some((&dial, &names)) {
+                self.keep_service(service);
+            }
+        }
     }
 
     /// Warnings for the operator who reloads zones: files that have changed under a serial that is not newer.
@@ -547,37 +531,27 @@ impl Daemon {
     pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
         let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
         self.park(&old, &new);
+        let mut dials = local_dials(&self.parked);
+        for service in old.services.ids().filter(|service| self.traffic.ordered(*service).0.is_some()) {
+            let ServiceMemory { dial, left, names, .. } = self.traffic.memory(&old, service);
+            dials.set(old.services.name(service), Some(StoredDial { dial, left, at: None, names }));
+        }
         let parked = &self.parked;
         self.senses = self.senses.reconfigured(
             &old,
             &new,
-            |region| value(parked, &format!("region/{region}")),
-            |place| value(parked, &format!("place/{place}")),
+            |region| value(parked, StateKey::Region(region)),
+            |place| value(parked, StateKey::Place(place)),
         );
         self.traffic = self.traffic.reconfigured(
             &old,
             &new,
-            |region| value(parked, &format!("override/{region}")),
-            |service| value(parked, &format!("service/{service}")),
+            |region| value(parked, StateKey::Override(region)),
+            |service| value(parked, StateKey::Service(service)),
         );
-        self.parked.retain(|key, _| is_unknown_to(&new, key));
-        // A trigger that waits for other turns, or for another region, starts anew.
-        let before = self.watches.iter().enumerate();
-        let before: BTreeMap<_, _> =
-            before.map(|(position, watch)| (watch.waits_for(&self.setup), position)).collect();
-        let mut moved = BTreeMap::new();
-        let mut watches = Watch::all(&setup);
-        for (position, watch) in watches.iter_mut().enumerate() {
-            if let Some(before) = before.get(&watch.waits_for(&setup)) {
-                watch.resume(&self.watches[*before]);
-                moved.insert(*before, position);
-            }
-        }
-        self.watches = watches;
-        // Starts that are not written yet keep their trigger, whose position may have changed.
-        for (watch, _) in self.asked.values_mut() {
-            *watch = moved.get(watch).copied().unwrap_or(usize::MAX);
-        }
+        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
+        self.triggers.reconfigure(&self.setup, &setup);
+        self.writers.reconfigure(&setup);
         self.duties = new.regions.map(|id, _| {
             old.regions.id(new.regions.name(id)).map_or(Duty::Active, |before| self.duties[before])
         });
@@ -587,9 +561,10 @@ impl Daemon {
         self.aliases.reconfigured(&setup);
         self.oversight.reconfigure(&setup);
         if let Some(sites) = &mut self.sites {
-            sites.reconfigured(&setup, Some(&old));
+            sites.reconfigured(&setup);
         }
         self.setup = setup;
+        self.inherit_dials(&dials);
         self.geo_trouble = None;
         self.engine_moved = true;
         self.notices.stale = true;
@@ -625,8 +600,8 @@ impl Daemon {
     /// Keeps the state of regions and services that a new configuration does not have, as the store does. If a later
     /// configuration brings them back, they must not begin anew.
     fn park(&mut self, old: &Config, new: &Config) {
-        let mut park = |key: String, value: serde_json::Result<Value>| {
-            self.parked.insert(key, value.expect("keys are texts and numbers are finite"));
+        let mut park = |key: StateKey<'_>, value: serde_json::Result<Value>| {
+            self.parked.insert(key.to_string(), value.expect("keys are texts and numbers are finite"));
         };
         for region in old.regions.ids() {
             let name = old.regions.name(region);
@@ -634,32 +609,32 @@ impl Daemon {
                 continue;
             }
             if let Some(known) = self.senses.regions[region].known() {
-                park(format!("region/{name}"), serde_json::to_value(known));
+                park(StateKey::Region(name), serde_json::to_value(known));
             }
             if let Some(word) = self.traffic.override_of(region) {
-                park(format!("override/{name}"), serde_json::to_value(word));
+                park(StateKey::Override(name), serde_json::to_value(word));
             }
         }
         for (&(service, region), state) in &self.senses.places {
             let place = place_name(old, service, region);
-            let stays = !is_unknown_to(new, &format!("place/{place}"));
+            let stays = !is_unknown_to(new, StateKey::Place(&place));
             if let Some(known) = state.known().filter(|_| !stays) {
-                park(format!("place/{place}"), serde_json::to_value(known));
+                park(StateKey::Place(&place), serde_json::to_value(known));
             }
         }
         for service in old.services.ids().filter(|id| new.services.id(old.services.name(*id)).is_none()) {
             let memory = self.traffic.memory(old, service);
-            park(format!("service/{}", old.services.name(service)), serde_json::to_value(memory));
+            park(StateKey::Service(old.services.name(service)), serde_json::to_value(memory));
         }
     }
 }
 
 /// Whether a state key is about a region or a service that the configuration does not have.
-fn is_unknown_to(config: &Config, key: &str) -> bool {
-    match key.split_once('/') {
-        Some(("region" | "override", name)) => config.regions.id(name).is_none(),
-        Some(("service", name)) => config.services.id(name).is_none(),
-        Some(("place", place)) => {
+fn is_unknown_to(config: &Config, key: StateKey<'_>) -> bool {
+    match key {
+        StateKey::Region(name) | StateKey::Override(name) => config.regions.id(name).is_none(),
+        StateKey::Service(name) => config.services.id(name).is_none(),
+        StateKey::Place(place) => {
             let (service, region) = place.split_once('/').unwrap_or((place, ""));
             let service = config.services.id(service).map(|id| &config.services[id]);
             let there = config.regions.id(region).zip(service);
@@ -673,7 +648,26 @@ fn kept_places(senses: &HealthTracker) -> BTreeMap<(ServiceId, RegionId), Option
     senses.places.iter().map(|(place, state)| (*place, state.known().cloned())).collect()
 }
 
-fn value<T: serde::de::DeserializeOwned>(state: &BTreeMap<String, Value>, key: &str) -> Option<T> {
-    // A value that a later version wrote and this one cannot read counts as missing: the daemon measures anew.
-    serde_json::from_value(state.get(key)?.clone()).ok()
+/// Reads a value. [`unreadable`] reports those that cannot be measured again.
+fn value<T: serde::de::DeserializeOwned>(state: &BTreeMap<String, Value>, key: StateKey<'_>) -> Option<T> {
+    T::deserialize(state.get(&key.to_string())?).ok()
+}
+
+/// Why a stored state must not be continued or overwritten; `None` if all of its values can be read.
+fn unreadable(state: &BTreeMap<String, Value>) -> Option<String> {
+    state.iter().find_map(|(key, value)| {
+        let why = StateKey::parse(key).check(&value.to_string(), false).err()?;
+        Some(format!("the stored value `{key}` cannot be read ({why}): run the release that wrote it, or restore the state directory"))
+    })
+}
+
+/// The dials in this site's own state.
+fn local_dials(state: &BTreeMap<String, Value>) -> DialBook {
+    let mut dials = DialBook::default();
+    for (key, value) in state {
+        if let StateKey::Service(service) = StateKey::parse(key) {
+            dials.set(service, StoredDial::deserialize(value).ok());
+        }
+    }
+    dials
 }

@@ -236,10 +236,17 @@ pub enum Event {
         /// Why it leads no more; empty if it does.
         reason: String,
     },
-    /// An order that held at this site alone does not hold any more.
+    /// An order is no longer in force, because one that was given at an isolated site was admitted again.
     OrderDropped {
-        /// Why the site that leads did not take it over.
+        /// Which order has lost, and why.
         reason: String,
+    },
+    /// Something else has happened between the sites. It is not journaled: release 0.1 does not know it.
+    Sites {
+        /// What has happened.
+        what: SitesEvent,
+        /// The same for operators.
+        words: String,
     },
     /// The store has begun to fail, or works again.
     Store {
@@ -248,6 +255,20 @@ pub enum Event {
         /// Why writes fail; empty if they succeed.
         reason: String,
     },
+}
+
+/// What [`Event::Sites`] reports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SitesEvent {
+    /// A copy was written back to a store that had lost shared state.
+    Restored,
+    /// This site has given up writes that only its copy had.
+    CopyDiscarded,
+    /// Another site's clock differs from this site's.
+    ClockSkew,
+    /// A failover should have started and has not.
+    Stalled,
 }
 
 /// The present answer of one service.
@@ -286,7 +307,10 @@ impl Event {
     /// The journal records of this event. Long lists of answers are split. Answers with only a new TTL are left out,
     /// and so are alias targets with only new addresses.
     pub fn records(&self) -> Vec<Self> {
-        if matches!(self, Self::Alias { only_addresses: true, .. } | Self::Database { .. }) {
+        if matches!(
+            self,
+            Self::Alias { only_addresses: true, .. } | Self::Database { .. } | Self::Sites { .. }
+        ) {
             return Vec::new();
         }
         let Self::Answers { table, services } = self else { return vec![self.clone()] };
@@ -331,6 +355,10 @@ impl Event {
             Self::Blind { .. } => "site.blind",
             Self::Leader { .. } => "site.leader",
             Self::OrderDropped { .. } => "site.order_dropped",
+            Self::Sites { what: SitesEvent::Restored, .. } => "store.restored",
+            Self::Sites { what: SitesEvent::CopyDiscarded, .. } => "store.copy_discarded",
+            Self::Sites { what: SitesEvent::ClockSkew, .. } => "site.clock_skew",
+            Self::Sites { what: SitesEvent::Stalled, .. } => "workflow.stalled",
             Self::Store { .. } => "store",
         }
     }

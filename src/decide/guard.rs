@@ -3,34 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) use super::admit::overriding_all;
+use super::admit::{Objection, Obstacle};
 use super::command::command;
 use super::daemon::Daemon;
 use super::trigger::target_objection;
-use super::{EvenIf, Guard, What};
+use super::{Guard, What};
 use crate::base::{ClusterId, Now, RegionId, ServiceId, listed};
 use crate::config::{CheckKind, LayerChecks, SwitchedBy};
 use crate::health::Verdict;
 use crate::region::{OverrideKind, UNKNOWN};
-use crate::workflow::{
-    Contradiction, DatabaseRole, ObligationId, Op, Plan, StageState, StageView, Subject, Word,
-};
-
-/// A reason to refuse an order.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Objection {
-    pub(super) why: String,
-    cure: Cure,
-}
-
-/// How an order can be given in spite of an objection.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Cure {
-    /// The flag that overrides this guard.
-    Flag(Guard),
-    /// No flag helps: the obligation must be fulfilled first. The daemon does that by fencing the region's database
-    /// as soon as it can.
-    Paid(ObligationId),
-}
+use crate::workflow::{Contradiction, DatabaseRole, Op, Plan, StageState, StageView, Subject, Word};
 
 /// A plan, and which of its stages are still to come.
 pub(super) struct Stages<'a> {
@@ -58,17 +41,6 @@ impl<'a> Stages<'a> {
     }
 }
 
-/// The order with the flags that override these objections.
-///
-/// # Errors
-/// An obligation that must be settled first, because no flag overrides it.
-pub(super) fn overriding_all(what: What, objections: Vec<Objection>) -> Result<What, ObligationId> {
-    objections.into_iter().try_fold(what, |what, objection| match objection.cure {
-        Cure::Flag(guard) => Ok(what.overriding(guard)),
-        Cure::Paid(obligation) => Err(obligation),
-    })
-}
-
 impl Daemon {
     /// Accepts an order if there are no objections, or if it overrides them all. Returns its reason, extended by what
     /// it overrides: that is journaled, and shown with the order.
@@ -83,21 +55,25 @@ impl Daemon {
         now: Now,
     ) -> Result<String, String> {
         let (mut allowed, mut noted, mut refused) = (what.clone(), reason.to_owned(), Vec::new());
-        for Objection { why, cure } in objections {
-            match cure {
-                Cure::Paid(id) => {
-                    let (of, word) = (Subject::Obligation(id), Word::Applied);
-                    let paid = What::Steer { of, word, even_if: EvenIf::default() };
-                    let paid = command(&paid, reason, now.wall);
+        if let Some(closed) = objections.iter().find(|objection| objection.kind == Obstacle::Closed) {
+            return Err(closed.why.clone());
+        }
+        for Objection { why, kind } in objections {
+            match kind {
+                Obstacle::Owed(id) => {
+                    let paid = command(&What::resolve(id), reason, now.wall);
                     return Err(format!("{why}\nonce somebody has seen to that:\n  {paid}"));
                 }
-                Cure::Flag(guard) if what.overrides(guard) => {
+                Obstacle::Guard(guard) if what.overrides(guard) => {
                     noted.push_str(&format!(" ({}: {why})", guard.flag()));
                 }
-                Cure::Flag(guard) => {
+                Obstacle::Guard(guard) => {
                     allowed = allowed.overriding(guard);
                     refused.push(why);
                 }
+                // No flag helps, but the guards are reported first.
+                _ if refused.is_empty() => return Err(why),
+                _ => {}
             }
         }
         match (refused.join("\n"), allowed == *what) {
@@ -132,7 +108,7 @@ impl Daemon {
             return Vec::new();
         }
         let why = format!("without {name} there would be no fit region for {}", listed(&emptied));
-        vec![Objection { why, cure: Cure::Flag(Guard::Empty) }]
+        vec![Objection { why, kind: Obstacle::Guard(Guard::Empty) }]
     }
 
     /// A service that a workflow switches sends clients wherever its dial says, fit or not. (For a service that
@@ -192,7 +168,7 @@ impl Daemon {
         let ahead = wrong.filter(|wrong| !stages.over.contains(&plan.stages[wrong.stage].name));
         objections.extend(ahead.map(|wrong| Objection {
             why: format!("{}: {}", wrong.words, Contradiction::CURE),
-            cure: Cure::Flag(Guard::Contradictory),
+            kind: Obstacle::Guard(Guard::Contradictory),
         }));
         objections.dedup();
         objections
@@ -255,7 +231,7 @@ impl Daemon {
 
     fn standby(&self, cluster: ClusterId, region: RegionId) -> Option<Objection> {
         let why = self.takes_no_writes(cluster, region)?;
-        Some(Objection { why, cure: Cure::Flag(Guard::Standby) })
+        Some(Objection { why, kind: Obstacle::Guard(Guard::Standby) })
     }
 
     /// Why a region, or a service's place in it, is not fit to take over. Failures that will end when the region's
@@ -278,7 +254,7 @@ impl Daemon {
             self.engine.obligations(now).find(|owed| owed.region == **name && owed.within.is_none())
         {
             let why = format!("{name} owes, and must not serve before that is done: {}", owed.what);
-            return Some(Objection { why, cure: Cure::Paid(owed.id) });
+            return Some(Objection { why, kind: Obstacle::Owed(owed.id) });
         }
         let ordered = self.traffic.override_of(region).filter(|_| eligibility.drained || eligibility.held);
         if ordered.is_none() && !promoted.is_empty() && self.lacks_nothing_but(region, promoted) {
@@ -290,7 +266,7 @@ impl Daemon {
             (None, Some(place)) if !place.health().serves() => place.why().to_string(),
             (None, _) => self.senses.regions[region].why().to_string(),
         };
-        Some(Objection { why: format!("{why} ({details})"), cure: Cure::Flag(Guard::Unfit) })
+        Some(Objection { why: format!("{why} ({details})"), kind: Obstacle::Guard(Guard::Unfit) })
     }
 
     /// Whether every check of a region passes, apart from those of these clusters.

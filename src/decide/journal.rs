@@ -45,13 +45,25 @@ pub struct Outbox {
     failing: Option<(String, Mono)>,
     trouble: Option<String>,
     given_up: u64,
-    /// Number of the newest write that was begun, and of the newest that is durable.
-    begun: u64,
+    /// Counts the calls of [`Self::next`]. What is queued between two of them is one round.
+    round: u64,
+    /// The round in which each waiting value was first queued, and that of the engine's records.
+    rounds: BTreeMap<String, u64>,
+    engine_round: u64,
+    /// All rounds before this one are durable.
     durable: u64,
     /// Only reserved numbers are written, because another process may still have to go on from the store.
     held: bool,
-    /// Most values in one write; `None`: as many as there are.
-    values_max: Option<usize>,
+    limit: Option<Limit>,
+}
+
+/// The most that one write takes of the values. A single value that is larger is written alone.
+#[derive(Clone, Copy, Debug)]
+pub struct Limit {
+    /// Number of values.
+    pub values: usize,
+    /// Their size, with their keys.
+    pub octets: usize,
 }
 
 /// The write that the store is working on.
@@ -62,6 +74,8 @@ struct UnderWay {
     engine: bool,
     entries: u64,
     settled: Vec<ExecutionView>,
+    /// The first round that it does not complete.
+    until: u64,
 }
 
 /// A write that has ended.
@@ -76,6 +90,11 @@ pub struct Written {
 }
 
 impl Outbox {
+    /// An outbox that splits what waits into writes of limited size, oldest first.
+    pub fn limited(limit: Limit) -> Self {
+        Self { limit: Some(limit), ..Self::default() }
+    }
+
     /// Has only reserved numbers written from now on, so that none is published twice. Another process may still have
     /// to go on from the store, and its older version may not understand anything else.
     pub fn hold(&mut self) {
@@ -102,39 +121,68 @@ impl Outbox {
     }
 
     /// Queues a value for the state, in place of an older one.
-    pub fn put(&mut self, key: String, value: &impl serde::Serialize) {
+    pub fn put(&mut self, key: impl ToString, value: &impl serde::Serialize) {
         let value = serde_json::to_value(value).expect("keys are texts and numbers are finite");
-        self.state.insert(key, Some(value));
-    }
-
-    /// Queues a value for the state that is JSON already.
-    pub fn put_text(&mut self, key: String, text: String) {
-        self.state.insert(key, Some(serde_json::from_str(&text).unwrap_or(Value::String(text))));
-    }
-
-    /// Limits how many values one write has.
-    pub fn limit(&mut self, values: usize) {
-        self.values_max = Some(values);
-    }
-
-    /// The number of the write that was begun last.
-    pub fn begun(&self) -> u64 {
-        self.begun
+        self.queue(key.to_string(), Some(value));
     }
 
     /// Queues the removal of a value from the state.
-    pub fn remove(&mut self, key: String) {
-        self.state.insert(key, None);
+    pub fn remove(&mut self, key: impl ToString) {
+        self.queue(key.to_string(), None);
+    }
+
+    /// Queues a value, or with `None` its removal.
+    pub fn set(&mut self, key: impl ToString, value: Option<&impl serde::Serialize>) {
+        match value {
+            Some(value) => self.put(key, value),
+            None => self.remove(key),
+        }
+    }
+
+    fn queue(&mut self, key: String, value: Option<Value>) {
+        if self.limit.is_some() {
+            self.rounds.entry(key.clone()).or_insert(self.round);
+        }
+        self.state.insert(key, value);
+    }
+
+    /// Has everything that is queued written no later than what follows.
+    pub fn end_round(&mut self) {
+        self.round += 1;
     }
 
     /// Queues the engine's records for the next write.
     pub fn engine(&mut self, entries: Vec<Entry>) {
-        self.engine = Some(entries);
+        (self.engine, self.engine_round) = (Some(entries), self.round);
+    }
+
+    /// Takes the values of the next write, and the engine's records if they belong to it.
+    fn take_batch(&mut self) -> (Vec<(String, Option<Value>)>, Option<Vec<Entry>>) {
+        let Some(limit) = self.limit else {
+            return (std::mem::take(&mut self.state).into_iter().collect(), self.engine.take());
+        };
+        // A record can say that a dial was set, so it must not be written before the dial. Later values wait for it.
+        let last = if self.engine.is_some() { self.engine_round } else { u64::MAX };
+        let due = self.rounds.iter().filter(|(_, round)| **round <= last);
+        let mut due: Vec<(u64, String)> = due.map(|(key, round)| (*round, key.clone())).collect();
+        due.sort_unstable();
+        let (mut values, mut octets) = (Vec::new(), 0);
+        for (_, key) in due.iter().take(limit.values) {
+            octets += key.len() + self.state[key].as_ref().map_or(0, |value| value.to_string().len());
+            if octets > limit.octets && !values.is_empty() {
+                break;
+            }
+            self.rounds.remove(key);
+            values.extend(self.state.remove_entry(key));
+        }
+        let has_room = values.len() == due.len() && octets <= limit.octets;
+        (values, self.engine.take_if(|_| has_room))
     }
 
     /// The next write; `None` if there is nothing to write, one is under way, or the store has just failed. Later
     /// after a failure there is always a write, even an empty one, to find out whether the store works again.
     pub fn next(&mut self, now: Mono) -> Option<Write> {
+        self.end_round();
         if self.under_way.is_some() || self.failing.as_ref().is_some_and(|(_, until)| now < *until) {
             return None;
         }
@@ -145,13 +193,8 @@ impl Outbox {
         if nothing && self.failing.is_none() {
             return None;
         }
-        let engine = self.engine.take();
+        let (state, engine) = self.take_batch();
         let facts: Vec<_> = self.facts.drain(..).collect();
-        let later = match self.values_max.and_then(|most| self.state.keys().nth(most)) {
-            Some(first) => self.state.split_off(&first.clone()),
-            None => BTreeMap::new(),
-        };
-        let state: Vec<_> = std::mem::replace(&mut self.state, later).into_iter().collect();
         let mut entries = engine.clone().unwrap_or_default();
         let ended = entries.iter().filter(|entry| entry.kind == "workflow.settled");
         let settled = ended.filter_map(|entry| match Record::read(entry.kind, &entry.body)?.ok()? {
@@ -166,13 +209,14 @@ impl Outbox {
             threads: Vec::new(),
             mark: None,
         }));
-        self.begun += 1;
+        let waiting = self.rounds.values().copied().chain(self.engine.as_ref().map(|_| self.engine_round));
         self.under_way = Some(UnderWay {
             facts,
             state: state.clone(),
             engine: engine.is_some(),
             entries: entries.len() as u64,
             settled,
+            until: waiting.min().unwrap_or(self.round),
         });
         Some(Write { entries, state })
     }
@@ -185,7 +229,7 @@ impl Outbox {
         if state.is_empty() && self.failing.is_none() {
             return None;
         }
-        // It has no number, because it holds none of the orders that wait for a write.
+        // It completes no round, because it holds none of the orders that wait for a write.
         self.under_way = Some(UnderWay { state: state.clone(), ..UnderWay::default() });
         Some(Write { entries: Vec::new(), state })
     }
@@ -194,7 +238,7 @@ impl Outbox {
     pub fn stored(&mut self) -> Option<Written> {
         self.failing = None;
         let done = self.under_way.take()?;
-        self.durable = self.begun;
+        self.durable = self.durable.max(done.until);
         Some(Written { engine: done.engine, entries: done.entries, settled: done.settled })
     }
 
@@ -204,7 +248,9 @@ impl Outbox {
         self.failing = Some((why.to_owned(), now + RETRY_AFTER));
         let lost = self.under_way.take()?;
         for (key, value) in lost.state {
-            self.state.entry(key).or_insert(value);
+            if !self.state.contains_key(&key) {
+                self.queue(key, value);
+            }
         }
         for fact in lost.facts.into_iter().rev() {
             self.facts.push_front(fact);
@@ -241,14 +287,14 @@ impl Outbox {
         self.given_up
     }
 
-    /// The number of the write with which everything that is queued now is written.
+    /// The round of what is queued now.
     pub fn ticket(&self) -> u64 {
-        self.begun + 1 + self.values_max.map_or(0, |most| (self.state.len() / most) as u64)
+        self.round
     }
 
-    /// Whether the write with this number is durable, or nothing is left to write.
+    /// Whether this round is durable, or nothing is left to write.
     pub fn has_written(&self, ticket: u64) -> bool {
-        self.durable >= ticket || self.is_settled()
+        self.durable > ticket || self.is_settled()
     }
 
     /// Whether nothing waits and no write is under way.
@@ -302,5 +348,47 @@ mod tests {
         assert_eq!(rest.state, [("override/eu".to_owned(), Some(1.into()))]);
         outbox.stored();
         assert!(outbox.has_written(ticket));
+    }
+
+    /// Whatever is queued meanwhile, writes keep their limit, and a ticket is written only with all of its values.
+    #[test]
+    fn limited_writes_complete_rounds_in_order() {
+        let limit = Limit { values: 3, octets: 100 };
+        for seed in 0..200 {
+            let (mut rng, mut outbox) = (fastrand::Rng::with_seed(seed), Outbox::limited(limit));
+            let (mut tickets, mut stored) = (Vec::new(), Vec::new());
+            for round in 0..40 {
+                let keys: Vec<String> =
+                    (0..rng.usize(..5)).map(|_| format!("{}-{round}", rng.u64(..))).collect();
+                keys.iter().for_each(|key| outbox.put(key, &"x".repeat(rng.usize(..120))));
+                tickets.push((outbox.ticket(), keys));
+                if let Some(Write { state, .. }) = outbox.next(NOW) {
+                    let octets =
+                        state.iter().map(|(key, value)| key.len() + value.clone().unwrap().to_string().len());
+                    assert!(
+                        state.len() == 1 || (state.len() <= 3 && octets.sum::<usize>() <= 100),
+                        "{state:?}"
+                    );
+                    stored.extend(state.into_iter().map(|(key, _)| key));
+                    outbox.stored();
+                }
+                for (ticket, keys) in tickets.iter().filter(|(ticket, _)| outbox.has_written(*ticket)) {
+                    assert!(keys.iter().all(|key| stored.contains(key)), "seed {seed}, ticket {ticket}");
+                }
+            }
+            assert!(outbox.has_written(tickets[0].0));
+        }
+    }
+
+    #[test]
+    fn the_engines_records_wait_for_the_values_before_them() {
+        let mut outbox = Outbox::limited(Limit { values: 1, octets: 100 });
+        outbox.engine(Vec::new());
+        ["dial/a", "dial/b"].into_iter().for_each(|key| outbox.put(key, &1));
+        let with_engine =
+            |outbox: &mut Outbox| outbox.next(NOW).and_then(|_| outbox.stored()).unwrap().engine;
+        assert!(!with_engine(&mut outbox));
+        outbox.put("a later one", &1);
+        assert!(with_engine(&mut outbox));
     }
 }

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::admit::{Initiator, Obstacle};
 use super::command::command;
 use super::daemon::Daemon;
-use super::guard::Stages;
 use super::{EvenIf, What};
 use crate::base::{ClusterId, Now, RegionId, ServiceId};
 use crate::config::SwitchedBy;
@@ -131,8 +131,10 @@ impl Daemon {
         let wish = Wish { deactivate: Some(region), activate: None };
         let ends = self.ends(workflow, wish, &|_| true)?;
         let plan = workflow.plan(config, ends).map_err(|why| why.to_string())?;
-        let against = self.against_plan(&Stages::of(&plan), now).into_iter().map(|against| against.why);
-        let against: Vec<_> = against.collect();
+        // The order is for later, so an execution that is in the way now or a closed gate is no reason to omit it.
+        let against = self.admit(&plan, Initiator::Inquiry, now).into_iter();
+        let against = against.filter(|against| !matches!(against.kind, Obstacle::Closed | Obstacle::Busy));
+        let against: Vec<_> = against.map(|against| against.why).collect();
         match against.is_empty() {
             true => Ok(What::Run {
                 workflow: plan.workflow,
@@ -147,7 +149,7 @@ impl Daemon {
 
     /// A dial that moves a service out of a region: to where its other clients are, else to the first region of its
     /// policy that no guard objects to.
-    fn way_by_dial(&self, service: ServiceId, region: RegionId, now: Now) -> Result<What, String> {
+    pub(super) fn way_by_dial(&self, service: ServiceId, region: RegionId, now: Now) -> Result<What, String> {
         let config = &self.setup.config;
         let name = |region: RegionId| config.regions.name(region).to_string();
         let dialled = self.traffic.dial(service).map(|dial| dial.shares.clone()).unwrap_or_default();

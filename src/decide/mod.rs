@@ -4,18 +4,21 @@
 //! workflows, `daemon` puts them together with the workflow engine and the table, and `view` shows the state. Nothing
 //! here waits, and nothing here has a clock. The head of `daemon` says in which order its methods are called.
 
+mod admit;
 mod aliases;
 mod arming;
 mod candidate;
 mod command;
 mod conclude;
 mod daemon;
+mod dial_book;
 mod dials;
 mod drill;
 mod event;
 mod follow;
 mod guard;
 mod journal;
+mod keys;
 mod leave;
 mod notices;
 mod order;
@@ -31,6 +34,7 @@ mod sense;
 mod setup;
 mod sites;
 mod show;
+mod stall;
 mod switchover;
 mod traffic;
 mod trigger;
@@ -45,7 +49,7 @@ pub use aliases::{AliasState, AliasView, Lookup, Resolved};
 pub use arming::Ahead;
 pub use command::command;
 pub use daemon::{Aftermath, Daemon, Effects, OrderResult, Restored};
-pub use event::{Answer, Event};
+pub use event::{Answer, Event, SitesEvent};
 pub use journal::Write;
 pub use leave::WayOut;
 pub use order::{EvenIf, Guard, OVERRIDE_SPAN_MAX, Order, What};
@@ -53,6 +57,10 @@ pub use ready::{Prospect, ReadinessBasis};
 pub use report::{Report, Step, Written, report, report_begins};
 pub use sense::{Change, GroupState, HealthTracker};
 pub use setup::{Setup, in_place_of_refused};
-pub use sites::{Changes, Head, Leader, SharedEvent, SharedWork, Sighting, SiteReport};
+pub use sites::{
+    Attempt, Campaign, Changes, Feed, Head, Interruption, KeyChange, Leader, LeaderWrite, SharedEvent,
+    SharedWork, Sighting, SiteReport, StoreUsage, Ticket, spare_sites,
+};
+pub use stall::StallView;
 pub use traffic::{Moved, Outside, ServiceMemory, Traffic};
 pub use trigger::{TriggerState, objection, target_objection};

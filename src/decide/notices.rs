@@ -100,6 +100,18 @@ impl Notices {
         Self { told: told.collect(), pending: BTreeMap::new(), said, announced, stale: true }
     }
 
+    /// Continues from the last leader's messages. Those that only this site knows of are kept.
+    pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
+        let before = std::mem::replace(self, Self::new(state));
+        let own = before.said.into_iter().filter(|((about, _), _)| !before.announced.contains(about));
+        self.said.extend(own);
+        let is_own =
+            |about: &String| self.said.keys().any(|(of, _)| of == about) && !self.announced.contains(about);
+        let told: Vec<_> = before.told.into_iter().filter(|(about, _)| is_own(about)).collect();
+        self.pending = before.pending.into_iter().filter(|((about, ..), _)| is_own(about)).collect();
+        self.told.extend(told);
+    }
+
     /// Whether a message about an execution was sent, or is being sent.
     pub(super) fn has_asked(&self, execution: &ExecutionId) -> bool {
         self.told.contains_key(&execution.0) || self.pending.keys().any(|(of, ..)| *of == execution.0)
@@ -189,9 +201,7 @@ impl Daemon {
 
     /// The messages to send to the channels now. Each ends with [`Daemon::notice_ended`].
     pub(super) fn take_notices(&mut self, now: Now) -> Vec<Call> {
-        // Of many sites, the one that leads tells of what it runs.
-        let leads = self.sites.as_ref().is_none_or(|sites| sites.leads());
-        if self.stopping || self.outbox.is_held() || !leads {
+        if self.stopping || self.outbox.is_held() {
             return Vec::new();
         }
         if std::mem::take(&mut self.notices.stale) {
@@ -280,7 +290,9 @@ impl Daemon {
         let collector = self.setup.config.traces.is_some();
         let mut traces: Vec<(String, String)> = Vec::new();
         let mut wanted: Vec<(String, String, (String, bool))> = Vec::new();
-        let mut waiting = if channels.is_empty() { Vec::new() } else { self.engine.waiting(now) };
+        // Only the leader reports on executions and stored announcements. Any site reports what only it knows.
+        let leads = self.decides();
+        let mut waiting = if channels.is_empty() || !leads { Vec::new() } else { self.engine.waiting(now) };
         self.show_what_is_so(&mut waiting);
         for view in &waiting {
             let ask = |decision: &Decision| {
@@ -289,10 +301,12 @@ impl Daemon {
             wanted.extend(view.decisions.iter().map(ask));
         }
         let said = &self.notices.said;
-        wanted.extend(said.iter().map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
+        let own = said.iter().filter(|((of, _), _)| leads || !self.notices.announced.contains(of));
+        wanted.extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
         let is_said = |about: &String| said.keys().any(|(of, _)| of == about);
-        let told: Vec<String> = self.notices.told.keys().filter(|about| !is_said(about)).cloned().collect();
-        let disarmed = self.disarmed();
+        let told: Vec<String> =
+            self.notices.told.keys().filter(|about| leads && !is_said(about)).cloned().collect();
+        let disarmed = self.disarmed().filter(|_| leads);
         if let Some(why) = &disarmed {
             let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);
             wanted.push((STATE.to_owned(), about, (why.clone(), false)));

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::admit::Initiator;
 use super::conclude::shares_words;
-use super::daemon::{AUTOMATION, Daemon, Off, OrderResult};
-use super::guard::Stages;
-use super::sites::SHARED;
+use super::daemon::{Daemon, Off, OrderResult};
+use super::keys::StateKey;
 use super::{Event, OVERRIDE_SPAN_MAX, Order, What};
-use crate::base::{Expiry, Mono, Now, RegionId, ServiceId, Timestamp, Token, listed, show_span};
+use crate::base::{Expiry, Now, RegionId, ServiceId, Timestamp, Token, listed, show_span};
 use crate::config::SwitchedBy;
 use crate::region::{Dial, Override, OverrideKind};
 use crate::workflow::{By, Cause, DialOp, Plan, Wish, quoted};
@@ -23,9 +23,14 @@ impl Daemon {
         if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
             return Err("an order needs an owner and a reason".to_owned());
         }
-        if let Some(elsewhere) = self.hand_over(&order)? {
-            return Ok(elsewhere);
+        match self.hand_over(&order, now)? {
+            Some(elsewhere) => Ok(elsewhere),
+            None => self.order_here(order, now),
         }
+    }
+
+    /// Carries out an order that was given at this site.
+    pub(super) fn order_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
         let done = self.carry_out_here(order.clone(), now);
         self.tell_refusal(&order, done.as_ref().err());
         let mut done = done?;
@@ -42,7 +47,7 @@ impl Daemon {
     }
 
     pub(super) fn carry_out_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
-        let ticket = self.ticket();
+        let ticket = self.ticket(&order.what);
         let done = |words: String| OrderResult::Done { words, ticket };
         match order.what.clone() {
             What::Override { region, kind, expires, even_if_empty: _ } => {
@@ -59,7 +64,7 @@ impl Daemon {
                 let reason = self.pass(&order.what, self.against(&order.what, now), &order.reason, now)?;
                 let word =
                     Override { kind, owner: order.owner, reason, since: now.wall, expires: expires.into() };
-                self.outbox.put(format!("override/{region}"), &word);
+                self.outbox.put(StateKey::Override(&region), &word);
                 self.events.push(Event::Overridden {
                     region: region.clone(),
                     word: kind.word().to_owned(),
@@ -90,7 +95,7 @@ impl Daemon {
                         "nothing holds {region}: no override, no cooldown, and no service waits to have it back"
                     ));
                 }
-                self.outbox.remove(format!("override/{region}"));
+                self.outbox.remove(StateKey::Override(&region));
                 self.share_release(&region, now);
                 self.events.push(Event::Released {
                     region: region.clone(),
@@ -178,7 +183,7 @@ impl Daemon {
             What::AutomationOff { expires } => {
                 expiry(expires, now)?;
                 let off = Off { owner: order.owner, reason: order.reason, expires: expires.into() };
-                self.outbox.put(AUTOMATION.to_owned(), &off);
+                self.outbox.put(StateKey::Automation, &off);
                 let (owner, reason) = (Some(off.owner.clone()), off.reason.clone());
                 self.events.push(Event::Automation { enabled: false, owner, reason });
                 self.off = Some(off);
@@ -191,7 +196,7 @@ impl Daemon {
                 if self.off.take().is_none() {
                     return Err("automation is on already".to_owned());
                 }
-                self.outbox.remove(AUTOMATION.to_owned());
+                self.outbox.remove(StateKey::Automation);
                 let (owner, reason) = (Some(order.owner), order.reason);
                 self.events.push(Event::Automation { enabled: true, owner, reason });
                 let held: Vec<_> = self.pending().into_iter().collect();
@@ -218,17 +223,7 @@ impl Daemon {
                 }
                 let lasts = Duration::try_from(expires.duration_since(now.wall)).unwrap_or_default();
                 let plan = self.drill(&earnest, percent, lasts)?;
-                let gate = self.gate();
-                if let Some(why) = gate.reason() {
-                    return Err(why);
-                }
-                if let Some(objection) = self.against_plan(&Stages::of(&plan), now).first() {
-                    return Err(objection.why.clone());
-                }
-                let by = By { who: order.owner, why: order.reason };
-                self.engine_moved = true;
-                let receipt = self.engine.start(plan, Cause::Person(by), &gate, &mut self.rng);
-                receipt.map(OrderResult::Later).map_err(|refusal| refusal.to_string())
+                self.run(plan, order, "", now)
             }
             What::Update { zone, message } => Ok(done(self.update(&zone, &message, &order.owner, now))),
             What::ResetUpdates { zone, name, rtype } => {
@@ -239,7 +234,9 @@ impl Daemon {
                 sites.share_keys(&zone, before.as_deref(), &keys)?;
                 Ok(done(format!("all sites get the keys of {zone}")))
             }
-            What::Adopt => Err("the databases are asked first, which takes a running daemon".to_owned()),
+            What::Adopt | What::AdoptCopy { .. } => {
+                Err("give this order to a running daemon, at its own site".to_owned())
+            }
             What::Steer { of, word, even_if: _ } => {
                 let why = self.pass(&order.what, self.against(&order.what, now), &order.reason, now)?;
                 let by = By { who: order.owner, why };
@@ -251,55 +248,20 @@ impl Daemon {
 
     /// Starts an execution that an operator wants. `given`: values of parameters, for people.
     fn run(&mut self, plan: Plan, order: Order, given: &str, now: Now) -> Result<OrderResult, String> {
-        let gate = self.gate();
-        if let Some(why) = gate.reason() {
-            return Err(why);
-        }
-        let objections = self.against_plan(&Stages::of(&plan), now);
+        let objections = self.admit(&plan, Initiator::Order, now);
         let mut why = self.pass(&order.what, objections, &order.reason, now)?;
         if !given.is_empty() {
             why.push_str(&format!(" (with {given})"));
         }
         let by = By { who: order.owner, why };
         self.engine_moved = true;
-        let receipt = self.engine.start(plan, Cause::Person(by), &gate, &mut self.rng);
+        let receipt = self.engine.start(plan, Cause::Person(by), &self.gate(), &mut self.rng);
         receipt.map(OrderResult::Later).map_err(|refusal| refusal.to_string())
-    }
-
-    /// The answer to an order that is in force, once the order is written, or once the store fails. `None`: not yet.
-    pub fn answer(&mut self, words: &str, ticket: u64, now: Mono) -> Option<String> {
-        let epoch = self.epoch;
-        match &mut self.sites {
-            Some(sites) if ticket & SHARED != 0 => {
-                return match sites.leads() {
-                    true => sites.confirm(words, epoch, ticket & !SHARED, now),
-                    false => Some(format!(
-                        "{words}\nthis site leads no more: the site that does gets the order now"
-                    )),
-                };
-            }
-            _ => {}
-        }
-        match self.storeless.as_deref().or(self.outbox.failing()) {
-            Some(why) => {
-                let (words, more) = words.split_at(words.find('\n').unwrap_or(words.len()));
-                Some(format!("{words}; not written down: a restart forgets it ({why}){more}"))
-            }
-            None => self.outbox.has_written(ticket).then(|| words.to_owned()),
-        }
-    }
-
-    /// The number of the write that will hold what is ordered now.
-    pub(super) fn ticket(&self) -> u64 {
-        match &self.sites {
-            Some(sites) if sites.leads() => sites.outbox.ticket() | SHARED,
-            _ => self.outbox.ticket(),
-        }
     }
 
     /// Workflows with a trigger that is held or blocked.
     fn pending(&self) -> BTreeSet<String> {
-        let waiting = self.watches.iter().filter(|watch| watch.state.waits());
+        let waiting = self.triggers.all().iter().filter(|watch| watch.state.waits());
         waiting.map(|watch| self.setup.workflows[watch.workflow].name.clone()).collect()
     }
 

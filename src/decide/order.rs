@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::Timestamp;
 use crate::region::OverrideKind;
 use crate::sign::SharedKeys;
-use crate::workflow::{ExecutionId, Subject, Word};
+use crate::workflow::{ExecutionId, ObligationId, Subject, Word};
 
 /// An order, with the operator who gives it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -113,6 +113,11 @@ pub enum What {
     },
     /// Takes over what the databases remember, after the state directory was lost or restored.
     Adopt,
+    /// Writes a site's copy of the shared state back to a store that has lost content.
+    AdoptCopy {
+        /// Name of the site.
+        site: String,
+    },
     /// Changes records of a zone. Servers of other programs ask for it by DNS (RFC 2136).
     Update {
         /// Name of the zone.
@@ -197,6 +202,11 @@ impl Guard {
 }
 
 impl What {
+    /// The order that declares an obligation fulfilled.
+    pub(super) fn resolve(obligation: ObligationId) -> Self {
+        Self::Steer { of: Subject::Obligation(obligation), word: Word::Applied, even_if: EvenIf::default() }
+    }
+
     /// Whether the order overrides a guard.
     pub fn overrides(&self, guard: Guard) -> bool {
         self.clone().flag(guard).is_some_and(|flag| *flag)

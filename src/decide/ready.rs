@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Daemon;
-use super::guard::Stages;
+use super::admit::{Initiator, Obstacle};
+use super::{Daemon, Guard};
 use crate::base::Now;
 use crate::config::WorkflowUse;
-use crate::workflow::{DatabaseRole, Gate, Plan, Readiness, Wish, Workflow};
+use crate::workflow::{DatabaseRole, Finding, Plan, Readiness, Wish, Workflow};
 
 /// What a workflow would do if it started now.
 #[derive(Clone, Debug)]
@@ -18,6 +18,8 @@ pub struct Prospect {
     pub plans: Result<Vec<Plan>, String>,
     /// The regions that it can move a database to.
     pub targets: BTreeSet<String>,
+    /// The guards that would refuse one of its triggers now.
+    pub findings: Vec<Finding>,
 }
 
 /// The state that the result of a readiness test depends on. When it changes, the test is repeated.
@@ -32,13 +34,21 @@ pub struct ReadinessBasis {
 impl Daemon {
     /// What the workflows that are `wanted` would do if they started now. Those whose database is being moved are left
     /// out: a test would disturb the move, and show only its intermediate state.
-    pub fn prospects(&self, wanted: impl Fn(&str) -> bool) -> Vec<Prospect> {
+    pub fn prospects(&self, wanted: impl Fn(&str) -> bool, now: Now) -> Vec<Prospect> {
         let uses = self.setup.workflows.iter().zip(&self.setup.config.workflows);
         let uses = uses.filter(|(workflow, _)| wanted(&workflow.name) && self.postponed(workflow).is_none());
         let each = uses.map(|(workflow, use_)| {
             let plans = self.plans(workflow, use_);
             let targets = self.targets(workflow, use_, plans.as_deref().unwrap_or_default());
-            Prospect { workflow: workflow.name.clone(), plans, targets }
+            let triggered = plans.iter().flatten().filter(|_| !use_.when.is_empty());
+            let objections = triggered.flat_map(|plan| self.admit(plan, Initiator::Inquiry, now));
+            // Region health and open executions are shown elsewhere, and change too often for a test.
+            let lasting = objections
+                .filter(|it| matches!(it.kind, Obstacle::Guard(Guard::Standby | Guard::Contradictory)));
+            let findings =
+                lasting.map(|it| of_trigger(Finding::advice(format!("it would not start now: {}", it.why))));
+            let findings = findings.collect();
+            Prospect { workflow: workflow.name.clone(), plans, targets, findings }
         });
         each.collect()
     }
@@ -114,20 +124,14 @@ impl Daemon {
         now: Now,
     ) -> Result<Vec<String>, String> {
         let plan = self.plan(workflow, to, from, parameters)?;
-        // Another site takes the order over.
-        let gate = match self.gate() {
-            Gate::Elsewhere(_) => Gate::Open,
-            gate => gate,
-        };
-        let refused = self.engine.admits(&plan, &gate).err().map(|refusal| refusal.to_string());
         let objections =
-            self.against_plan(&Stages::of(&plan), now).into_iter().map(|objection| objection.why);
+            self.admit(&plan, Initiator::Inquiry, now).into_iter().map(|objection| objection.why);
         let tested = self.readiness.get(workflow);
         let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
         let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
         let found = found.filter(|finding| finding.stops);
         let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
-        Ok(refused.into_iter().chain(objections).chain(untested).chain(found).collect())
+        Ok(objections.chain(untested).chain(found).collect())
     }
 
     /// Keeps the results of testing some workflows, in place of their earlier ones.
@@ -140,11 +144,30 @@ impl Daemon {
 
     /// The newest results for the workflows of the present configuration.
     pub fn readiness(&self) -> impl Iterator<Item = Readiness> {
-        self.setup.workflows.iter().filter_map(|workflow| {
-            Some(Readiness {
-                postponed: self.postponed(workflow),
-                ..self.readiness.get(&workflow.name)?.clone()
-            })
+        self.setup.workflows.iter().zip(&self.setup.config.workflows).filter_map(|(workflow, use_)| {
+            let tested = self.readiness.get(&workflow.name)?.clone();
+            let findings = self.findings_about_sites(use_).into_iter().chain(tested.findings).collect();
+            Some(Readiness { postponed: self.postponed(workflow), findings, ..tested })
         })
     }
+
+    /// What the present state of the sites means for a workflow's triggers.
+    fn findings_about_sites(&self, use_: &WorkflowUse) -> Vec<Finding> {
+        let Some(sites) = &self.sites else { return Vec::new() };
+        let cut_off =
+            sites.trouble().map(|why| Finding::stops(format!("the shared store cannot be used: {why}")));
+        let regions: BTreeSet<_> = use_.when.iter().map(|trigger| trigger.region).collect();
+        let voters = regions.into_iter().filter_map(|region| {
+            let never = self
+                .lacks_judges(region)
+                .map(|why| Finding::advice(format!("an operator must start it: {why}")));
+            never.or_else(|| sites.lacks_voters(&self.setup.config, region).map(Finding::stops))
+        });
+        cut_off.into_iter().chain(voters).map(of_trigger).collect()
+    }
+}
+
+/// Marks a finding as one about the start, which no stage has.
+fn of_trigger(finding: Finding) -> Finding {
+    Finding { stage: "(start)".to_owned(), ..finding }
 }

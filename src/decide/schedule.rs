@@ -59,9 +59,7 @@ impl Daemon {
             }
             _ => return,
         };
-        if once.is_none_or(|about| {
-            self.refusals_told.insert(workflow.clone(), about.clone()).as_ref() != Some(about)
-        }) {
+        if once.is_none_or(|about| self.triggers.is_new_refusal(workflow, about)) {
             self.notices.tell(
                 &format!("{workflow}-schedule"),
                 "refused",

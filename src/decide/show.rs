@@ -132,14 +132,27 @@ impl Daemon {
         self.engine.obligations(now).collect()
     }
 
-    /// The state of a workflow's triggers: that of the most urgent one, and a text about all.
+    /// The state of a workflow's triggers: that of the most urgent one, and a text about all. A failover that this site
+    /// sees stalled counts as blocked, whatever the leader says.
     pub fn trigger_words(&self, workflow: usize, now: Mono) -> (String, String) {
-        let has_trigger = !self.watches_of(workflow).is_empty();
-        if let Some(sites) = self.sites.as_ref().filter(|_| has_trigger)
-            && let Some(elsewhere) = sites.trigger_elsewhere(&self.setup.workflows[workflow].name)
-        {
-            return elsewhere;
+        let (state, words) = self.leaders_trigger_words(workflow, now);
+        match self.watches_of(workflow).iter().find(|watch| watch.stalled_since().is_some()) {
+            Some(watch) if state != "blocked" && (state != "ran" || !self.has_leader()) => {
+                ("blocked".to_owned(), self.stall_cause(watch, now))
+            }
+            _ => (state, words),
         }
+    }
+
+    /// The same as the site that runs the workflows sees it.
+    pub(super) fn leaders_trigger_words(&self, workflow: usize, now: Mono) -> (String, String) {
+        let sites = self.sites.as_ref().filter(|_| !self.watches_of(workflow).is_empty());
+        let elsewhere = sites.and_then(|sites| sites.trigger_elsewhere(&self.setup.workflows[workflow].name));
+        elsewhere.unwrap_or_else(|| self.own_trigger_words(workflow, now))
+    }
+
+    /// The same by this site's own triggers.
+    pub(super) fn own_trigger_words(&self, workflow: usize, now: Mono) -> (String, String) {
         let watches = self.watches_of(workflow).iter().map(|watch| self.watch_words(watch, now));
         let mut watches: Vec<_> = watches.collect();
         let pressing = ["blocked", "holding", "ran", "idle"];
@@ -215,6 +228,9 @@ impl Daemon {
             state_new_since: self.new_since(),
             refused_reloads: self.refused_reloads().collect(),
             database_alerts: self.database_alerts(now),
+            stalls: self.stalls(now),
+            store_usage: self.store_usage(),
+            store_behind: self.store_summary(now),
             regions,
             groups: view::groups(config, &self.senses, now),
             services: config.services.ids().map(|id| self.service_view(id, None, now)).collect(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::HealthTracker;
+use super::dial_book::names_of;
 use crate::base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
 use crate::config::{Config, Service, SwitchedBy};
 use crate::region::{
@@ -85,6 +86,9 @@ pub struct ServiceMemory {
     /// Regions that the service was dialled away from, and when. Only for services that a workflow switches.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left: BTreeMap<String, Timestamp>,
+    /// The service's DNS names, which its dial follows if the service is renamed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
 }
 
 /// What traffic depends on besides health and orders: what the workflow engine decides, and alias targets.
@@ -445,25 +449,25 @@ impl Traffic {
         self.touched = true;
     }
 
-    /// Removes the overrides that have expired, and returns them.
-    pub fn expire(&mut self, now: Now) -> Vec<(RegionId, Override)> {
+    /// Removes the overrides that have expired, and returns them. `now`: the time by the clock of an override's site.
+    pub fn expire(&mut self, now: impl Fn(RegionId) -> Now) -> Vec<(RegionId, Override)> {
         let words = self.overrides.iter_mut();
         let over: Vec<RegionId> =
-            words.filter_map(|(id, word)| word.expires.is_over(now).then_some(*id)).collect();
+            words.filter_map(|(id, word)| word.expires.is_over(now(*id)).then_some(*id)).collect();
         self.touched |= !over.is_empty();
         self.ordered |= !over.is_empty();
         over.into_iter().filter_map(|region| Some((region, self.overrides.remove(&region)?))).collect()
     }
 
     /// Releases the dials that have expired, and returns them.
-    pub fn end_dials(&mut self, now: Now) -> Vec<(ServiceId, Dial)> {
+    pub fn end_dials(&mut self, now: impl Fn(ServiceId) -> Now) -> Vec<(ServiceId, Dial)> {
         if !self.dials_end {
             return Vec::new();
         }
         let mut over = Vec::new();
         for (id, state) in self.services.iter_mut() {
             if let Some(dial) = &mut state.dial
-                && dial.expires.as_mut().is_some_and(|expires| expires.is_over(now))
+                && dial.expires.as_mut().is_some_and(|expires| expires.is_over(now(id)))
             {
                 let released = dial.released();
                 over.push((id, std::mem::replace(dial, released)));
@@ -567,7 +571,8 @@ impl Traffic {
         let out = state.members.iter().filter(|(_, member)| member.had_place_and_lost_it());
         let out = out.map(|(region, _)| config.regions.name(*region).to_string());
         let out = out.chain(state.elsewhere.iter().cloned()).collect();
-        ServiceMemory { dial: state.dial.clone(), out, left: state.left.clone() }
+        let names = if state.dial.is_some() { names_of(config, service) } else { Vec::new() };
+        ServiceMemory { dial: state.dial.clone(), out, left: state.left.clone(), names }
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::daemon::Daemon;
+use super::keys::StateKey;
 use super::{Event, Setup};
 use crate::base::{Now, Timestamp};
 use crate::config::ZoneFile;
@@ -18,16 +19,16 @@ use crate::transfer::{Records, Serial};
 use crate::update::{ChangedSet, Request, Updates, ZoneUpdates, evaluate, refused};
 use crate::wire::{Base64, Name, Rcode, RecordType};
 
-/// Prefix of the state keys; the zone's name follows.
-pub(super) const KEY: &str = "update/";
 /// The longest value of a zone, in octets: etcd takes 1.5 MiB at once.
 const OCTETS_MAX: usize = 1 << 20;
 
 /// Reads the records that updates have set from the stored state.
 pub(super) fn restored(state: &BTreeMap<String, Value>) -> Arc<Updates> {
-    let zones = state.range(KEY.to_owned()..).take_while(|(key, _)| key.starts_with(KEY));
-    let zones = zones.filter_map(|(key, value)| {
-        Some((Name::parse(&key[KEY.len()..]).ok()?, serde_json::from_value(value.clone()).ok()?))
+    let zones = state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
+        StateKey::Update(zone) => {
+            Some((Name::parse(zone).ok()?, serde_json::from_value(value.clone()).ok()?))
+        }
+        _ => None,
     });
     Arc::new(zones.collect())
 }
@@ -143,7 +144,7 @@ impl Daemon {
     }
 
     fn keep_updates(&mut self, apex: &Name, updates: ZoneUpdates) {
-        self.remember(&format!("{KEY}{apex}"), Some(&updates));
+        self.remember(StateKey::Update(&apex.to_string()), Some(&updates));
         Arc::make_mut(&mut self.updates).insert(apex.clone(), updates);
     }
 

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::oversight::AlertView;
-use super::{AliasView, HealthTracker, Setup, Traffic};
+use super::{AliasView, HealthTracker, Setup, StallView, StoreUsage, Traffic};
 use crate::base::{
     CheckId, Generation, Health, Index, Now, Prefix, RegionId, ServiceId, Timestamp, legible, listed,
 };
@@ -56,6 +56,15 @@ pub struct Status {
     /// Alerts about the databases that workflows move.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub database_alerts: Vec<AlertView>,
+    /// Failovers that should have started and have not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stalls: Vec<StallView>,
+    /// How much space the sites' etcd uses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_usage: Option<StoreUsage>,
+    /// What the sites' etcd has, while it is behind a site's copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_behind: Option<String>,
     /// State of each region.
     pub regions: Vec<RegionView>,
     /// State of each group of voters.
@@ -114,6 +123,12 @@ pub struct SiteView {
     /// Why it is blind; `None` if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blind: Option<String>,
+    /// How many milliseconds its clock is ahead of the answering site's; `None` if that was not measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_offset_ms: Option<i64>,
+    /// What its copy of the shared state has, while the store is behind a site's copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<String>,
     /// What is otherwise there than here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differs: Vec<String>,

@@ -1,19 +1,90 @@
 //! Runs the triggers of all workflows: works out which workflows start by themselves, and what prevents others from
 //! starting.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::admit::{Initiator, Objection, Obstacle};
 use super::command::command;
 use super::daemon::Daemon;
 use super::guard::Stages;
-use super::show::moment;
+use super::sites::trigger_name;
+use super::stall::Outage;
 use super::trigger::{TriggerState, objection, target_objection};
 use super::{EvenIf, Event, Setup, What};
 use crate::base::{Health, Mono, Now, RegionId, Timestamp};
 use crate::config::Trigger;
-use crate::region::OverrideKind;
-use crate::workflow::{Cause, Contradiction, Ends, Receipt, Refusal, Wish, Workflow};
+use crate::workflow::{Cause, Ends, Receipt, Refusal, Wish, Workflow};
+
+/// The triggers of all workflows, and the starts that they have asked for.
+#[derive(Debug, Default)]
+pub(super) struct Triggers {
+    /// In the order of the configuration.
+    watches: Vec<Watch>,
+    /// Starts that are not written yet: the trigger's position, and the occasion.
+    asked: BTreeMap<Receipt, (usize, u64)>,
+    /// For each workflow, the last scheduled order whose refusal the channels were notified of.
+    refusals_told: BTreeMap<String, String>,
+}
+
+impl Triggers {
+    pub(super) fn new(setup: &Setup) -> Self {
+        Self { watches: Watch::all(setup), ..Self::default() }
+    }
+
+    /// Applies another configuration. A trigger that waits for other turns, or for another region, starts again.
+    pub(super) fn reconfigure(&mut self, old: &Setup, new: &Setup) {
+        let before = self.watches.iter().enumerate();
+        let before: BTreeMap<_, _> =
+            before.map(|(position, watch)| (watch.waits_for(old), position)).collect();
+        let mut moved = BTreeMap::new();
+        let mut watches = Watch::all(new);
+        for (position, watch) in watches.iter_mut().enumerate() {
+            if let Some(before) = before.get(&watch.waits_for(new)) {
+                watch.resume(&self.watches[*before]);
+                moved.insert(*before, position);
+            }
+        }
+        self.watches = watches;
+        // Starts that are not written yet keep their trigger, whose position may have changed.
+        for (watch, _) in self.asked.values_mut() {
+            *watch = moved.get(watch).copied().unwrap_or(usize::MAX);
+        }
+    }
+
+    pub(super) fn all(&self) -> &[Watch] {
+        &self.watches
+    }
+
+    pub(super) fn get_mut(&mut self, position: usize) -> &mut Watch {
+        &mut self.watches[position]
+    }
+
+    /// Takes in that a request is written or refused. Returns whether it was a trigger's.
+    pub(super) fn settle(&mut self, receipt: Receipt, result: Result<(), &Refusal>) -> bool {
+        let Some((position, occasion)) = self.asked.remove(&receipt) else { return false };
+        if let Some(watch) = self.watches.get_mut(position) {
+            watch.starting = None;
+            match result {
+                Ok(()) => watch.state.ran(occasion),
+                Err(refusal) => watch.state.block(refusal.to_string()),
+            }
+        }
+        true
+    }
+
+    /// Forgets the starts that are not written, because this site no longer leads.
+    pub(super) fn abandon_starts(&mut self) {
+        self.asked.clear();
+        self.watches.iter_mut().for_each(|watch| watch.starting = None);
+    }
+
+    /// Whether the refusal of a repeated order is the first one about this subject.
+    pub(super) fn is_new_refusal(&mut self, workflow: &str, about: &str) -> bool {
+        self.refusals_told.insert(workflow.to_owned(), about.to_owned()).as_deref() != Some(about)
+    }
+}
 
 /// A trigger of a workflow, with its state.
 #[derive(Clone, Debug)]
@@ -34,6 +105,8 @@ pub(super) struct Watch {
     blocked: Option<Mono>,
     /// The subject under which the channels were told that it is blocked; `None` if they were not.
     told: Option<String>,
+    /// Set while this site sees the trigger's region lost.
+    pub(super) outage: Option<Outage>,
 }
 
 /// What will happen when a trigger's hold-down is over.
@@ -56,7 +129,7 @@ const TOLD_AFTER: Duration = Duration::from_secs(60);
 
 impl Watch {
     /// A watch for each trigger, in the order of the configuration.
-    pub(super) fn all(setup: &Setup) -> Vec<Self> {
+    fn all(setup: &Setup) -> Vec<Self> {
         let uses = setup.config.workflows.iter().enumerate();
         let triggers = uses.flat_map(|(workflow, use_)| (0..use_.when.len()).map(move |at| (workflow, at)));
         let new = |(workflow, trigger)| Self {
@@ -69,6 +142,7 @@ impl Watch {
             not_before: None,
             blocked: None,
             told: None,
+            outage: None,
         };
         triggers.map(new).collect()
     }
@@ -77,14 +151,19 @@ impl Watch {
         &setup.config.workflows[self.workflow].when[self.trigger]
     }
 
+    /// The names of its workflow and of its region.
+    pub(super) fn names<'a>(&self, setup: &'a Setup) -> (&'a str, &'a str) {
+        (&setup.workflows[self.workflow].name, setup.config.regions.name(self.trigger(setup).region))
+    }
+
     /// Goes on with the state of the trigger that waited for the same under another configuration.
-    pub(super) fn resume(&mut self, before: &Self) {
+    fn resume(&mut self, before: &Self) {
         *self = Self { workflow: self.workflow, trigger: self.trigger, ..before.clone() };
     }
 
     /// What identifies the trigger over configurations: its workflow, the region's name, and the health that it waits
     /// for.
-    pub(super) fn waits_for(&self, setup: &Setup) -> (String, String, Vec<Health>) {
+    fn waits_for(&self, setup: &Setup) -> (String, String, Vec<Health>) {
         let trigger = self.trigger(setup);
         let region = setup.config.regions.name(trigger.region).to_string();
         (setup.workflows[self.workflow].name.clone(), region, trigger.turns.clone())
@@ -94,9 +173,18 @@ impl Watch {
 impl Daemon {
     /// The triggers of one workflow.
     pub(super) fn watches_of(&self, workflow: usize) -> &[Watch] {
-        let first = self.watches.partition_point(|watch| watch.workflow < workflow);
-        let after = self.watches.partition_point(|watch| watch.workflow <= workflow);
-        &self.watches[first..after]
+        let first = self.triggers.watches.partition_point(|watch| watch.workflow < workflow);
+        let after = self.triggers.watches.partition_point(|watch| watch.workflow <= workflow);
+        &self.triggers.watches[first..after]
+    }
+
+    /// The names of the triggers that have not started their workflow for the present turn of their region.
+    pub(super) fn waiting_triggers(&self) -> impl Iterator<Item = String> {
+        self.triggers.watches.iter().filter(|watch| watch.state.waits()).filter_map(|watch| {
+            let (workflow, region) = watch.names(&self.setup);
+            let ran = self.engine.ran(workflow, region).unwrap_or_default();
+            (watch.state.turn()? > ran).then(|| trigger_name(workflow, region))
+        })
     }
 
     /// Steps all triggers and starts the workflows that are due. Returns whether a trigger has begun or ceased to
@@ -104,38 +192,40 @@ impl Daemon {
     pub(super) fn pull_triggers(&mut self, now: Now) -> bool {
         let mut others_wait = false;
         let setup = Arc::clone(&self.setup);
-        for position in 0..self.watches.len() {
-            let before = self.watches[position].state.clone();
-            let trigger = self.watches[position].trigger(&setup);
+        for position in 0..self.triggers.watches.len() {
+            let before = self.triggers.watches[position].state.clone();
+            let trigger = self.triggers.watches[position].trigger(&setup);
             // Sites that share a store do not vouch for a region whose newest results contradict its known health.
             let wavers = self.sites.is_none()
                 && (self.senses.mends(&setup.config, trigger.region)
                     || self.senses.may_be_deaf(trigger.region));
             let region = self.turned(trigger.region).clone();
-            let due = self.watches[position].state.step(trigger, &region, wavers, now.mono);
+            let due = self.triggers.watches[position].state.step(trigger, &region, wavers, now.mono);
             if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
                 // The site that leads starts it, and says what prevents that.
-                self.engine_moved |= self.watches[position].state.waits() != before.waits();
+                self.engine_moved |= self.triggers.watches[position].state.waits() != before.waits();
                 continue;
             }
-            if self.watches[position].state.is_of_turn_0()
+            if self.triggers.watches[position].state.is_of_turn_0()
                 && let Some(why) = objection(&setup.config, trigger, &region)
             {
-                self.watches[position].state.block(why);
+                self.triggers.watches[position].state.block(why);
             }
             let may_start = self.look_ahead(position, due.is_some(), now);
-            if let Some(occasion) = due.filter(|_| may_start && self.watches[position].starting.is_none()) {
+            if let Some(occasion) =
+                due.filter(|_| may_start && self.triggers.watches[position].starting.is_none())
+            {
                 match self.start(position, occasion, now) {
                     Ok(receipt) => {
-                        self.asked.insert(receipt, (position, occasion));
-                        self.watches[position].starting = Some(receipt);
+                        self.triggers.asked.insert(receipt, (position, occasion));
+                        self.triggers.watches[position].starting = Some(receipt);
                         self.engine_moved = true;
                     }
-                    Err(Refusal::AlreadyRan { .. }) => self.watches[position].state.ran(occasion),
-                    Err(refusal) => self.watches[position].state.block(refusal.to_string()),
+                    Err(Refusal::AlreadyRan { .. }) => self.triggers.watches[position].state.ran(occasion),
+                    Err(refusal) => self.triggers.watches[position].state.block(refusal.to_string()),
                 }
             }
-            let watch = &self.watches[position];
+            let watch = &self.triggers.watches[position];
             if watch.state.waits() != before.waits() {
                 self.engine_moved = true;
                 others_wait = true;
@@ -156,7 +246,7 @@ impl Daemon {
     /// Makes the forecast for a trigger, so that operators learn before its hold-down is over what will prevent the
     /// start. Returns whether the workflow may start.
     fn look_ahead(&mut self, position: usize, is_due: bool, now: Now) -> bool {
-        let watch = &mut self.watches[position];
+        let watch = &mut self.triggers.watches[position];
         let Some(turn) = watch.state.turn() else {
             (watch.asks, watch.not_before) = (false, None);
             return true;
@@ -168,8 +258,8 @@ impl Daemon {
         {
             return may_start;
         }
-        let outlook = self.outlook(&self.watches[position], turn, now);
-        let watch = &mut self.watches[position];
+        let outlook = self.outlook(&self.triggers.watches[position], turn, now);
+        let watch = &mut self.triggers.watches[position];
         let may_start = matches!(outlook, TriggerForecast::Starts);
         watch.looked = Some((turn, now.mono, may_start));
         watch.not_before = None;
@@ -213,49 +303,33 @@ impl Daemon {
         let Ok(ends) = self.ends(workflow, Wish::of(trigger), &|region| left(region).is_none()) else {
             return TriggerForecast::Starts;
         };
-        let still = self.still_in(workflow, ends.deactivate);
-        if still.as_ref().is_some_and(Vec::is_empty) {
-            return TriggerForecast::Left(config.regions.name(ends.deactivate).to_string());
-        }
         let (from, to) = (config.regions.name(ends.deactivate), config.regions.name(ends.activate));
-        let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
-        let ask = |why: String| {
-            let run = What::Run {
-                workflow: workflow.name.clone(),
-                activate: Some(to.to_string()),
-                deactivate: from.to_string(),
-                parameters: Default::default(),
-                even_if: EvenIf::default(),
-            };
-            let against = workflow.plan(config, ends).map(|plan| self.against_plan(&Stages::of(&plan), now));
-            let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
-            let run = command(&run, &format!("{from} is {health}"), now.wall);
-            TriggerForecast::Asks(format!("{why}{}; if it shall move: `{run}`", String::from_iter(against)))
+        if self.still_in(workflow, ends.deactivate).is_some_and(|still| still.is_empty()) {
+            return TriggerForecast::Left(from.to_string());
+        }
+        let why = match self.question_for_operator(workflow, trigger, ends, now) {
+            None => return TriggerForecast::Starts,
+            Some(Objection { kind: Obstacle::Cooldown(until), .. }) => return TriggerForecast::Later(until),
+            Some(objection) => objection.why,
         };
-        if let Some(why) = self.lacks_judges(trigger.region) {
-            return ask(format!("{name} is {}, and {why}", region.health()));
-        }
-        let drained = self.traffic.override_of(ends.deactivate);
-        if let Some(word) = drained.filter(|word| trigger.leaves() && word.kind == OverrideKind::Drain) {
-            let still = still.map_or_else(|| "what this moves".to_owned(), |still| still.join(" and "));
-            return ask(format!("{from} is {health} and drained ({word}), with {still} still there"));
-        }
-        let Some(at) = left(ends.activate) else { return TriggerForecast::Starts };
-        let until = at.saturating_add(trigger.cooldown).unwrap_or(at);
-        if !health.is_bad() {
-            return TriggerForecast::Later(until);
-        }
-        ask(format!(
-            "{from} is {health}, and {to} was left at {}: by itself this moves back at {}",
-            moment(at),
-            moment(until)
-        ))
+        let run = What::Run {
+            workflow: workflow.name.clone(),
+            activate: Some(to.to_string()),
+            deactivate: from.to_string(),
+            parameters: Default::default(),
+            even_if: EvenIf::default(),
+        };
+        let against = workflow.plan(config, ends).map(|plan| self.against_plan(&Stages::of(&plan), now));
+        let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
+        let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
+        let run = command(&run, &format!("{from} is {health}"), now.wall);
+        TriggerForecast::Asks(format!("{why}{}; if it shall move: `{run}`", String::from_iter(against)))
     }
 
     /// Tells the channels that a blocked start waits for an operator: at once if only an operator can decide, else
     /// after [`TOLD_AFTER`]. Also tells them when that is over.
     fn tell_of(&mut self, position: usize, now: Now) {
-        let watch = &mut self.watches[position];
+        let watch = &mut self.triggers.watches[position];
         let blocked = match watch.state {
             TriggerState::Blocked { occasion: 1.., .. } => *watch.blocked.get_or_insert(now.mono),
             TriggerState::Holding { .. } => return,
@@ -266,7 +340,7 @@ impl Daemon {
         if !is_over && (watch.told.is_some() || !(watch.asks || now.mono.since(blocked) >= TOLD_AFTER)) {
             return;
         }
-        let (watch, config) = (&self.watches[position], &self.setup.config);
+        let (watch, config) = (&self.triggers.watches[position], &self.setup.config);
         let (state, words) = self.watch_words(watch, now.mono);
         let workflow = &self.setup.workflows[watch.workflow].name;
         let region = config.regions.name(watch.trigger(&self.setup).region);
@@ -282,7 +356,7 @@ impl Daemon {
             false => format!("{workflow} does not start by itself: {words}"),
         };
         self.notices.tell(&about, &state, &message, is_over);
-        let watch = &mut self.watches[position];
+        let watch = &mut self.triggers.watches[position];
         (watch.told, watch.blocked) = (Some(about).filter(|_| !is_over), None);
     }
 
@@ -293,38 +367,29 @@ impl Daemon {
 
     fn start(&mut self, position: usize, occasion: u64, now: Now) -> Result<Receipt, Refusal> {
         let setup = Arc::clone(&self.setup);
-        let watch = &self.watches[position];
+        let watch = &self.triggers.watches[position];
         let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(&setup));
-        let unfit = |why: String| Refusal::Unfit(why);
-        let region = self.turned(trigger.region);
-        if let Some(why) = objection(&setup.config, trigger, region) {
-            return Err(unfit(why));
+        let (region, name) = (self.turned(trigger.region), setup.config.regions.name(trigger.region));
+        if let Some(generation) = self.engine.ran(&workflow.name, name).filter(|ran| *ran >= occasion) {
+            return Err(Refusal::AlreadyRan {
+                workflow: workflow.name.clone(),
+                region: name.to_string(),
+                generation,
+            });
         }
+        // If the region itself is the reason, it does not matter whether there is a target.
+        let unfit = |why: String| Refusal::Unfit(objection(&setup.config, trigger, region).unwrap_or(why));
         let fresh = |region| self.left_within(workflow, region, trigger.cooldown, now.wall).is_none();
         let ends = self.ends(workflow, Wish::of(trigger), &fresh).map_err(unfit)?;
-        if let Some(word) =
-            self.traffic.override_of(ends.deactivate).filter(|word| word.kind == OverrideKind::Force)
-        {
-            let name = setup.config.regions.name(ends.deactivate);
-            return Err(unfit(format!(
-                "{name} is kept in service ({word}); `pointsman region release {name}` lets the workflow start"
-            )));
+        let plan = self.informed(workflow.plan(&setup.config, ends).map_err(|why| unfit(why.to_string()))?);
+        let objections = self.admit(&plan, Initiator::Trigger(workflow, trigger, ends), now);
+        // The engine refuses a busy workflow itself, and tells the execution that is in the way.
+        if let Some(first) = objections.into_iter().next().filter(|first| first.kind != Obstacle::Busy) {
+            return Err(Refusal::Unfit(first.why));
         }
-        let eligibility = self
-            .traffic
-            .eligibility_of(ends.activate)
-            .expect("traffic was stepped before triggers are pulled");
-        if let Some(why) = target_objection(&setup.config, ends.activate, eligibility) {
-            return Err(unfit(why));
-        }
-        let plan = workflow.plan(&setup.config, ends).map_err(|why| unfit(why.to_string()))?;
-        if let Some(wrong) = plan.contradictions(&setup.config).into_iter().find(|wrong| wrong.harms) {
-            return Err(unfit(format!("{}: {}", wrong.words, Contradiction::CURE)));
-        }
-        let plan = self.informed(plan);
         let known = region.known().expect("a region that turned is known");
         let cause = Cause::Flip {
-            region: setup.config.regions.name(trigger.region).to_string(),
+            region: name.to_string(),
             health: known.health,
             generation: occasion,
             why: known.why.to_string(),

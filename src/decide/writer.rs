@@ -4,15 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
+use super::Setup;
 use super::daemon::Daemon;
+use super::keys::StateKey;
 use crate::base::{ClusterId, GroupId, Mono, Now, RegionId, ServiceId, Timestamp};
 use crate::cluster::{DatabaseFacts, Facts, NodeView};
 use crate::workflow::Workflow;
 
 /// Where the writer of a cluster was last seen. Kept in the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Writer {
+struct Writer {
     /// The region of the server that wrote last.
     region: String,
     /// Regions that had the writer before, and when it was first seen elsewhere.
@@ -23,8 +26,44 @@ pub(super) struct Writer {
     moved: Option<Timestamp>,
 }
 
-/// Prefix of the state keys; the cluster's name follows.
-pub(super) const KEY: &str = "writer/";
+/// Where the writers of all databases are.
+#[derive(Debug, Default)]
+pub(super) struct Writers {
+    /// By the cluster's name.
+    known: BTreeMap<String, Writer>,
+    /// Promotions since the last conclusion: cluster, and region of its new writer.
+    promoted: Vec<(String, String)>,
+    /// Clusters whose servers have not been asked since a promotion, each with the time of that promotion.
+    unasked: BTreeMap<String, Mono>,
+    /// See [`Daemon::clusters_of`].
+    clusters: BTreeMap<ServiceId, BTreeSet<ClusterId>>,
+}
+
+impl Writers {
+    pub(super) fn new(setup: &Setup, state: &BTreeMap<String, Value>) -> Self {
+        let known = state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
+            StateKey::Writer(cluster) => Some((cluster.to_owned(), Writer::deserialize(value).ok()?)),
+            _ => None,
+        });
+        let mut writers = Self { known: known.collect(), ..Self::default() };
+        writers.reconfigure(setup);
+        writers
+    }
+
+    pub(super) fn reconfigure(&mut self, setup: &Setup) {
+        self.clusters.clear();
+        for workflow in setup.workflows.iter() {
+            for service in workflow.services() {
+                self.clusters.entry(service).or_default().extend(workflow.clusters());
+            }
+        }
+    }
+
+    /// Notes that a stage has made a region the writer of a cluster.
+    pub(super) fn promoted(&mut self, cluster: &str, region: &str) {
+        self.promoted.push((cluster.to_owned(), region.to_owned()));
+    }
+}
 
 /// The role of a region's server in its cluster. Of several servers the highest role counts, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -47,14 +86,22 @@ impl Role {
 }
 
 impl Daemon {
+    /// Takes in the promotions since the last conclusion.
+    pub(super) fn note_promotions(&mut self, now: Now) {
+        for (cluster, region) in std::mem::take(&mut self.writers.promoted) {
+            self.note_writer(&cluster, &region, now);
+            self.writers.unasked.insert(cluster, now.mono);
+        }
+    }
+
     /// Notes where the writer of a cluster is, if exactly one server writes. `began`: when its newest round began.
     pub(super) fn look_for_writer(&mut self, cluster: ClusterId, began: Mono, now: Now) {
         let name = &**self.setup.config.clusters.name(cluster);
         // A round that began before a promotion may still show the old writer.
-        if self.unasked.get(name).is_some_and(|promoted| began < *promoted) {
+        if self.writers.unasked.get(name).is_some_and(|promoted| began < *promoted) {
             return;
         }
-        self.unasked.remove(name);
+        self.writers.unasked.remove(name);
         let roles = self.roles(cluster);
         let mut writers = roles.into_iter().filter(|(_, role)| *role == Role::Writer);
         if let (Some((region, _)), None) = (writers.next(), writers.next()) {
@@ -67,7 +114,7 @@ impl Daemon {
 
     /// Notes that the writer of a cluster is in this region.
     pub(super) fn note_writer(&mut self, cluster: &str, region: &str, now: Now) {
-        let known = self.writers.get(cluster);
+        let known = self.writers.known.get(cluster);
         if known.is_some_and(|known| known.region == region) {
             return;
         }
@@ -75,19 +122,19 @@ impl Daemon {
         left.extend(known.map(|known| (known.region.clone(), now.wall)));
         left.remove(region);
         let writer = Writer { region: region.to_owned(), left, moved: known.map(|_| now.wall) };
-        self.outbox.put(format!("{KEY}{cluster}"), &writer);
-        self.writers.insert(cluster.to_owned(), writer);
+        self.outbox.put(StateKey::Writer(cluster), &writer);
+        self.writers.known.insert(cluster.to_owned(), writer);
     }
 
     /// The region in which the writer of a cluster was last seen.
     pub(super) fn writer_of(&self, cluster: ClusterId) -> Option<RegionId> {
         let config = &self.setup.config;
-        config.regions.id(&self.writers.get(&**config.clusters.name(cluster))?.region)
+        config.regions.id(&self.writers.known.get(&**config.clusters.name(cluster))?.region)
     }
 
     /// When the writer of a cluster has come to its region; `None` if it was never seen elsewhere.
     pub(super) fn writer_moved(&self, cluster: ClusterId) -> Option<Timestamp> {
-        self.writers.get(&**self.setup.config.clusters.name(cluster))?.moved
+        self.writers.known.get(&**self.setup.config.clusters.name(cluster))?.moved
     }
 
     /// The things that a workflow moves and that are in a region, as text: services with clients there, and writers.
@@ -120,9 +167,9 @@ impl Daemon {
             self.keep_service(service);
             left.push(at);
         }
-        for (cluster, writer) in &mut self.writers {
+        for (cluster, writer) in &mut self.writers.known {
             if let Some(at) = writer.left.remove(&*name) {
-                self.outbox.put(format!("{KEY}{cluster}"), writer);
+                self.outbox.put(StateKey::Writer(cluster), writer);
                 left.push(at);
             }
         }
@@ -142,15 +189,14 @@ impl Daemon {
         let services = workflow.services().into_iter();
         let services = services.filter_map(|service| self.traffic.left(service, region));
         let clusters = workflow.clusters().into_iter();
-        let writers = clusters.filter_map(|id| self.writers.get(&**config.clusters.name(id)));
+        let writers = clusters.filter_map(|id| self.writers.known.get(&**config.clusters.name(id)));
         let left = services.chain(writers.filter_map(|writer| writer.left.get(region).copied())).max()?;
         is_within(left, span, now).then_some(left)
     }
 
     /// The clusters whose writer moves along with a service: those that are changed by a workflow which dials it.
     pub(super) fn clusters_of(&self, service: ServiceId) -> BTreeSet<ClusterId> {
-        let dialling = self.setup.workflows.iter().filter(|workflow| workflow.services().contains(&service));
-        dialling.flat_map(|workflow| workflow.clusters()).collect()
+        self.writers.clusters.get(&service).cloned().unwrap_or_default()
     }
 
     /// Why clients that write to a cluster must not be sent to a region: its server there takes no writes, as far as
@@ -160,7 +206,7 @@ impl Daemon {
         let (name, here) = (config.clusters.name(cluster), config.regions.name(region));
         let group = self.servers(cluster)?;
         config.groups[group].members.iter().find(|member| member.region == region)?;
-        if let Some(writer) = self.writer_of(cluster).filter(|_| self.unasked.contains_key(&**name)) {
+        if let Some(writer) = self.writer_of(cluster).filter(|_| self.writers.unasked.contains_key(&**name)) {
             let there = config.regions.name(writer);
             return (writer != region).then(|| {
                 format!("`{name}` in {here} takes no writes: its writer has just moved to {there}")

@@ -316,7 +316,8 @@ impl<'a> Run<'a> {
     fn give(&mut self, order: Order) {
         match self.daemon.order(order, self.now) {
             Ok(OrderResult::Done { words, ticket }) => {
-                let said = self.daemon.answer(&words, ticket, self.now.mono).unwrap_or(words);
+                let said =
+                    self.daemon.answer(&words, ticket, self.now.mono).and_then(Result::ok).unwrap_or(words);
                 self.line("reply", &said);
             }
             Ok(OrderResult::Later(_) | OrderResult::Asked(_)) => {}
@@ -502,6 +503,7 @@ fn event_words(event: &Event) -> Option<(&'static str, String)> {
         Event::Trigger { workflow, state, words } => ("trigger", format!("{workflow} {state}: {words}")),
         // The channels get the same text.
         Event::Database { what: DatabaseEvent::Loss, .. } => return None,
+        Event::Sites { words, .. } => ("stalled", words.replace('\n', " ")),
         Event::Database { words, .. } => ("database", words.clone()),
         Event::Store { healthy: true, .. } => ("store", "takes everything again".to_owned()),
         Event::Store { healthy: false, reason } => ("store", format!("takes nothing: {reason}")),

@@ -31,7 +31,7 @@ mod tests;
 
 pub use batch::{Batch, Entry, Record, Replayed, marks, workflow_records};
 pub use error::StoreError;
-pub use etcd::{SharedStore, read_shared};
+pub use etcd::{Identity, SharedStore, read_shared};
 pub use open::{Event, Opened, Store, Ticket};
 pub use reader::{Head, Reader, Verified};
 pub use tables::{RECORD_BYTES_MAX, RECORDS_MAX};

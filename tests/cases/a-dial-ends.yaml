@@ -46,3 +46,4 @@ expect: |
   8m5s       trigger  petstore-failover holding: eu-west turned; it starts in 10s
   8m5s       answers  table 1005: storefront = eu-west + us-east for 15s (no region is fit: all_down is serve_all; what alice dialled waits for one that is); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   8m15s      trigger  petstore-failover blocked: us-east is not fit to take over: unreachable
+  8m23s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: us-east is not fit to take over: unreachable. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'

@@ -23,6 +23,7 @@ expect: |
   2m5s       answers  table 4: shop = fra for 5s (not dialled yet: the policy's first choice)
   2m5s       tell     on-call: failover does not start by itself: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; if it shall move: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`
   2m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is a standby and can be promoted; the writer 192.0.2.1:5432 refuses connections
+  2m23s      stalled  test sees fra lost, and failover has not failed over: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; if it shall move: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`. To override: pointsman workflow run failover --from fra --to ams --reason 'fra is lost'
   2m30s      tell     on-call: Applications cannot write to `shop-db`: fra refuses connections, ams is a standby. To make ams the writer:
   4m         world    fra/reach/tcp finds pass
   4m         world    shop-db is ws

@@ -16,6 +16,7 @@ expect: |
   50s        trigger  move holding: eu-west turned; it starts in 10s
   50s        answers  table 4: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m         trigger  move blocked: the loss is that of a whole cluster (eu-west/quorum/ledger-db: 192.0.2.1:5432 is no longer the writer, and no other is), not of eu-west: moving roles would not mend it
+  1m8s       stalled  test sees eu-west lost, and move has not failed over: the loss is that of a whole cluster (eu-west/quorum/ledger-db: 192.0.2.1:5432 is no longer the writer, and no other is), not of eu-west: moving roles would not mend it. To override: pointsman workflow run move --from eu-west --to us-east --reason 'eu-west is lost'
   2m         world    us-east/reach/tcp finds fail: refused
   2m5s       flip     us-east no_quorum -> unreachable (generation 2): us-east/reach/tcp: refused
   2m30s      order    run move eu-west us-east

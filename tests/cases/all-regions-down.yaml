@@ -14,6 +14,7 @@ expect: |
   1m10s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
   1m10s      answers  table 3: storefront = eu-west + us-east for 15s (no region is fit: all_down is serve_all); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s      trigger  petstore-failover blocked: us-east is not fit to take over: unreachable
+  1m28s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: us-east is not fit to take over: unreachable. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   3m         world    us-east/service/http finds pass
   3m         answers  table 4: storefront = eu-west + us-east for 10s (no region is fit: all_down is serve_all)
   3m5s       answers  table 5: storefront = eu-west + us-east for 5s (no region is fit: all_down is serve_all)

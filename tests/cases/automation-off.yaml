@@ -16,6 +16,7 @@ expect: |
   1m20s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
   1m20s      answers  table 4: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s      trigger  petstore-failover blocked: automation is off (alice: scenario, until 1970-01-01T01:00:10Z)
+  1m38s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: automation is off (alice: scenario, until 1970-01-01T01:00:10Z). To override: pointsman automation on --reason 'eu-west is lost'
   3m         order    automation on
   3m         reply    automation is on; this may start now: petstore-failover
   3m         automation on: scenario

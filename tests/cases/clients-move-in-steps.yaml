@@ -40,3 +40,4 @@ expect: |
   5m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
   5m5s       trigger  move blocked: eu-west is unreachable, and us-east was left at 1970-01-01T00:02:00Z: by itself this moves back at 1970-01-01T01:02:00Z; if it shall move: `pointsman workflow run move --from eu-west --to us-east --reason 'eu-west is unreachable'`
   5m5s       answers  table 14: cart = eu-west for 5s (dialled by move-25-a325/dial.50.rollback: a workflow's stage)
+  5m23s      stalled  test sees eu-west lost, and move has not failed over: eu-west is unreachable, and us-east was left at 1970-01-01T00:02:00Z: by itself this moves back at 1970-01-01T01:02:00Z; if it shall move: `pointsman workflow run move --from eu-west --to us-east --reason 'eu-west is unreachable'`. To override: pointsman workflow run move --from eu-west --to us-east --reason 'eu-west is lost'

@@ -14,6 +14,7 @@ expect: |
   1m20s      trigger  move holding: eu-west turned; it starts in 10s
   1m20s      answers  table 4: wallet = eu-west + us-east + ap-south for 15s (no region is fit: all_down is serve_all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s      trigger  move blocked: the loss is that of a whole cluster (eu-west/quorum/ledger: 3 of 3 voters answer and know of no leader), not of eu-west: moving roles would not mend it
+  1m38s      stalled  test sees eu-west lost, and move has not failed over: the loss is that of a whole cluster (eu-west/quorum/ledger: 3 of 3 voters answer and know of no leader), not of eu-west: moving roles would not mend it. To override: pointsman workflow run move --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   4m         world    ledger is Lff
   4m         answers  table 5: wallet = eu-west + us-east + ap-south for 10s (no region is fit: all_down is serve_all)
   4m5s       answers  table 6: wallet = eu-west + us-east + ap-south for 5s (no region is fit: all_down is serve_all)

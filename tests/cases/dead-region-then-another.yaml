@@ -18,6 +18,7 @@ expect: |
   20m15s     trigger  move-ledger holding: eu-west turned; it starts in 10s
   20m15s     answers  table 3: shop = ap-south for 30s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   20m30s     trigger  move-ledger blocked: no region that could be moved to is healthy
+  20m33s     stalled  test sees eu-west lost, and move-ledger has not failed over: no region that could be moved to is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   22m        world    eu-west/reach/tcp finds pass
   22m        world    eu-west/service/tcp finds pass
   22m        world    us-east/reach/tcp finds pass

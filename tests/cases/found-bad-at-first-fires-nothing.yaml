@@ -9,6 +9,7 @@ expect: |
   0s         world    eu-west/reach/tcp finds fail: connection refused
   0s         trigger  petstore-failover blocked: eu-west was never seen healthy: role changes are not armed for it
   0s         answers  table 1: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
+  18s        stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: eu-west was never seen healthy: role changes are not armed for it. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --reason 'eu-west is lost'
   2m         world    eu-west/reach/tcp finds pass
   2m10s      flip     eu-west unreachable -> healthy (generation 1): every layer passes
   2m10s      trigger  petstore-failover idle

@@ -40,12 +40,14 @@ expect: |
   10m5s      answers  table 7: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   10m5s      tell     on-call: failover does not start by itself: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   10m20s     flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
+  10m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   10m30s     tell     on-call: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections. To make fra the writer:
   12m        world    the process is killed and started again
   12m        trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   12m        answers  table 1001: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   12m        tell     on-call: failover does not start by itself: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   12m15s     duty     fra active -> held
+  12m18s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   15m        order    run failover ams fra
   15m        trigger  failover blocked: workflow `failover` is in use by `failover`, which is not over
   15m5ms     trigger  failover blocked: workflow `failover` is in use by `failover-54-g7zp`, which is not over

@@ -36,6 +36,7 @@ expect: |
   50m5s      answers  table 7: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   50m5s      tell     on-call: failover does not start by itself: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   50m20s     flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
+  50m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   50m30s     tell     on-call: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections. To make fra the writer:
   1h1m17s    trigger  failover holding: ams turned; it starts
   1h1m17s5ms tell     on-call: failover waits for nobody any more: it has run for this turn of ams

@@ -18,6 +18,7 @@ expect: |
   1m5s       answers  table 3: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m12s      world    fra/reach/tcp finds pass
   1m12s      world    shop-db is ws
+  1m23s      stalled  test sees fra lost, and failover has not failed over: fra turned; it starts as soon as fra can be measured. To override: pointsman workflow run failover --from fra --to ams --reason 'fra is lost'
   1m25s      flip     fra unreachable -> healthy (generation 2): every layer passes
   1m25s      trigger  failover idle: fra is healthy
   1m25s      trigger  failover idle: nothing of what it moves is in ams

@@ -68,6 +68,7 @@ expect: |
   7m15s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
   7m15s      answers  table 18: storefront = eu-west + us-east for 15s (no region is fit: all_down is serve_all); petstore = eu-west for 5s (dialled by petstore-failover-51-5vfb/dial: a workflow's stage)
   7m25s      trigger  petstore-failover blocked: us-east is not fit to take over: no_quorum
+  7m33s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: us-east is not fit to take over: no_quorum. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   9m         world    sessions/us-east is Lff
   9m         answers  table 19: storefront = eu-west + us-east for 10s (no region is fit: all_down is serve_all)
   9m5s       answers  table 20: storefront = eu-west + us-east for 5s (no region is fit: all_down is serve_all)

@@ -13,3 +13,4 @@ expect: |
   1m15s      trigger  move-ledger holding: eu-west turned; it starts in 10s
   1m15s      answers  table 2: shop = ap-south for 30s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s      trigger  move-ledger blocked: no region that could be moved to is healthy
+  1m33s      stalled  test sees eu-west lost, and move-ledger has not failed over: no region that could be moved to is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'

@@ -16,6 +16,7 @@ expect: |
   1m12s      world    eu-west/reach/tcp finds silent: no answer within 2s
   1m12s      world    eu-west/service/tcp finds silent: no answer within 2s
   1m12s      world    us-east/reach/tcp finds silent: no answer within 2s
+  1m28s      stalled  test sees eu-west lost, and move-ledger has not failed over: eu-west turned; it starts as soon as eu-west can be measured. To override: pointsman workflow run move-ledger --from eu-west --to us-east --reason 'eu-west is lost'
   1m30s      blind    eu-west, us-east, ap-south fell silent together, and nobody else answers
   4m         world    ap-south/reach/tcp finds pass
   4m         world    eu-west/reach/tcp finds fail: connection refused

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use pointsman::base::{Mono, Now, Timestamp};
 use pointsman::decide::oversight::AlertKind;
-use pointsman::decide::{Daemon, EvenIf, Order, Restored, Setup, SharedEvent, What};
+use pointsman::decide::{Daemon, EvenIf, LeaderWrite, Order, Restored, Setup, SharedEvent, What};
 use pointsman::sim::World;
 use pointsman::sys;
 use pointsman::workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, Outcome, PROMOTION};
@@ -60,6 +60,8 @@ impl Sites {
         self.daemons[self.leader].shared(SharedEvent::Deposed("its lease has ended".to_owned()), self.now);
         self.leader = site;
         self.daemons[site].shared(SharedEvent::Elected { epoch, resumed: false }, self.now);
+        // The first leader seeds the store before it leads.
+        (0..4).for_each(|_| self.conclude(site));
         self.daemons[site].remembered(&[], self.now);
     }
 
@@ -106,8 +108,7 @@ impl Sites {
         if aftermath.write.is_some() {
             daemon.stored(1, now);
         }
-        if let Some(changes) = aftermath.shared.unwrap().write {
-            daemon.shared(SharedEvent::Written, now);
+        if let Some(LeaderWrite { changes, .. }) = aftermath.shared.unwrap().write {
             self.daemons.iter_mut().for_each(|it| it.shared(SharedEvent::Changed(changes.clone()), now));
         }
     }

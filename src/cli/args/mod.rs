@@ -238,6 +238,10 @@ pub enum StoreCommand {
     /// After the state directory was lost or restored: takes over what the databases remember of earlier
     /// moves, so that workflows can change database roles again.
     Adopt {
+        /// Instead, after etcd was restored or wiped: writes this site's copy of the shared state back to etcd.
+        /// Changes that only other copies have are lost. `status` shows what each copy has.
+        #[arg(long, value_name = "SITE")]
+        from: Option<String>,
         #[command(flatten)]
         why: Why,
     },

@@ -248,7 +248,13 @@ impl Binder<'_> {
         });
         let user = self.etcd_user(etcd.username, etcd.password);
         let secret = etcd.secret.map(|secret| self.secret(secret));
-        EtcdStore { endpoints, prefix, access: self.access(etcd.tls), user, lease, secret }
+        let retain_history = etcd.compaction.map(|spec::Compaction { retain }| {
+            if retain.value.0 < LEASE_MIN {
+                self.mistakes.error(&retain.place, "`retain` must be at least 2s").help("write `retain: 1h`");
+            }
+            retain.value.0
+        });
+        EtcdStore { endpoints, prefix, access: self.access(etcd.tls), user, lease, secret, retain_history }
     }
 }
 

@@ -809,6 +809,9 @@ pub struct EtcdStore {
     pub lease: Duration,
     /// Encrypts the keys of signed zones, so that the sites can share them; `None`: an operator copies them.
     pub secret: Option<SecretRef>,
+    /// How much history the leader keeps when it compacts the whole cluster; `None`: Pointsman does not compact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retain_history: Option<Duration>,
 }
 
 impl Store {

@@ -53,6 +53,15 @@ impl EtcdAgents {
         let Self { endpoints, prefix: named, tls, username, password } = self;
         let prefix =
             named.unwrap_or_else(|| Placed { value: prefix.to_owned(), place: endpoints.place.clone() });
-        EtcdStore { endpoints, prefix: Some(prefix), tls, username, password, lease: None, secret: None }
+        EtcdStore {
+            endpoints,
+            prefix: Some(prefix),
+            tls,
+            username,
+            password,
+            lease: None,
+            secret: None,
+            compaction: None,
+        }
     }
 }

@@ -662,6 +662,13 @@ pub struct EtcdStore {
     pub password: Option<Placed<SecretRef>>,
     pub lease: Option<Placed<Span>>,
     pub secret: Option<SecretRef>,
+    pub compaction: Option<Compaction>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Compaction {
+    pub retain: Placed<Span>,
 }
 
 #[derive(Deserialize, Debug)]

@@ -28,10 +28,11 @@ pub(super) fn needed(config: &Config, region: RegionId) -> (usize, usize) {
     (outside, config.evidence)
 }
 
-/// Whether the sites outside a region are too few to decide on its loss, so that a person is asked.
-pub(super) fn too_few(config: &Config, region: RegionId) -> bool {
+/// How many of the sites outside a region can be lost before its loss no longer starts a workflow; `None` if they are
+/// too few already.
+pub fn spare_sites(config: &Config, region: RegionId) -> Option<usize> {
     let (outside, needed) = needed(config, region);
-    outside < needed
+    outside.checked_sub(needed)
 }
 
 /// The health of a region that enough sites agree on; unknown if there are not enough.
@@ -72,7 +73,7 @@ pub(super) fn assess(
     let silent: Vec<&str> = silent.map(|(site, _)| site.as_str()).collect();
     let mut words = format!("{} of {needed} sites that are needed see it lost", lost.len());
     if !silent.is_empty() {
-        words.push_str(&format!("; no word of {}", listed(&silent)));
+        words.push_str(&format!("; no report from {}", listed(&silent)));
     }
     Assessment { health: Health::Unknown, why: Why { words, ..Why::default() } }
 }

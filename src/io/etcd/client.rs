@@ -17,8 +17,8 @@ use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 use super::messages::{
-    Done, Found, Grant, Granted, Keep, LogIn, LoggedIn, Nothing, Range, Transaction, Watch, WatchFrom,
-    Watched,
+    Compact, Done, Found, Grant, Granted, Keep, LogIn, LoggedIn, MemberStatus, Nothing, Page, Range,
+    Transaction, Watch, WatchFrom, Watched,
 };
 use crate::config::{Access, EtcdStore};
 use crate::io::{Clock, read_secret};
@@ -30,7 +30,9 @@ const CONNECT_WAIT: Duration = Duration::from_secs(1);
 const STAGGER: Duration = Duration::from_millis(50);
 /// Time until a member that has failed is asked again while others have not answered yet.
 const AGAIN: Duration = Duration::from_millis(200);
-/// Largest answer that is read, in octets: the whole content of the store.
+/// How long one page of a large range may take. Its size is limited only by its number of keys.
+const PAGE_WAIT: Duration = Duration::from_secs(10);
+/// Largest answer that is read, in octets.
 const ANSWER_MAX: usize = 512 << 20;
 
 /// A connection to one member. Clones share it.
@@ -38,6 +40,45 @@ const ANSWER_MAX: usize = 512 << 20;
 pub struct Client {
     channel: Channel,
     token: Option<MetadataValue<Ascii>>,
+}
+
+/// A refusal by etcd that callers react to. Etcd identifies its errors by their text, as its own client does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Refusal {
+    /// The token of the login is not known any more. Etcd forgets one that was not used for five minutes.
+    LoginExpired,
+    AuthenticationOff,
+    /// The database has reached its quota.
+    NoSpace,
+    /// The same request would be refused again.
+    Permanent,
+    /// The revision was discarded.
+    Compacted,
+    /// The store has not reached the revision.
+    FutureRevision,
+}
+
+impl Refusal {
+    /// Classifies an error of [`Client`]; `None` if it may pass.
+    pub fn of(why: &str) -> Option<Self> {
+        let texts = [
+            ("invalid auth token", Self::LoginExpired),
+            ("revision of auth store is old", Self::LoginExpired),
+            // Authentication was switched on after this connection was made.
+            ("user name is empty", Self::LoginExpired),
+            ("authentication is not enabled", Self::AuthenticationOff),
+            ("database space exceeded", Self::NoSpace),
+            ("alarm:NOSPACE", Self::NoSpace),
+            ("request is too large", Self::Permanent),
+            ("received message larger than max", Self::Permanent),
+            ("too many operations in txn request", Self::Permanent),
+            ("duplicate key given in txn request", Self::Permanent),
+            ("permission denied", Self::Permanent),
+            ("required revision has been compacted", Self::Compacted),
+            ("required revision is a future revision", Self::FutureRevision),
+        ];
+        texts.into_iter().find(|(text, _)| why.contains(text)).map(|(_, refusal)| refusal)
+    }
 }
 
 /// All keys that begin with a text.
@@ -108,15 +149,31 @@ impl Client {
             let password = read_secret(&user.password, Clock.deadline(REQUEST_WAIT)).await;
             let password = password.map_err(|why| why.words)?.reveal().to_owned();
             let log_in = LogIn { name: user.name.clone(), password };
-            let answer: LoggedIn =
-                client.ask("etcdserverpb.Auth/Authenticate", log_in).await.map_err(named)?;
-            client.token = answer.token.parse().ok();
+            client.token = match client.ask("etcdserverpb.Auth/Authenticate", log_in).await {
+                Ok(LoggedIn { token }) => token.parse().ok(),
+                // Credentials are rolled out before `etcdctl auth enable`.
+                Err(why) if Refusal::of(&why) == Some(Refusal::AuthenticationOff) => None,
+                Err(why) => return Err(named(why)),
+            };
         }
         Ok(client)
     }
 
     pub async fn all(&self, range: Range) -> Result<Found, String> {
         self.ask("etcdserverpb.KV/Range", range).await
+    }
+
+    pub async fn page(&self, page: Page) -> Result<Found, String> {
+        let wait = if page.end.is_empty() { REQUEST_WAIT } else { PAGE_WAIT };
+        self.ask_within("etcdserverpb.KV/Range", page, wait).await
+    }
+
+    pub async fn status(&self) -> Result<MemberStatus, String> {
+        self.ask("etcdserverpb.Maintenance/Status", Nothing {}).await
+    }
+
+    pub async fn compact(&self, revision: i64) -> Result<(), String> {
+        self.ask("etcdserverpb.KV/Compact", Compact { revision }).await.map(|Nothing {}| ())
     }
 
     pub async fn transact(&self, transaction: Transaction) -> Result<Done, String> {
@@ -158,13 +215,21 @@ impl Client {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
+        self.ask_within(method, question, REQUEST_WAIT).await
+    }
+
+    async fn ask_within<Q, A>(&self, method: &'static str, question: Q, wait: Duration) -> Result<A, String>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
         let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(ANSWER_MAX);
         let request = self.request(question);
         let answer = async {
             ready(&mut grpc).await?;
             grpc.unary(request, path(method), ProstCodec::<Q, A>::default()).await
         };
-        limited(answer).await.map(tonic::Response::into_inner)
+        limited(wait, answer).await.map(tonic::Response::into_inner)
     }
 
     async fn stream<Q, A>(
@@ -182,7 +247,7 @@ impl Client {
             ready(&mut grpc).await?;
             grpc.streaming(request, path(method), ProstCodec::<Q, A>::default()).await
         };
-        limited(answer).await.map(tonic::Response::into_inner)
+        limited(REQUEST_WAIT, answer).await.map(tonic::Response::into_inner)
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
@@ -218,8 +283,8 @@ fn path(method: &'static str) -> PathAndQuery {
     format!("/{method}").parse().expect("the names of etcd's methods are paths")
 }
 
-async fn limited<T>(request: impl Future<Output = Result<T, Status>>) -> Result<T, String> {
-    match tokio::time::timeout(REQUEST_WAIT, request).await {
+async fn limited<T>(wait: Duration, request: impl Future<Output = Result<T, Status>>) -> Result<T, String> {
+    match tokio::time::timeout(wait, request).await {
         Ok(answer) => answer.map_err(|status| words(&status)),
         Err(_) => Err("no answer in time".to_owned()),
     }

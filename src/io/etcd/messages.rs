@@ -17,6 +17,9 @@ pub struct Pair {
     pub revision: i64,
     #[prost(bytes = "vec", tag = "5")]
     pub value: Vec<u8>,
+    /// The lease that the key is bound to; 0 if there is none.
+    #[prost(int64, tag = "6")]
+    pub lease: i64,
 }
 
 impl Pair {
@@ -35,12 +38,51 @@ pub struct Range {
     pub end: Vec<u8>,
 }
 
+/// A [`Range`] with a limit, as it was at a revision.
+#[derive(Clone, PartialEq, Message)]
+pub struct Page {
+    #[prost(bytes = "vec", tag = "1")]
+    pub key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub end: Vec<u8>,
+    #[prost(int64, tag = "3")]
+    pub limit: i64,
+    /// 0: the newest.
+    #[prost(int64, tag = "4")]
+    pub revision: i64,
+}
+
 #[derive(Clone, PartialEq, Message)]
 pub struct Found {
     #[prost(message, optional, tag = "1")]
     pub header: Option<Header>,
     #[prost(message, repeated, tag = "2")]
     pub pairs: Vec<Pair>,
+    /// The range has more keys than the limit.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+}
+
+/// Discards the history before a revision.
+#[derive(Clone, PartialEq, Message)]
+pub struct Compact {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+}
+
+/// The state of a member.
+#[derive(Clone, PartialEq, Message)]
+pub struct MemberStatus {
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<Header>,
+    #[prost(int64, tag = "3")]
+    pub size: i64,
+    /// The alarms of the cluster, among others.
+    #[prost(string, repeated, tag = "8")]
+    pub errors: Vec<String>,
+    /// 0 before etcd 3.6.
+    #[prost(int64, tag = "12")]
+    pub quota: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -177,11 +219,9 @@ pub struct Event {
 }
 
 impl Event {
-    /// The key, its new text (`None`: it is gone), and the revision.
-    pub fn parts(&self) -> Option<(&str, Option<&str>, i64)> {
-        let pair = self.pair.as_ref()?;
-        let (key, text) = pair.texts()?;
-        Some((key, Some(text).filter(|_| self.kind == 0), pair.revision))
+    /// The key as it is now, and whether it exists.
+    pub fn pair(&self) -> Option<(&Pair, bool)> {
+        Some((self.pair.as_ref()?, self.kind == 0))
     }
 }
 

@@ -8,9 +8,14 @@
 //! One lease carries what ends with this site: its report, its orders, and its lead. The epoch of a leader is the
 //! revision at which it took the key `leader`; every write of a leader is a transaction that compares this revision, so
 //! etcd itself refuses one that leads no more. A write whose answer was lost is sent again: it also compares the key
-//! `head`, which each write replaces by a value of its own, so that it is done once at the most.
+//! `head`, which each write replaces by a value of its own, so that it is done once at the most. The decisions
+//! are in [`crate::decide::Feed`].
 
+mod identity;
+mod own;
+mod read;
 mod session;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,17 +24,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+pub use self::identity::Identity;
 use self::session::Session;
 use crate::config::EtcdStore;
-use crate::decide::{Changes, SharedEvent};
+use crate::decide::{Changes, LeaderWrite, SharedEvent};
 use crate::io::Clock;
-use crate::io::etcd::{Client, below};
+use crate::io::etcd::Client;
 
 /// What the task is asked to do.
 #[derive(Debug)]
 enum Request {
     /// The leader's next write.
-    Write(Changes),
+    Write(LeaderWrite),
     /// Keys of this site's own.
     Own(Changes),
     /// Whether this site is fit to lead.
@@ -44,11 +50,8 @@ enum Request {
 /// No member of the cluster answers.
 pub async fn read_shared(options: &EtcdStore, prefix: &str) -> Result<BTreeMap<String, String>, String> {
     let prefix = format!("{}{prefix}", options.prefix);
-    let found = Client::connect(options).await?.all(below(&prefix)).await?;
-    let pairs = found.pairs.iter().filter_map(|pair| pair.texts());
-    Ok(pairs
-        .map(|(key, text)| (key.strip_prefix(&prefix).unwrap_or(key).to_owned(), text.to_owned()))
-        .collect())
+    let (_, found) = read::all(&Client::connect(options).await?, &prefix, read::PAGE_KEYS).await?;
+    Ok(found.into_iter().filter_map(|change| Some((change.key, change.text?))).collect())
 }
 
 /// A running connection.
@@ -64,13 +67,13 @@ pub struct SharedStore {
 }
 
 impl SharedStore {
-    /// Begins to connect. `instance` identifies this site's state directory.
-    pub fn connect(options: EtcdStore, site: String, instance: String) -> Self {
+    /// Begins to connect.
+    pub fn connect(options: EtcdStore, identity: Identity) -> Self {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (tell, events) = mpsc::unbounded_channel();
         let (leads_until, joined_since) = (Arc::default(), Arc::default());
         let shown = (Arc::clone(&leads_until), Arc::clone(&joined_since));
-        let session = Session::new(options, site, instance, tell, shown.0, shown.1);
+        let session = Session::new(options, identity, tell, shown.0, shown.1);
         let task = tokio::spawn(session.run(inbox));
         Self { requests, events, task, stands: false, leads_until, joined_since }
     }
@@ -91,8 +94,8 @@ impl SharedStore {
     }
 
     /// Hands over the leader's next write. There is one at a time.
-    pub fn write(&self, changes: Changes) {
-        self.ask(Request::Write(changes));
+    pub fn write(&self, write: LeaderWrite) {
+        self.ask(Request::Write(write));
     }
 
     /// Sets keys of this site's own; a later value replaces an earlier one that was not written yet.

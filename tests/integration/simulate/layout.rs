@@ -18,7 +18,7 @@ const REGIONS: [&str; 3] = ["fra", "ams", "nyc"];
 pub const SERVICES: [&str; 3] = ["shop", "ledger", "wallet"];
 pub const WORKFLOWS: [&str; 2] = ["move", "shift"];
 /// Number of configurations that a reload can switch to. The first one is used at the start and at the end.
-pub const VARIANTS: u8 = 3;
+pub const VARIANTS: u8 = 6;
 
 /// What all sites share: regions, a cluster, services and workflows.
 #[derive(Clone, Debug)]
@@ -109,6 +109,7 @@ impl Layout {
              \x20 ledger:\n    names: [ledger.example.com]\n    policy: {{failover: [{all}]}}\n    switched_by: workflow\n    answers:\n{}\
              \x20 wallet:\n    names: [wallet.example.com]\n    policy: {{failover: [{all}]}}\n    answers:\n{}\
              workflows:\n  - file: move.yaml\n    when:\n{triggers}  - file: shift.yaml\n\
+             channels: {{on-call: {{webhook: {{url: \"http://192.0.2.9/\"}}}}}}\n\
              store: {store}\n",
             answers(1),
             answers(2),
@@ -132,8 +133,8 @@ impl Layout {
         [file("move", first, "ledger"), file("shift", once, "wallet")]
     }
 
-    /// Reads the configuration of a site. The second variant lacks the service `shop`, and the third one waits longer
-    /// before a workflow starts.
+    /// Reads the configuration of a site. Variant 1 lacks the service `shop`, 2 waits longer before a workflow starts,
+    /// 3 lacks the first region's trigger, 4 runs no workflows, and 5 has another name for `shop`.
     fn read(&self, site: usize, variant: u8) -> Arc<Setup> {
         let text = match variant {
             1 => {
@@ -142,6 +143,9 @@ impl Layout {
                 format!("{head}  ledger:\n{rest}")
             }
             2 => self.text.replace("for: 5s", "for: 8s"),
+            3 => self.text.replacen("      - {region: fra, turns", "#", 1),
+            4 => self.text.replace("mode: act", "mode: answer"),
+            5 => self.text.replace("  shop:\n", "  market:\n"),
             _ => self.text.clone(),
         };
         let around = Environment {

@@ -17,11 +17,13 @@ mod end;
 mod layout;
 mod operator;
 mod orders;
+mod rollback;
 mod rules;
 mod run;
 mod session;
 mod shrink;
 mod site;
+mod stalls;
 mod store;
 mod targets;
 mod trouble;
@@ -92,7 +94,7 @@ fn whatever_happens_the_rules_hold() {
         (_, Some(seeds)) => seeds,
         _ => times::times(SEEDS).into(),
     };
-    let (mut started, mut confirmed, mut failed) = (0, 0, Vec::new());
+    let (mut started, mut confirmed, mut restored, mut stalled, mut failed) = (0, 0, 0, 0, Vec::new());
     for seed in FOUND.iter().copied().chain(first..first + count) {
         if let Some((_, why)) = KNOWN.iter().find(|(known, _)| *known == seed) {
             eprintln!("seed {seed} is skipped: {why}");
@@ -102,6 +104,8 @@ fn whatever_happens_the_rules_hold() {
             Ok(report) => {
                 started += report.started;
                 confirmed += report.confirmed;
+                restored += report.restored;
+                stalled += report.stalled;
             }
             Err(why) => {
                 eprintln!("{why}");
@@ -109,10 +113,12 @@ fn whatever_happens_the_rules_hold() {
             }
         }
     }
-    eprintln!("{count} seeds: {started} workflows were started, and {confirmed} orders confirmed");
+    eprintln!(
+        "{count} seeds: {started} workflows were started, {confirmed} orders confirmed, {restored} copies written back without loss, and {stalled} stalls shown"
+    );
     assert!(failed.is_empty(), "{} of {count} seeds break a rule: {failed:?}", failed.len());
     // A simulation in which nothing happens would keep every rule.
-    assert!(count < 20 || (started > 0 && confirmed > 0));
+    assert!(count < 20 || (started > 0 && confirmed > 0 && restored > 0 && stalled > 0));
 }
 
 #[test]

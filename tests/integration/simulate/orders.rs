@@ -114,12 +114,14 @@ struct Given {
     /// When it ends by itself; `None` if it ends something else.
     until: Option<Mono>,
     answered: Option<(Mono, Result<String, String>)>,
+    /// It may be gone, and somebody was told so or has chosen that.
+    excused: bool,
 }
 
 impl Given {
     /// It surely came before another one.
     fn precedes(&self, other: &Given) -> bool {
-        self.is_confirmed() && self.answered.as_ref().is_some_and(|(at, _)| *at < other.at)
+        self.is_confirmed() && !other.excused && self.answered.as_ref().is_some_and(|(at, _)| *at < other.at)
     }
 
     /// It is in force at all sites, and written down.
@@ -135,7 +137,7 @@ impl Given {
     }
 
     fn is_refused(&self) -> bool {
-        matches!(&self.answered, Some((_, Err(_))))
+        matches!(&self.answered, Some((_, Err(why))) if !is_in_doubt(why))
     }
 }
 
@@ -150,7 +152,7 @@ impl Orders {
     pub fn give(&mut self, say: &Say, even_if: bool, at: Mono, wall: Timestamp) -> (usize, Order) {
         let number = self.given.len();
         let until = say.lasts().map(|span| at + span);
-        self.given.insert(number, Given { say: say.clone(), at, until, answered: None });
+        self.given.insert(number, Given { say: say.clone(), at, until, answered: None, excused: false });
         let mut what = say.what(wall);
         if even_if {
             what = Guard::ALL.into_iter().fold(what, What::overriding);
@@ -164,11 +166,25 @@ impl Orders {
         }
     }
 
+    /// The channel was told of the loser of a conflict, which this text names first.
+    pub fn was_dropped(&mut self, notice: &str) {
+        let loser = notice.split(' ').find_map(|word| word.strip_prefix("op")?.parse().ok());
+        loser
+            .and_then(|number| self.given.get_mut(&number))
+            .into_iter()
+            .for_each(|given| given.excused = true);
+    }
+
+    /// The orders so far may be lost with the history that they belong to.
+    pub fn excuse_all(&mut self) {
+        self.given.values_mut().for_each(|given| given.excused = true);
+    }
+
     /// Whether an operator was told that this order is refused.
     pub fn was_refused(&self, owner: &str) -> Option<&str> {
         let number: usize = owner.strip_prefix("op")?.parse().ok()?;
         match &self.given.get(&number)?.answered {
-            Some((_, Err(why))) if !why.contains("nobody knows") => Some(why),
+            Some((_, Err(why))) if !is_in_doubt(why) => Some(why),
             _ => None,
         }
     }
@@ -217,11 +233,13 @@ impl Orders {
             let Some(subject) = given.say.subject().filter(|subject| !in_force.contains_key(subject)) else {
                 continue;
             };
-            if given.until.is_none() || is_over(given) || !given.is_promised() {
+            if given.until.is_none() || is_over(given) || !given.is_promised() || given.excused {
                 continue;
             }
             let replaced = self.about(&subject).any(|(other, by)| {
-                other != *number && !by.is_refused() && (!given.is_confirmed() || !by.precedes(given))
+                other != *number
+                    && !by.is_refused()
+                    && (!given.is_confirmed() || !by.precedes(given) || by.excused)
             });
             if !replaced {
                 return Some(format!(
@@ -238,4 +256,8 @@ impl Orders {
             self.given.iter().filter(move |(_, given)| given.say.subject().as_deref() == Some(subject));
         about.map(|(number, given)| (*number, given))
     }
+}
+
+fn is_in_doubt(why: &str) -> bool {
+    why.contains("nobody knows") || why.contains("may or may not")
 }

@@ -61,7 +61,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// The store of all sites has lost its content.
+    /// The sites continue from an older state, because no site had the newest or an operator chose so.
     pub fn lose_everything(&mut self) {
         // A call whose announcement was durable may leave a moment later.
         let Self { lost, started, intents, .. } = std::mem::take(self);

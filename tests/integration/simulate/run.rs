@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman::base::Mono;
-use pointsman::decide::{Event, Leader, Order};
+use pointsman::decide::{Event, KeyChange, Leader, Order, What};
 use pointsman::workflow::{Act, Call, Outcome};
 
 use super::end::{agreement, in_force};
 use super::layout::Layout;
 use super::operator::wise_order;
 use super::orders::Orders;
+use super::rollback::{Outcome as Write, Rollback};
 use super::rules::{Broken, Rules};
 use super::site::{News, Site};
-use super::store::{Ask, Change, Store};
+use super::stalls::Stalls;
+use super::store::{Ask, LEASE, Store};
 use super::targets::Targets;
 use super::trouble::{TROUBLED, Timed, Trouble};
 
@@ -54,6 +56,9 @@ pub struct Report {
     /// How many workflows have started.
     pub started: usize,
     pub confirmed: usize,
+    /// How often a copy was written back without loss, and a failover was shown as stalled.
+    pub restored: usize,
+    pub stalled: usize,
 }
 
 pub struct Run<'a> {
@@ -65,6 +70,10 @@ pub struct Run<'a> {
     queue: BTreeMap<(Mono, u64), Due>,
     planned: u64,
     store: Store,
+    /// Snapshots of the store, by the trouble that restores them.
+    snapshots: BTreeMap<usize, Store>,
+    rollback: Rollback,
+    stalls: Stalls,
     refuses: bool,
     /// What was last sent to each site: over which connection of which process, up to which revision, and when it
     /// arrives.
@@ -95,6 +104,9 @@ pub fn run(seed: u64, layout: &Layout, troubles: &[Timed], traces: bool) -> Repo
         queue: BTreeMap::new(),
         planned: 0,
         store: Store::default(),
+        snapshots: BTreeMap::new(),
+        rollback: Rollback::default(),
+        stalls: Stalls::default(),
         refuses: false,
         sent: vec![((0, 0), 0, Mono::default()); layout.sites.len()],
         sites,
@@ -112,6 +124,7 @@ pub fn run(seed: u64, layout: &Layout, troubles: &[Timed], traces: bool) -> Repo
     run.go();
     run.report.started = run.rules.started;
     run.report.confirmed = run.orders.confirmed();
+    (run.report.restored, run.report.stalled) = (run.rollback.restored, run.stalls.shown);
     run.report
 }
 
@@ -183,6 +196,9 @@ impl Run<'_> {
                 if let Trouble::Killed(site) = self.troubles[nth].trouble {
                     self.start(site);
                 }
+                if let Some(snapshot) = self.snapshots.remove(&nth) {
+                    self.restore(&snapshot);
+                }
             }
             Due::Heals => self.heal(),
             Due::Attends => self.attend(),
@@ -220,10 +236,19 @@ impl Run<'_> {
                 self.store.revision += 100;
                 self.store.compacted = self.store.revision;
             }
-            Trouble::Empties => {
-                self.store.lose_everything();
-                self.rules.lose_everything();
+            Trouble::Empties => self.restore(&Store::default()),
+            Trouble::Restored => drop(self.snapshots.insert(nth, self.store.clone())),
+            Trouble::Deleted => {
+                self.store.delete_prefix();
+                self.rollback.went_back(&self.store);
+                self.spread();
             }
+            Trouble::Cloned(site) => {
+                self.store.clone_site(&self.sites[site].name, self.now);
+                self.plan(self.now + LEASE, Due::Lease);
+                self.spread();
+            }
+            Trouble::Chooses(site, from) => self.choose(site, from),
             Trouble::Order(site, say, even_if) if self.sites[site].daemon.is_some() => {
                 let wall = self.sites[site].now(self.now).wall;
                 let (number, order) = self.orders.give(&say, even_if, self.now, wall);
@@ -236,9 +261,31 @@ impl Run<'_> {
         self.show();
     }
 
+    /// Puts another store in place of the present one. Its connections end, with what was on its way over them.
+    fn restore(&mut self, snapshot: &Store) {
+        self.store.restore(snapshot, self.now);
+        self.rollback.went_back(&self.store);
+        self.queue.retain(|_, due| !matches!(due, Due::Store(..)));
+        self.plan(self.now + LEASE, Due::Lease);
+        for site in 0..self.sites.len() {
+            self.plan(self.now, Due::Site(site, self.sites[site].life, News::Disconnected));
+        }
+    }
+
+    /// An operator at a site chooses the copy of a site.
+    fn choose(&mut self, site: usize, from: usize) {
+        if self.sites[site].daemon.as_ref().is_some_and(|daemon| daemon.is_recovering()) {
+            self.rollback.is_chosen = true;
+            let what = What::AdoptCopy { site: self.sites[from].name.clone() };
+            self.line(|| format!("an operator at s{}: {what:?}", site + 1));
+            let order = Order { owner: "wise".to_owned(), reason: "it is so".to_owned(), what };
+            self.plan(self.now, Due::Site(site, self.sites[site].life, News::Order(None, Box::new(order))));
+        }
+    }
+
     /// Makes the world as the active troubles want it.
     fn show(&mut self) {
-        self.refuses = false;
+        (self.refuses, self.store.is_full) = (false, false);
         self.targets.dead.clear();
         self.targets.checks.clear();
         self.targets.members.clear();
@@ -259,6 +306,7 @@ impl Run<'_> {
                     *links = (links.0 && !requests, links.1 && !answers);
                 }
                 Trouble::Refuses => self.refuses = true,
+                Trouble::Full => self.store.is_full = true,
                 Trouble::Slow(site, delay) => self.sites[site].delay = delay,
                 Trouble::Disk(site) => self.sites[site].disk_full = true,
                 Trouble::Paused(site) => drop(paused.insert(site)),
@@ -270,6 +318,7 @@ impl Run<'_> {
             self.targets.show(&site.setup.config, &site.cut, &mut site.eyes);
             let waiting = match (paused.contains(&nth), &mut site.paused) {
                 (true, none @ None) => {
+                    self.stalls.forget(nth);
                     *none = Some(Vec::new());
                     continue;
                 }
@@ -289,6 +338,7 @@ impl Run<'_> {
             return;
         }
         self.sites[site].kill(durable);
+        self.stalls.forget(site);
         self.sites[site].paused = None;
         // A call that is on its way arrives at once, or never.
         let mut calls = Vec::new();
@@ -356,6 +406,9 @@ impl Run<'_> {
             calls.any(|call| call.idempotency_key() == key)
         };
         let Some(daemon) = &self.sites[site].daemon else { return };
+        if daemon.store_trouble().is_some_and(|why| why.contains("diverged")) {
+            return self.choose(site, site);
+        }
         let order = wise_order(daemon, &self.targets, self.sites[site].now(self.now), &may_land);
         if let Some(what) = order {
             self.line(|| format!("an operator at s{}: {what:?}", site + 1));
@@ -393,6 +446,9 @@ impl Run<'_> {
                 };
                 let words = format!("s1 has {:?}, and s{} {:?}", only(one, two), other + 1, only(two, one));
                 return self.breaks("all sites agree in the end", words);
+            }
+            if let Some(why) = self.rollback.unasked() {
+                return self.breaks("acknowledged state is never lost", why);
             }
             if let Some(why) = explained {
                 return self.breaks("a confirmed order is kept", why);
@@ -435,6 +491,17 @@ impl Run<'_> {
             self.rules.look(&name, daemon, self.now);
         }
         self.check(out.broken.map_or(Ok(()), Err));
+        for notice in out.notices {
+            self.line(|| format!("{name} notifies: {notice}"));
+            self.stalls.notified(&notice, self.now);
+            if notice.contains("is no longer in force") {
+                self.orders.was_dropped(&notice);
+            }
+        }
+        let kept = self.rollback.look(site, &self.sites[site]);
+        self.check(kept);
+        let kept = self.stalls.look(site, &self.sites[site], self.now);
+        self.check(kept);
         if let Some(zone) = out.zone {
             let kept = self.rules.zone(&name, &zone);
             self.check(kept);
@@ -509,8 +576,16 @@ impl Run<'_> {
             false => self.store.take(ask, self.now),
         };
         if let Some((changes, decided)) = self.store.taken.take() {
-            let kept = self.rules.shared(&changes, &self.sites[site].setup.config, decided);
-            self.check(kept);
+            let write = self.rollback.written(site, &self.sites, &self.store, &changes);
+            self.check(write.clone().map(drop));
+            if let Ok(Write::Lossy | Write::LossyFill) = write {
+                self.rules.lose_everything();
+                self.orders.excuse_all();
+            }
+            if let Ok(Write::Ordinary | Write::Lossy) = write {
+                let kept = self.rules.shared(&changes, &self.sites[site].setup.config, decided);
+                self.check(kept);
+            }
         }
         if let Some(end) = self.store.expire(self.now) {
             self.plan(end, Due::Lease);
@@ -536,7 +611,7 @@ impl Run<'_> {
                 continue;
             }
             let begin = self.store.log.partition_point(|change| change.revision <= from);
-            let changes: Vec<Change> = self.store.log[begin..].to_vec();
+            let changes: Vec<KeyChange> = self.store.log[begin..].to_vec();
             let at = (self.now + there.delay).max(arrives);
             self.sent[site] = ((life, connection), self.store.revision, at);
             self.plan(at, Due::Site(site, life, News::Changed(connection, changes)));

@@ -1,15 +1,16 @@
-//! The connection of one site to the store, as `store/etcd/session.rs` keeps it: the same decisions, with messages on
+//! The connection of one site to the store, as `store/etcd/session.rs` keeps it: the same `Feed`, with messages on
 //! virtual time in place of gRPC. A request that gets no answer may have been carried out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman::base::Mono;
-use pointsman::decide::{Changes, Leader, SharedEvent, SharedWork};
+use pointsman::decide::{Attempt, Changes, Feed, Interruption, KeyChange, Leader, SharedEvent, SharedWork};
 
-use super::store::{Answer, Ask, Change, LEASE, Pair};
+use super::store::{Answer, Ask, LEASE, NO_SPACE};
 
 const RETRY_EVERY: Duration = Duration::from_millis(200);
+const RETRY_REFUSED: Duration = Duration::from_secs(2);
 const REQUEST_WAIT: Duration = Duration::from_secs(2);
 const BEAT: Duration = Duration::from_millis(1250);
 const OWN_MAX: usize = 60;
@@ -31,15 +32,8 @@ struct Streams {
     heard: Mono,
     beat: Mono,
     own: Option<(u64, Changes)>,
-    write: Option<(u64, u64)>,
+    write: Option<(u64, Attempt)>,
     campaign: Option<u64>,
-}
-
-#[derive(Debug)]
-struct Lead {
-    epoch: u64,
-    head: u64,
-    writing: Option<(Changes, Mono)>,
 }
 
 /// What the session wants done.
@@ -53,16 +47,11 @@ pub struct Out {
 
 #[derive(Debug)]
 pub struct Session {
-    site: String,
-    instance: String,
-    lease: Option<(u64, Mono)>,
-    seen: Option<u64>,
-    joined: bool,
+    feed: Feed,
+    lease: Option<(i64, Mono)>,
     stands: bool,
-    leader: Option<(u64, Leader)>,
-    head: u64,
-    resumes: bool,
-    lead: Option<Lead>,
+    /// When the daemon decided on its last write.
+    decided: Mono,
     own: BTreeMap<String, Option<String>>,
     link: Link,
     again: Mono,
@@ -78,16 +67,10 @@ pub struct Session {
 impl Session {
     pub fn new(site: &str, now: Mono) -> Self {
         Self {
-            site: site.to_owned(),
-            instance: format!("state of {site}"),
+            feed: Feed::new(Leader { site: site.to_owned(), instance: format!("state of {site}") }),
             lease: None,
-            seen: None,
-            joined: false,
             stands: false,
-            leader: None,
-            head: 0,
-            resumes: false,
-            lead: None,
+            decided: now,
             own: BTreeMap::new(),
             link: Link::Down { retry: now },
             again: now,
@@ -102,7 +85,7 @@ impl Session {
 
     /// The number of the connection, and the revision up to which it has reported changes; `None` if there is none.
     pub fn watches_from(&self) -> Option<(u64, u64)> {
-        Some(self.connection).zip(self.seen.filter(|_| matches!(self.link, Link::Up(_))))
+        Some(self.connection).zip(self.feed.position().filter(|_| matches!(self.link, Link::Up(_))))
     }
 
     /// Takes over what the daemon wants done at the store.
@@ -118,10 +101,9 @@ impl Session {
         for (work, decided) in std::mem::take(&mut self.inbox) {
             self.own.extend(work.own);
             self.stands = work.stands;
-            match (work.write, &mut self.lead) {
-                (Some(changes), Some(lead)) => lead.writing = Some((changes, decided)),
-                (Some(_), None) => self.tell(SharedEvent::Deposed("another site may lead".to_owned())),
-                (None, _) => {}
+            if let Some(write) = work.write {
+                self.feed.queue(write);
+                self.decided = decided;
             }
         }
     }
@@ -149,10 +131,15 @@ impl Session {
         {
             self.read_inbox();
             self.began = now;
-            let (lease, reads) = (self.lease.map(|(id, _)| id), self.seen.is_none());
-            let (site, instance) = (self.site.clone(), self.instance.clone());
+            let keys = self.feed.witnesses().into_iter().map(|(key, then)| (key.to_owned(), then.cloned()));
+            let witnesses = self.feed.position().zip(Some(keys.collect()));
+            let (Leader { site, instance }, replaces) =
+                (self.feed.own().clone(), self.feed.may_replace_namesake());
             self.link = Link::Begins(self.asked + 1);
-            self.ask(Ask::Begin { lease, site, instance, reads }, now);
+            self.ask(
+                Ask::Begin { witnesses, lease: self.lease.map(|(id, _)| id), site, instance, replaces },
+                now,
+            );
         }
         self.beat(now);
         self.send(now);
@@ -187,29 +174,14 @@ impl Session {
             let id = self.ask(Ask::Own { lease, changes: changes.clone() }, now);
             self.streams(|streams| streams.own = Some((id, changes)));
         }
-        let writing =
-            self.lead.as_ref().and_then(|lead| Some((lead.epoch, lead.head, lead.writing.clone()?)));
-        if let Some((epoch, head, (changes, decided))) = writing
-            && !writes
-        {
-            let id = self.ask(Ask::Write { epoch, head, changes, decided }, now);
-            self.streams(|streams| streams.write = Some((id, epoch)));
+        if let Some(attempt) = self.feed.unsent().filter(|_| !writes).cloned() {
+            let id = self.ask(Ask::Write { attempt: attempt.clone(), decided: self.decided }, now);
+            self.streams(|streams| streams.write = Some((id, attempt)));
         }
-        let is_vacant = self.leader.as_ref().is_none_or(|(_, leader)| leader.instance == self.instance);
-        let campaign = match &self.lead {
-            _ if campaigns => return,
-            None if self.stands && is_vacant => {
-                let leader = Leader { site: self.site.clone(), instance: self.instance.clone() };
-                let before = self.leader.as_ref().map_or(0, |(revision, _)| *revision);
-                self.resumes = before != 0;
-                let leader = serde_json::to_string(&leader).expect("it is made of texts");
-                Ask::Stand { lease, before, leader }
-            }
-            Some(lead) if !self.stands => Ask::Resign { epoch: lead.epoch },
-            _ => return,
-        };
-        let id = self.ask(campaign, now);
-        self.streams(|streams| streams.campaign = Some(id));
+        if !campaigns && let Some(campaign) = self.feed.campaign(self.stands) {
+            let id = self.ask(Ask::Campaign { lease, campaign }, now);
+            self.streams(|streams| streams.campaign = Some(id));
+        }
     }
 
     fn streams(&mut self, change: impl FnOnce(&mut Streams)) {
@@ -236,23 +208,40 @@ impl Session {
     }
 
     fn lose(&mut self, why: &str) {
-        (self.lead, self.seen, self.leader, self.joined) = (None, None, None, false);
+        self.forget(why);
         self.own.retain(|_, text| text.is_none());
         self.tell(SharedEvent::Away(why.to_owned()));
     }
 
-    /// The connection must begin anew and read everything.
-    fn behind(&mut self, now: Mono) {
-        (self.seen, self.joined) = (None, false);
-        if self.lead.take().is_some() {
-            self.tell(SharedEvent::Deposed("it has to read the store anew".to_owned()));
+    fn forget(&mut self, why: &str) {
+        if self.feed.reset() {
+            self.tell(SharedEvent::Deposed(why.to_owned()));
         }
+    }
+
+    /// The connection must begin again and read everything.
+    fn behind(&mut self, now: Mono) {
+        self.forget("it has to read the store again");
         self.end(now);
+    }
+
+    /// The store takes no writes from this process.
+    fn refused(&mut self, why: &str, now: Mono) {
+        self.lease = None;
+        self.lose(why);
+        self.end(now + RETRY_REFUSED);
+    }
+
+    /// The store has closed the connection.
+    pub fn disconnect(&mut self, now: Mono) {
+        if !matches!(self.link, Link::Down { .. }) {
+            self.failed("it has closed the connection", now);
+        }
     }
 
     fn failed(&mut self, why: &str, now: Mono) {
         self.lapse(why, now);
-        if !self.joined {
+        if self.feed.position().is_none() {
             self.lose(why);
         }
         self.end(now + RETRY_EVERY);
@@ -269,14 +258,13 @@ impl Session {
         if self.waits.remove(&id).is_none() {
             return;
         }
+        if answer.as_ref().is_err_and(|why| why == NO_SPACE) {
+            return self.refused(NO_SPACE, now);
+        }
         if let Link::Begins(begins) = self.link {
             match answer {
-                Ok(Answer::Begun { lease, content, revision, compacted }) if begins == id => {
-                    self.begun(lease, content.map(|content| (content, revision)), now);
-                    // The history since then is gone, so the watch is refused.
-                    if self.seen.is_some_and(|seen| seen < compacted) {
-                        self.behind(now);
-                    }
+                Ok(Answer::Begun { lease, content, claimed }) if begins == id => {
+                    self.begun(lease, content, claimed, now)
                 }
                 Ok(_) => {}
                 Err(why) => self.failed(&why, now),
@@ -291,9 +279,16 @@ impl Session {
                 Ok(_) => self.own.retain(|key, text| !sent.contains(&(key.clone(), text.clone()))),
                 Err(_) => self.again = again,
             }
-        } else if let Some((_, epoch)) = streams.write.take_if(|(write, _)| *write == id) {
-            if !self.written(epoch, answer) {
-                self.again = again;
+        } else if let Some((_, attempt)) = streams.write.take_if(|(write, _)| *write == id) {
+            match answer {
+                Ok(Answer::Written(head)) => {
+                    self.out.events.extend(self.feed.answered(&attempt, head.as_deref()))
+                }
+                Err(why) if self.feed.unsent() == Some(&attempt) => {
+                    self.tell(SharedEvent::Trouble(Some(why)));
+                    self.again = again;
+                }
+                _ => {}
             }
         } else if streams.campaign.take_if(|campaign| *campaign == id).is_some() {
             if answer.is_err() {
@@ -315,17 +310,14 @@ impl Session {
         self.look_at_lease(now);
     }
 
-    fn begun(&mut self, lease: u64, content: Option<(Vec<Pair>, u64)>, now: Mono) {
+    fn begun(&mut self, lease: i64, content: Option<(u64, Vec<KeyChange>)>, claimed: u64, now: Mono) {
         self.lease = self.lease.or(Some((lease, self.began + LEASE)));
-        if let Some((content, revision)) = content {
-            self.seen = Some(revision);
-            (self.leader, self.head, self.resumes) = (None, 0, false);
-            for (key, text, revision) in &content {
-                self.note(key, Some(text), *revision);
-            }
-            self.joined = true;
-            self.tell(SharedEvent::Joined(content.into_iter().map(|(key, text, _)| (key, text)).collect()));
+        if let Some((revision, content)) = content {
+            self.forget("it has to read the store again");
+            let joined = self.feed.join(revision, content);
+            self.tell(joined);
         }
+        self.feed.claimed(claimed, lease);
         self.connection += 1;
         self.link =
             Link::Up(Streams { sent: now, heard: now, beat: now, own: None, write: None, campaign: None });
@@ -333,78 +325,15 @@ impl Session {
         self.poll(now);
     }
 
-    fn note(&mut self, key: &str, text: Option<&str>, revision: u64) {
-        match key {
-            "leader" => {
-                let leader = text.and_then(|text| serde_json::from_str(text).ok());
-                self.leader = leader.map(|leader| (revision, leader));
-            }
-            "head" => self.head = if text.is_some() { revision } else { 0 },
-            _ => {}
-        }
-    }
-
     /// Takes in changes that the store reports over a connection, in their order.
-    pub fn changed(&mut self, connection: u64, news: &[Change], now: Mono) {
+    pub fn changed(&mut self, connection: u64, changes: &[KeyChange], now: Mono) {
         if self.watches_from().is_none_or(|(present, _)| present != connection) {
             return;
         }
-        let mut changes = Changes::new();
-        let mut elected: Option<Option<u64>> = None;
-        for Change { revision, key, text } in news {
-            self.note(key, text.as_deref(), *revision);
-            if key == "leader" {
-                let own = self.leader.as_ref().filter(|(_, leader)| leader.instance == self.instance);
-                let own = own.map(|(revision, _)| *revision);
-                let before = self.lead.take();
-                elected = (own.is_some() || before.is_some()).then_some(own);
-            }
-            changes.push((key.clone(), text.clone()));
-            self.seen = self.seen.max(Some(*revision));
+        match self.feed.advance(changes, &mut self.out.events) {
+            Ok(()) => self.poll(now),
+            Err(Interruption::Rewound) => self.behind(now),
+            Err(Interruption::Displaced) => self.refused("another daemon has the name", now),
         }
-        if elected == Some(None) {
-            self.tell(SharedEvent::Deposed("its lease has ended, or it has resigned".to_owned()));
-        }
-        if !changes.is_empty() {
-            self.tell(SharedEvent::Changed(changes));
-        }
-        if let Some(Some(epoch)) = elected {
-            self.lead = Some(Lead { epoch, head: self.head, writing: None });
-            let resumed = std::mem::take(&mut self.resumes);
-            self.tell(SharedEvent::Elected { epoch, resumed });
-        }
-        self.poll(now);
-    }
-
-    /// Takes in how a write has ended. Returns `false` if it must be sent again.
-    fn written(&mut self, epoch: u64, answer: Result<Answer, String>) -> bool {
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.epoch == epoch) else { return true };
-        let own =
-            lead.writing.as_ref().and_then(|(changes, _)| changes.iter().find(|(key, _)| key == "head"));
-        let own = own.and_then(|(_, text)| text.as_deref());
-        let head = match answer {
-            Ok(Answer::Written { succeeded: true, revision, .. }) => Some(revision),
-            // An earlier attempt was done although its answer was lost.
-            Ok(Answer::Written { head: Some((text, revision)), .. }) if Some(text.as_str()) == own => {
-                Some(revision)
-            }
-            Ok(_) => None,
-            Err(why) => {
-                self.tell(SharedEvent::Trouble(Some(why)));
-                return false;
-            }
-        };
-        match head {
-            Some(head) => {
-                (lead.head, lead.writing) = (head, None);
-                self.tell(SharedEvent::Trouble(None));
-                self.tell(SharedEvent::Written);
-            }
-            None => {
-                self.lead = None;
-                self.tell(SharedEvent::Deposed("another site leads".to_owned()));
-            }
-        }
-        true
     }
 }

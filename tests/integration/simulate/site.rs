@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use pointsman::base::{Mono, Now, Timestamp};
 use pointsman::config::CheckKind;
-use pointsman::decide::{Daemon, Event, Order, OrderResult, Setup, SharedEvent, What, Write};
+use pointsman::decide::{
+    Daemon, Event, KeyChange, Order, OrderResult, Setup, SharedEvent, Ticket, What, Write,
+};
 use pointsman::health::{Look, Target};
 use pointsman::sim::{Kept, World};
 use pointsman::transfer::ZoneState;
-use pointsman::workflow::{Call, Memory, Outcome, Receipt};
+use pointsman::workflow::{Call, Memory, Op, Outcome, Receipt};
 
 use super::rules::{Broken, answers};
 use super::session::Session;
-use super::store::{Answer, Ask, Change};
+use super::store::{Answer, Ask};
 
 const TICK: Duration = Duration::from_secs(1);
 const SYNC_TAKES: Duration = Duration::from_millis(5);
@@ -35,9 +37,11 @@ pub enum News {
     Memories(Vec<Memory>),
     /// The connection to the store has something to do.
     Poll,
+    /// The store has closed that connection.
+    Disconnected,
     Answer(u64, Result<Answer, String>),
     /// Changes that the store has reported over the connection with this number.
-    Changed(u64, Vec<Change>),
+    Changed(u64, Vec<KeyChange>),
     /// An operator's order, with its number among those that are remembered.
     Order(Option<usize>, Box<Order>),
 }
@@ -54,6 +58,8 @@ pub struct Out {
     /// Writes that the embedded store has taken, with the index of their first record.
     pub written: Vec<(u64, Write)>,
     pub wants_memories: bool,
+    /// What the channel was told.
+    pub notices: Vec<String>,
     /// The zone that secondary servers may fetch from now on.
     pub zone: Option<ZoneState>,
     pub broken: Option<Broken>,
@@ -86,7 +92,7 @@ pub struct Site {
     turns: BTreeMap<Target, Mono>,
     heard: VecDeque<SharedEvent>,
     served: u64,
-    unwritten: Vec<(String, u64, Option<usize>)>,
+    unwritten: Vec<(String, Ticket, Option<usize>)>,
     asked: BTreeMap<String, Option<usize>>,
     replies: BTreeMap<Receipt, Option<usize>>,
 }
@@ -240,6 +246,7 @@ impl Site {
                 decides = false;
                 session.iter_mut().for_each(|session| session.poll(mono));
             }
+            News::Disconnected => session.iter_mut().for_each(|session| session.disconnect(mono)),
             News::Answer(id, answer) => {
                 decides = false;
                 session.iter_mut().for_each(|session| session.answer(id, answer.clone(), mono));
@@ -317,6 +324,13 @@ impl Site {
             self.writing = Some(write);
             self.out.plans.push((now.mono + SYNC_TAKES, News::Stored));
         }
+        for notice in aftermath.notices {
+            if let Op::Notify(op) = &notice.op {
+                self.out.notices.push(op.message.clone());
+                let accepted = self.eyes.channel(&op.channel).expect("the channel accepts everything").1;
+                daemon.notice_ended(&notice, &accepted, now);
+            }
+        }
         let mut said = Vec::new();
         if let Some(work) = aftermath.shared {
             for (key, answer) in &work.answers {
@@ -331,7 +345,7 @@ impl Site {
         }
         for (words, ticket, number) in std::mem::take(&mut self.unwritten) {
             match daemon.answer(&words, ticket, now.mono) {
-                Some(words) => said.push((number, Ok(words))),
+                Some(result) => said.push((number, result)),
                 None => self.unwritten.push((words, ticket, number)),
             }
         }

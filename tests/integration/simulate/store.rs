@@ -5,96 +5,73 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman::base::Mono;
-use pointsman::decide::Changes;
+use pointsman::decide::{Attempt, Campaign, Changes, KeyChange};
 
 /// How long a lease lasts without being renewed, as the configuration says.
 pub const LEASE: Duration = Duration::from_secs(5);
 /// Etcd takes at most this many operations at once.
 const OPERATIONS_MAX: usize = 128;
+const REQUEST_OCTETS_MAX: usize = 3 << 19;
+/// The error of a store that has reached its quota.
+pub const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// What a site asks of the store.
 #[derive(Clone, Debug)]
 pub enum Ask {
-    /// Uses this lease or gets a new one, claims the site's name, and reads the content, if `reads`.
+    /// Reads the content unless the store had these keys at this revision, uses this lease or gets a new one, and
+    /// claims the site's name. `replaces`: also from another lease of the same instance.
     Begin {
-        lease: Option<u64>,
+        witnesses: Option<(u64, Vec<(String, Option<KeyChange>)>)>,
+        lease: Option<i64>,
         site: String,
         instance: String,
-        reads: bool,
+        replaces: bool,
     },
     Keep {
-        lease: u64,
+        lease: i64,
     },
     /// Writes keys that end with the lease.
     Own {
-        lease: u64,
+        lease: i64,
         changes: Changes,
     },
-    /// Takes the lead if the key `leader` still has this revision; 0: if there is none.
-    Stand {
-        lease: u64,
-        before: u64,
-        leader: String,
+    Campaign {
+        lease: i64,
+        campaign: Campaign,
     },
-    Resign {
-        epoch: u64,
-    },
-    /// Writes if the keys `leader` and `head` still have these revisions. `decided`: when the site decided on it.
+    /// `decided`: when the site decided on it.
     Write {
-        epoch: u64,
-        head: u64,
-        changes: Changes,
+        attempt: Attempt,
         decided: Mono,
     },
 }
 
-/// A key's text, and the revision at which it was written.
-pub type Pair = (String, String, u64);
-
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// `compacted`: changes up to this revision are not reported any more.
+    /// `content`: everything, with its revision, if it was read. `claimed`: the revision of the site's name.
     Begun {
-        lease: u64,
-        content: Option<Vec<Pair>>,
-        revision: u64,
-        compacted: u64,
+        lease: i64,
+        content: Option<(u64, Vec<KeyChange>)>,
+        claimed: u64,
     },
     /// Whether the lease was still there.
     Kept(bool),
     Done,
-    /// Whether it was written, at which revision, and the present head.
-    Written {
-        succeeded: bool,
-        revision: u64,
-        head: Option<(String, u64)>,
-    },
+    /// The value of `head` afterwards.
+    Written(Option<String>),
 }
 
-/// One change of a key.
-#[derive(Clone, Debug)]
-pub struct Change {
-    pub revision: u64,
-    pub key: String,
-    pub text: Option<String>,
-}
-
-#[derive(Debug)]
-struct Value {
-    text: String,
-    revision: u64,
-    lease: Option<u64>,
-}
-
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Store {
     pub revision: u64,
-    /// The revision up to which the history was thrown away.
+    /// The revision before which the history was discarded.
     pub compacted: u64,
-    keys: BTreeMap<String, Value>,
-    leases: BTreeMap<u64, Mono>,
-    granted: u64,
-    pub log: Vec<Change>,
+    /// It has raised the alarm NOSPACE: it refuses puts and new leases, and renews the old ones.
+    pub is_full: bool,
+    keys: BTreeMap<String, KeyChange>,
+    leases: BTreeMap<i64, Mono>,
+    granted: i64,
+    pub log: Vec<KeyChange>,
     /// What a real etcd would refuse for ever.
     pub wrong: Option<String>,
     /// The newest write of a leader that was taken, for the rules to look at.
@@ -103,7 +80,7 @@ pub struct Store {
 
 impl Store {
     pub fn text(&self, key: &str) -> Option<&str> {
-        self.keys.get(key).map(|value| value.text.as_str())
+        self.keys.get(key).and_then(|value| value.text.as_deref())
     }
 
     /// Orders and answers that nobody has taken away yet.
@@ -115,19 +92,47 @@ impl Store {
         self.keys.get(key).map_or(0, |value| value.revision)
     }
 
-    /// Another store without any content takes the place of this one.
-    pub fn lose_everything(&mut self) {
-        *self = Self { granted: self.granted, ..Self::default() };
+    /// Replaces the store by a snapshot. As in etcd, its leases begin again, and its revisions are used a second time.
+    pub fn restore(&mut self, snapshot: &Self, now: Mono) {
+        let leases = snapshot.leases.keys().map(|lease| (*lease, now + LEASE)).collect();
+        *self = Self { granted: self.granted, leases, ..snapshot.clone() };
+    }
+
+    /// Deletes all keys in one revision. The leases stay.
+    pub fn delete_prefix(&mut self) {
+        self.commit(&self.keys.keys().map(|key| (key.clone(), None)).collect::<Changes>(), 0);
+    }
+
+    /// A copy of a site's running machine takes the site's name, and falls silent.
+    pub fn clone_site(&mut self, site: &str, now: Mono) {
+        let key = format!("names/{site}");
+        if let Some(instance) = self.text(&key).map(str::to_owned) {
+            let lease = self.grant(now);
+            self.commit(&[(key, Some(instance))], lease);
+        }
+    }
+
+    fn grant(&mut self, now: Mono) -> i64 {
+        self.granted += 1;
+        self.leases.insert(self.granted, now + LEASE);
+        self.granted
+    }
+
+    /// Whether a key was like this at a revision.
+    fn had(&self, revision: u64, key: &str, expected: Option<&KeyChange>) -> bool {
+        let then = self.log.iter().rev().find(|change| change.key == key && change.revision <= revision);
+        (self.compacted..=self.revision).contains(&revision)
+            && then.filter(|then| then.text.is_some()) == expected
     }
 
     /// Removes what was bound to leases that have ended. Returns when the next one ends.
     pub fn expire(&mut self, now: Mono) -> Option<Mono> {
-        let over: Vec<u64> = self.leases.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
+        let over: Vec<i64> = self.leases.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
         for lease in over {
             self.leases.remove(&lease);
-            let bound = self.keys.iter().filter(|(_, value)| value.lease == Some(lease));
+            let bound = self.keys.iter().filter(|(_, value)| value.lease == lease);
             let bound: Changes = bound.map(|(key, _)| (key.clone(), None)).collect();
-            self.commit(&bound, None);
+            self.commit(&bound, 0);
         }
         self.leases.values().min().copied()
     }
@@ -137,22 +142,25 @@ impl Store {
         self.expire(now);
         let lost = || "requested lease not found".to_owned();
         match ask {
-            Ask::Begin { lease, site, instance, reads } => {
+            Ask::Begin { .. } | Ask::Own { .. } | Ask::Campaign { .. } | Ask::Write { .. }
+                if self.is_full =>
+            {
+                Err(NO_SPACE.to_owned())
+            }
+            Ask::Begin { witnesses, lease, site, instance, replaces } => {
+                let continues = witnesses.is_some_and(|(revision, keys)| {
+                    keys.iter().all(|(key, expected)| self.had(revision, key, expected.as_ref()))
+                });
+                let content = (!continues).then(|| (self.revision, self.keys.values().cloned().collect()));
+                let key = format!("names/{site}");
+                let is_free = |holder: &KeyChange| Some(holder.lease) == lease || replaces;
+                self.keys.get(&key).is_none_or(is_free).then_some(()).ok_or("another daemon has the name")?;
                 let lease = match lease {
-                    Some(lease) => {
-                        Some(lease).filter(|lease| self.leases.contains_key(lease)).ok_or_else(lost)?
-                    }
-                    None => {
-                        self.granted += 1;
-                        self.leases.insert(self.granted, now + LEASE);
-                        self.granted
-                    }
+                    Some(lease) => self.leases.get(&lease).map(|_| lease).ok_or_else(lost)?,
+                    None => self.grant(now),
                 };
-                self.commit(&[(format!("names/{site}"), Some(instance))], Some(lease));
-                let pair =
-                    |(key, value): (&String, &Value)| (key.clone(), value.text.clone(), value.revision);
-                let content = reads.then(|| self.keys.iter().map(pair).collect());
-                Ok(Answer::Begun { lease, content, revision: self.revision, compacted: self.compacted })
+                self.commit(&[(key, Some(instance))], lease);
+                Ok(Answer::Begun { lease, content, claimed: self.revision })
             }
             Ask::Keep { lease } => Ok(Answer::Kept(match self.leases.get_mut(&lease) {
                 Some(end) => {
@@ -163,39 +171,37 @@ impl Store {
             })),
             Ask::Own { lease, changes } => {
                 self.leases.get(&lease).ok_or_else(lost)?;
-                self.commit(&changes, Some(lease));
+                self.commit(&changes, lease);
                 Ok(Answer::Done)
             }
-            Ask::Stand { lease, before, leader } => {
+            Ask::Campaign { lease, campaign } => {
                 self.leases.get(&lease).ok_or_else(lost)?;
-                if self.revision_of("leader") == before {
-                    self.commit(&[("leader".to_owned(), Some(leader))], Some(lease));
+                let (expected, value) = match campaign {
+                    Campaign::Stand { before, value } => (before, Some(value)),
+                    Campaign::Resign(term) => (term, None),
+                };
+                if self.revision_of("leader") == expected {
+                    self.commit(&[("leader".to_owned(), value)], lease);
                 }
                 Ok(Answer::Done)
             }
-            Ask::Resign { epoch } => {
-                if self.revision_of("leader") == epoch {
-                    self.commit(&[("leader".to_owned(), None)], None);
-                }
-                Ok(Answer::Done)
-            }
-            Ask::Write { epoch, head, changes, decided } => {
-                let succeeded = self.revision_of("leader") == epoch && self.revision_of("head") == head;
-                if succeeded {
+            Ask::Write { attempt: Attempt { term, head, changes }, decided } => {
+                if self.revision_of("leader") == term && self.revision_of("head") == head {
                     self.check(&changes);
-                    self.commit(&changes, None);
+                    self.commit(&changes, 0);
                     self.taken = Some((changes, decided));
                 }
-                let head = self.keys.get("head").map(|value| (value.text.clone(), value.revision));
-                Ok(Answer::Written { succeeded, revision: self.revision, head })
+                Ok(Answer::Written(self.text("head").map(str::to_owned)))
             }
         }
     }
 
     /// A transaction must not be too large, nor touch a key twice.
     fn check(&mut self, changes: &Changes) {
-        if changes.len() > OPERATIONS_MAX {
-            self.wrong = Some(format!("a write has {} operations", changes.len()));
+        let octets: usize =
+            changes.iter().map(|(key, text)| key.len() + text.as_ref().map_or(0, String::len)).sum();
+        if changes.len() > OPERATIONS_MAX || octets > REQUEST_OCTETS_MAX {
+            self.wrong = Some(format!("a write has {} operations and {octets} octets", changes.len()));
         }
         for (nth, (key, text)) in changes.iter().enumerate() {
             let below = |other: &str| text.is_none() && key.ends_with('/') && other.starts_with(key.as_str());
@@ -206,17 +212,20 @@ impl Store {
         }
     }
 
-    fn commit(&mut self, changes: &[(String, Option<String>)], lease: Option<u64>) {
+    fn commit(&mut self, changes: &[(String, Option<String>)], lease: i64) {
         let revision = self.revision + 1;
         for (key, text) in changes {
             let mut log = |key: &str, text: Option<String>| {
                 self.revision = revision;
-                self.log.push(Change { revision, key: key.to_owned(), text });
+                self.log.push(KeyChange { revision, key: key.to_owned(), text, lease });
             };
             match text {
                 Some(text) => {
                     log(key, Some(text.clone()));
-                    self.keys.insert(key.clone(), Value { text: text.clone(), revision, lease });
+                    self.keys.insert(
+                        key.clone(),
+                        KeyChange { key: key.clone(), text: Some(text.clone()), revision, lease },
+                    );
                 }
                 None => {
                     let is_gone =

@@ -12,6 +12,8 @@ use super::orders::Say;
 pub const TROUBLED: Duration = Duration::from_secs(150);
 /// The time before the first trouble, in which every region is measured and a site begins to lead.
 const CALM: Duration = Duration::from_secs(15);
+/// The variants of the configuration that [`one`] chooses from. Seeds that have found defects depend on the number.
+const FIRST_VARIANTS: u8 = 3;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Trouble {
@@ -33,6 +35,16 @@ pub enum Trouble {
     Compacts,
     /// The store loses everything, as if a new one were put in its place.
     Empties,
+    /// A snapshot of the store is taken, and restored when this is over.
+    Restored,
+    /// Somebody deletes all keys.
+    Deleted,
+    /// The store has reached its quota.
+    Full,
+    /// A copy of a site's running machine connects to the store.
+    Cloned(usize),
+    /// An operator at a site chooses a site's copy without waiting for the others.
+    Chooses(usize, usize),
     /// The disk of a site takes no writes.
     Disk(usize),
     /// The site's process is killed, and started again when this is over.
@@ -92,8 +104,26 @@ pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
             Timed { at, lasts, trouble }
         })
         .collect();
+    for _ in 0..rng.usize(..5) {
+        let at = CALM + (TROUBLED - CALM).mul_f64(rng.f64());
+        let (lasts, trouble) = (Duration::from_millis(rng.u64(50..60_000)), of_shared_state(rng, layout));
+        all.push(Timed { at, lasts, trouble });
+    }
     all.sort_by_key(|timed| timed.at);
     all
+}
+
+fn of_shared_state(rng: &mut Rng, layout: &Layout) -> Trouble {
+    let sites = layout.sites.len();
+    match rng.u8(0..12) {
+        0..3 => Trouble::Restored,
+        3 => Trouble::Empties,
+        4 => Trouble::Deleted,
+        5 => Trouble::Full,
+        6 => Trouble::Cloned(rng.usize(..sites)),
+        7 | 8 => Trouble::Chooses(rng.usize(..sites), rng.usize(..sites)),
+        _ => Trouble::Reload(rng.usize(..sites), rng.u8(FIRST_VARIANTS..VARIANTS)),
+    }
 }
 
 fn one(rng: &mut Rng, layout: &Layout) -> Trouble {
@@ -120,7 +150,7 @@ fn one(rng: &mut Rng, layout: &Layout) -> Trouble {
         17..20 => Trouble::Killed(site),
         20 | 21 => Trouble::Paused(site),
         22 => Trouble::Clock(site, rng.i64(-4000..4000)),
-        23 => Trouble::Reload(site, rng.u8(0..VARIANTS)),
+        23 => Trouble::Reload(site, rng.u8(0..FIRST_VARIANTS)),
         24 => {
             let ends = ["unknown", "retry", "never", "unreachable", "ask", "hangs"][rng.usize(..6)];
             let stage = ["first", "dial"][rng.usize(..2)];

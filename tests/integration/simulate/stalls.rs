@@ -1,0 +1,86 @@
+//! The rule that nothing stalls silently: if a site sees a trigger's region lost and no execution runs 10 s after the
+//! hold-down, its status gives the reason and a command, and the channel is notified within a minute.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman::base::Mono;
+use pointsman::workflow::State;
+
+use super::rules::Broken;
+use super::site::Site;
+
+const RULE: &str = "nothing stalls silently";
+const SHOWN_WITHIN: Duration = Duration::from_secs(10);
+const NOTIFIED_WITHIN: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub struct Stalls {
+    /// Since when a site has seen clients of `ledger` in a lost region with nothing under way, by site and region,
+    /// and whether it has shown that.
+    since: BTreeMap<(usize, String), (Mono, bool)>,
+    /// When some site first saw a region lost.
+    lost: BTreeMap<String, Mono>,
+    /// When the channel last heard of the workflow.
+    notified: Option<Mono>,
+    pub shown: usize,
+}
+
+impl Stalls {
+    /// The site's process has ended or stands still.
+    pub fn forget(&mut self, site: usize) {
+        self.since.retain(|(of, _), _| *of != site);
+    }
+
+    pub fn notified(&mut self, notice: &str, now: Mono) {
+        if notice.contains("move") {
+            self.notified = Some(now);
+        }
+    }
+
+    pub fn look(&mut self, nth: usize, site: &Site, mono: Mono) -> Result<(), Broken> {
+        let Some(daemon) = site.daemon.as_ref().filter(|_| site.paused.is_none()) else { return Ok(()) };
+        let (config, now) = (&daemon.setup().config, site.now(mono));
+        let ledger = config.services.id("ledger").expect("every variant has it");
+        for (region, _) in config.regions.iter() {
+            let (name, key) =
+                (&**config.regions.name(region), (nth, config.regions.name(region).to_string()));
+            let trigger = config.workflows[0].when.iter().find(|trigger| trigger.region == region);
+            let is_lost =
+                daemon.senses().regions[region].known_health().is_some_and(|health| health.is_bad());
+            let is_used = daemon.traffic().choice(ledger).is_some_and(|choice| choice.has(region));
+            // An operator may send clients back after a failover.
+            let is_handled = || {
+                let newest =
+                    daemon.executions(now, usize::MAX).into_iter().rfind(|view| view.workflow == "move");
+                newest.is_some_and(|view| {
+                    let has_succeeded =
+                        matches!(view.state, State::Succeeded | State::SucceededWithExceptions);
+                    !view.state.is_over() || (has_succeeded && view.deactivate == name)
+                })
+            };
+            let Some(trigger) = trigger.filter(|_| is_lost && is_used && !is_handled()) else {
+                self.since.remove(&key);
+                continue;
+            };
+            let (since, was_shown) = self.since.entry(key).or_insert((mono, false));
+            let first = *self.lost.entry(name.to_owned()).or_insert(mono);
+            let Some(late) = mono.since(*since).checked_sub(trigger.hold + SHOWN_WITHIN) else { continue };
+            let stall = daemon.stalls(now).into_iter().find(|stall| stall.region == name);
+            if !stall.is_some_and(|stall| !stall.why.is_empty() && stall.command.starts_with("pointsman ")) {
+                return Err(Broken {
+                    rule: RULE,
+                    words: format!("{} does not show that {name} is not left", site.name),
+                });
+            }
+            self.shown += usize::from(!std::mem::replace(was_shown, true));
+            if late > NOTIFIED_WITHIN && self.notified < Some(first) {
+                return Err(Broken {
+                    rule: RULE,
+                    words: format!("nobody is notified that {name} is not left"),
+                });
+            }
+        }
+        Ok(())
+    }
+}
