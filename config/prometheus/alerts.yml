@@ -76,6 +76,34 @@ groups:
         annotations:
           summary: "Site {{ $labels.site }} has another configuration than the others"
           description: "Bring the same files to all sites, and run `pointsman reload` there."
+      - alert: PointsmanClockSkew
+        expr: max by (site) (abs(pointsman_site_clock_offset_seconds)) > 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of site {{ $labels.site }} differs from another site's"
+          description: "Expiries are corrected for it, but schedules and signatures are not. Check the time synchronisation."
+      - alert: PointsmanStoreBehind
+        expr: max(pointsman_store_behind) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "No failover can start: etcd has lost shared state"
+          description: "Start the missing sites, or compare the copies in `pointsman status` and run `pointsman store adopt --from SITE`."
+      - alert: PointsmanStoreFillingUp
+        expr: max(pointsman_store_size_bytes / pointsman_store_quota_bytes) > 0.75
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Etcd has used three quarters of its quota; no failover can start once it is full"
+          description: "Compact and defragment etcd. Before etcd 3.6 the quota is assumed to be the default of 2 GiB."
+      - alert: PointsmanFailoverStalled
+        expr: max by (workflow, region) (pointsman_failover_stalled) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients may be sent to {{ $labels.region }}, which is lost: {{ $labels.workflow }} has not failed over"
+          description: "`pointsman status` gives the reason and the command that overrides it."
       - alert: PointsmanBlind
         expr: max by (instance) (pointsman_blind) == 1
         labels: {severity: critical}
@@ -178,7 +206,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its journal: workflows are paused, DNS goes on"
-          description: "Usually a full disk. What is owed to the journal is written as soon as there is room."
+          description: "Usually a full disk, or an etcd that is lost or full; `pointsman status` gives the cause. What is owed to the journal is written as soon as there is room."
       - alert: PointsmanParentDiffers
         expr: max by (zone) (pointsman_dnssec_parent{says="differs"}) == 1
         for: 5m

@@ -204,7 +204,6 @@ impl Daemon {
         let reading = || "what the databases remember is being read".to_owned();
         let why = self.disarmed().or_else(|| self.arming.reading.then(reading));
         self.engine.disarm(why);
-        self.engine_moved = true;
         self.notices.stale = true;
     }
 

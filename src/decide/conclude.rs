@@ -11,7 +11,7 @@ use super::sense::place_name;
 use super::sites::Sites;
 use super::traffic::Moved;
 use super::watch::Watch;
-use super::{Event, Outside, ServiceMemory, view};
+use super::{Event, ServiceMemory, view};
 use crate::base::{Index, Mono, Now, RegionId, ServiceId};
 use crate::config::Mode;
 use crate::region::{Known, UNKNOWN};
@@ -92,14 +92,12 @@ impl Daemon {
             let words = blind.map_or_else(|| "enough answers again".to_owned(), |blind| blind.words.clone());
             let blind = blind.is_some();
             self.events.push(Event::Blind { blind, words });
-            self.engine_moved = true;
         }
         let turns = self.senses.turns(&config, now);
         for flip in turns.regions {
             let region = config.regions.name(flip.region).to_string();
             if flip.from.is_bad() && flip.to.serves() {
                 self.engine.nudge(&region);
-                self.engine_moved = true;
             }
             if flip.to.is_bad() {
                 self.stop_drills(&region, &format!("turned {}", flip.to.word()));
@@ -140,7 +138,7 @@ impl Daemon {
 
     fn expire(&mut self, now: Now) {
         // Sites whose clocks differ would end an order one after the other: the one that leads ends it for all.
-        if !self.decides() && self.has_leader() {
+        if self.sites.as_ref().is_some_and(|sites| !sites.may_expire(now.mono)) {
             return;
         }
         let config = Arc::clone(&self.setup.config);
@@ -176,9 +174,6 @@ impl Daemon {
     /// Works out what the engine's state means for traffic: which regions are quarantined, and which services will be
     /// dialled.
     fn look_outside(&mut self) {
-        if !std::mem::take(&mut self.engine_moved) {
-            return;
-        }
         let config = &self.setup.config;
         let owes = |region: &RegionId| self.engine.owes(config.regions.name(*region));
         let mut dialling: BTreeSet<ServiceId> =
@@ -189,11 +184,8 @@ impl Daemon {
             let stages = self.setup.workflows[watch.workflow].stages.iter();
             dialling.extend(stages.flat_map(|stage| stage.spec.services()).copied());
         }
-        self.outside = Outside {
-            quarantined: config.regions.ids().filter(owes).collect(),
-            dialling,
-            nameless: self.aliases.gone(),
-        };
+        self.outside.quarantined = config.regions.ids().filter(owes).collect();
+        self.outside.dialling = dialling;
     }
 
     pub(super) fn gate(&self) -> Gate {

@@ -39,6 +39,7 @@ use serde_json::Value;
 
 use super::aliases::{Aliases, Changed, Lookup};
 use super::arming::Arming;
+use super::bulletin::Bulletin;
 use super::dial_book::{DialBook, StoredDial, displaced, is_unusable};
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
@@ -59,12 +60,12 @@ use crate::cluster::Round;
 use crate::config::Config;
 use crate::health::{Look, Sample};
 use crate::region::{Duty, Known, Override};
-use crate::sign::{SharedKeys, ZoneKeys, ZoneView};
+use crate::sign::{SharedKeys, ZoneKeys};
 use crate::table::{Signed, Table};
 use crate::update::Updates;
 use crate::wire::Name;
 use crate::workflow::{
-    Call, DatabaseRole, Engine, ExecutionView, Heard, Op, Outcome, Readiness, Receipt, Refusal, Replayed,
+    Call, DatabaseRole, Engine, ExecutionView, Heard, Op, Outcome, Receipt, Refusal, Replayed,
 };
 
 /// The state that an earlier process left in the store.
@@ -169,8 +170,7 @@ pub struct Daemon {
     pub(super) publisher: Publisher,
     /// What dynamic updates have changed, by zone.
     pub(super) updates: Arc<Updates>,
-    /// The state of the keys of signed zones, as the key keeper last reported it.
-    pub(super) signed_zones: Vec<ZoneView>,
+    pub(super) bulletin: Bulletin,
     pub(super) duties: Named<RegionId, Duty>,
     /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
     /// back, they go on from it.
@@ -182,17 +182,10 @@ pub struct Daemon {
     pub(super) outside: Outside,
     /// Services whose answers have changed since the last aftermath.
     pub(super) moved: Moved,
-    pub(super) engine_moved: bool,
     pub(super) events: Vec<Event>,
     pub(super) replies: Vec<(Receipt, Result<String, String>)>,
     pub(super) was_failing: bool,
     pub(super) stopping: bool,
-    /// Whether workflows could be carried out now, as last tried.
-    pub(super) readiness: BTreeMap<String, Readiness>,
-    /// Why newer data on where clients are cannot be taken over; `None` if they were.
-    pub(super) geo_trouble: Option<String>,
-    /// Why a reload was refused, and when: by zone, or `None` for the whole configuration.
-    pub(super) refused_reloads: BTreeMap<Option<Name>, (Timestamp, String)>,
     /// Executions that have ended and were not returned by an aftermath yet.
     pub(super) settled: Vec<ExecutionView>,
     pub(super) rng: fastrand::Rng,
@@ -251,6 +244,7 @@ impl Daemon {
             notices,
             arming,
             traffic,
+            outside: Outside { nameless: aliases.gone(), ..Outside::default() },
             aliases,
             engine,
             sites,
@@ -262,17 +256,12 @@ impl Daemon {
             outbox: Outbox::default(),
             publisher,
             updates,
-            signed_zones: Vec::new(),
-            outside: Outside::default(),
+            bulletin: Bulletin::default(),
             moved: Moved::default(),
-            engine_moved: true,
             events: Vec::new(),
             replies: Vec::new(),
             was_failing: false,
             stopping: false,
-            readiness: BTreeMap::new(),
-            geo_trouble: None,
-            refused_reloads: BTreeMap::new(),
             settled: Vec::new(),
             rng,
             setup,
@@ -358,7 +347,6 @@ impl Daemon {
             self.writers.promoted(&op.cluster, &op.region);
         }
         self.oversee_outcome(call, &outcome);
-        self.engine_moved = true;
         if matches!((&outcome, call.op.itself()), (Outcome::Stale { .. }, Op::Database(_))) {
             self.doubt_fences();
         }
@@ -378,7 +366,6 @@ impl Daemon {
 
     /// The workflow engine's last records are durable; the first of them has the index `first`.
     pub(super) fn engine_stored(&mut self, first: u64, settled: Vec<ExecutionView>, now: Now) {
-        self.engine_moved = true;
         self.note_ends(&settled);
         self.release_drills(&settled, now);
         self.forget_drills(&settled, now);
@@ -400,7 +387,6 @@ impl Daemon {
     pub fn store_failed(&mut self, why: &str, now: Now) {
         let Some(written) = self.outbox.failed(why, now.mono) else { return };
         if written.engine {
-            self.engine_moved = true;
             for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
                 self.refused(receipt, &Refusal::NotStored(why.to_owned()));
             }
@@ -432,7 +418,6 @@ impl Daemon {
 
     /// Takes in what resolvers say of alias targets. Those that are not in use yet wait for the next configuration.
     pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
-        let gone = self.aliases.gone();
         for lookup in lookups {
             let target = self.setup.config.target_words(&lookup.target);
             if let Some(Changed { state, addresses, reason, only_addresses }) =
@@ -441,8 +426,7 @@ impl Daemon {
                 self.events.push(Event::Alias { target, state, addresses, reason, only_addresses });
             }
         }
-        // What lies outside is looked at again, see `Outside::nameless`.
-        self.engine_moved |= gone != self.aliases.gone();
+        self.outside.nameless = self.aliases.gone();
     }
 
     /// Stores a value that the caller needs at the next start.
@@ -468,16 +452,6 @@ impl Daemon {
     /// The keys of the signatures in the table.
     pub fn keys_in_force(&self) -> Vec<Arc<ZoneKeys>> {
         self.publisher.keys_in_force()
-    }
-
-    /// Keeps the state of the keys of signed zones, for status requests.
-    pub fn show_keys(&mut self, zones: Vec<ZoneView>) {
-        self.signed_zones = zones;
-    }
-
-    /// The state of the keys of signed zones.
-    pub fn signed_zones(&self) -> &[ZoneView] {
-        &self.signed_zones
     }
 
     /// The keys with which all sites sign a zone, encrypted; `None` if they share none.
@@ -559,14 +533,14 @@ impl Daemon {
         self.kept_places = kept_places(&self.senses);
         self.publisher.reconfigured(&setup, self.storeless.is_some());
         self.aliases.reconfigured(&setup);
+        self.outside.nameless = self.aliases.gone();
         self.oversight.reconfigure(&setup);
         if let Some(sites) = &mut self.sites {
             sites.reconfigured(&setup);
         }
         self.setup = setup;
         self.inherit_dials(&dials);
-        self.geo_trouble = None;
-        self.engine_moved = true;
+        self.geo_in_trouble(None);
         self.notices.stale = true;
         self.events.push(Event::Reloaded { words });
     }
@@ -576,25 +550,9 @@ impl Daemon {
         debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
         self.setup = setup;
         self.traffic.relocated(&self.setup.config);
-        self.geo_trouble = None;
+        self.geo_in_trouble(None);
         self.publisher.forget_answers();
         self.events.push(Event::Relocated { words });
-    }
-
-    /// Notes whether a reload was taken over: of one zone, or with `None` of the whole configuration. `trouble`: why
-    /// it was refused.
-    pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, now: Now) {
-        match trouble {
-            Some(why) => drop(self.refused_reloads.insert(zone, (now.wall, why))),
-            // A full reload has read each zone as well.
-            None if zone.is_none() => self.refused_reloads.clear(),
-            None => drop(self.refused_reloads.remove(&zone)),
-        }
-    }
-
-    /// Notes why newer data on where clients are cannot be taken over; `None`: the newest are in use.
-    pub fn geo_in_trouble(&mut self, why: Option<String>) {
-        self.geo_trouble = why;
     }
 
     /// Keeps the state of regions and services that a new configuration does not have, as the store does. If a later

@@ -7,6 +7,7 @@
 mod admit;
 mod aliases;
 mod arming;
+mod bulletin;
 mod candidate;
 mod command;
 mod conclude;

@@ -240,7 +240,6 @@ impl Daemon {
             What::Steer { of, word, even_if: _ } => {
                 let why = self.pass(&order.what, self.against(&order.what, now), &order.reason, now)?;
                 let by = By { who: order.owner, why };
-                self.engine_moved = true;
                 self.engine.order(of, word, by).map(OrderResult::Later).map_err(|refusal| refusal.to_string())
             }
         }
@@ -254,7 +253,6 @@ impl Daemon {
             why.push_str(&format!(" (with {given})"));
         }
         let by = By { who: order.owner, why };
-        self.engine_moved = true;
         let receipt = self.engine.start(plan, Cause::Person(by), &self.gate(), &mut self.rng);
         receipt.map(OrderResult::Later).map_err(|refusal| refusal.to_string())
     }

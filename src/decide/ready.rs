@@ -126,7 +126,7 @@ impl Daemon {
         let plan = self.plan(workflow, to, from, parameters)?;
         let objections =
             self.admit(&plan, Initiator::Inquiry, now).into_iter().map(|objection| objection.why);
-        let tested = self.readiness.get(workflow);
+        let tested = self.bulletin.tested(workflow);
         let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
         let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
         let found = found.filter(|finding| finding.stops);
@@ -134,18 +134,10 @@ impl Daemon {
         Ok(objections.chain(untested).chain(found).collect())
     }
 
-    /// Keeps the results of testing some workflows, in place of their earlier ones.
-    pub fn note_readiness(&mut self, readiness: Vec<Readiness>) {
-        let known: BTreeSet<&str> =
-            self.setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
-        self.readiness.extend(readiness.into_iter().map(|of| (of.workflow.clone(), of)));
-        self.readiness.retain(|workflow, _| known.contains(workflow.as_str()));
-    }
-
     /// The newest results for the workflows of the present configuration.
     pub fn readiness(&self) -> impl Iterator<Item = Readiness> {
         self.setup.workflows.iter().zip(&self.setup.config.workflows).filter_map(|(workflow, use_)| {
-            let tested = self.readiness.get(&workflow.name)?.clone();
+            let tested = self.bulletin.tested(&workflow.name)?.clone();
             let findings = self.findings_about_sites(use_).into_iter().chain(tested.findings).collect();
             Some(Readiness { postponed: self.postponed(workflow), findings, ..tested })
         })

@@ -73,20 +73,6 @@ impl Daemon {
         self.outbox.state()
     }
 
-    /// Why newer data on where clients are cannot be taken over; `None` if they were.
-    pub fn geo_trouble(&self) -> Option<&str> {
-        self.geo_trouble.as_deref()
-    }
-
-    /// Reloads that were refused, so that what is on disk is not in use.
-    pub fn refused_reloads(&self) -> impl Iterator<Item = view::RefusedReload> {
-        self.refused_reloads.iter().map(|(zone, (since, why))| view::RefusedReload {
-            zone: zone.as_ref().map(ToString::to_string),
-            since: *since,
-            why: why.clone(),
-        })
-    }
-
     /// How many facts never reached the journal because the store failed for too long.
     pub fn facts_given_up(&self) -> u64 {
         self.outbox.given_up()
@@ -265,7 +251,7 @@ impl Daemon {
                 .collect(),
             readiness: self.readiness().collect(),
             zones: self.zones(),
-            signed_zones: self.signed_zones.clone(),
+            signed_zones: self.signed_zones().to_vec(),
             geo: self.geo(),
         }
     }
@@ -321,7 +307,7 @@ impl Daemon {
 
     fn geo(&self) -> Option<view::GeoView> {
         let databases = self.setup.world.databases().to_vec();
-        let trouble = self.geo_trouble.clone();
+        let trouble = self.geo_trouble().map(str::to_owned);
         (!databases.is_empty() || trouble.is_some()).then_some(view::GeoView { databases, trouble })
     }
 

@@ -191,8 +191,10 @@ impl Daemon {
 
     fn stall_view(&self, watch: &Watch, since: Timestamp, now: Now) -> StallView {
         let (workflow, region) = watch.names(&self.setup);
-        let command = command(&self.stall_override(watch, now), &format!("{region} is lost"), now.wall);
-        let why = self.stall_cause(watch, now.mono);
+        let (order, is_possible) = self.stall_override(watch, now);
+        let command = command(&order, &format!("{region} is lost"), now.wall);
+        let remark = if is_possible { "" } else { "; the command is refused until that is repaired" };
+        let why = self.stall_cause(watch, now.mono) + remark;
         StallView { workflow: workflow.to_owned(), region: region.to_owned(), since, why, command }
     }
 
@@ -217,8 +219,8 @@ impl Daemon {
         if words.is_empty() { format!("the region counts as {health}, which starts nothing") } else { words }
     }
 
-    /// The order that comes first in getting clients out of the region.
-    fn stall_override(&self, watch: &Watch, now: Now) -> What {
+    /// The order that comes first in getting clients out of the region, and whether it would be accepted now.
+    fn stall_override(&self, watch: &Watch, now: Now) -> (What, bool) {
         let config = &self.setup.config;
         let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup));
         let ends = self.ends(workflow, Wish::of(trigger), &|_| true);
@@ -249,7 +251,8 @@ impl Daemon {
             parameters: Default::default(),
             even_if: EvenIf::default(),
         };
-        first.unwrap_or_else(|| overriding_all(run, objections).unwrap_or_else(What::resolve))
+        let is_possible = first.is_some() || !is_closed;
+        (first.unwrap_or_else(|| overriding_all(run, objections).unwrap_or_else(What::resolve)), is_possible)
     }
 }
 

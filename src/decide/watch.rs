@@ -203,7 +203,7 @@ impl Daemon {
             let due = self.triggers.watches[position].state.step(trigger, &region, wavers, now.mono);
             if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
                 // The site that leads starts it, and says what prevents that.
-                self.engine_moved |= self.triggers.watches[position].state.waits() != before.waits();
+                others_wait |= self.triggers.watches[position].state.waits() != before.waits();
                 continue;
             }
             if self.triggers.watches[position].state.is_of_turn_0()
@@ -219,17 +219,13 @@ impl Daemon {
                     Ok(receipt) => {
                         self.triggers.asked.insert(receipt, (position, occasion));
                         self.triggers.watches[position].starting = Some(receipt);
-                        self.engine_moved = true;
                     }
                     Err(Refusal::AlreadyRan { .. }) => self.triggers.watches[position].state.ran(occasion),
                     Err(refusal) => self.triggers.watches[position].state.block(refusal.to_string()),
                 }
             }
             let watch = &self.triggers.watches[position];
-            if watch.state.waits() != before.waits() {
-                self.engine_moved = true;
-                others_wait = true;
-            }
+            others_wait |= watch.state.waits() != before.waits();
             if watch.state != before {
                 let (state, mut words) = self.watch_words(watch, now.mono);
                 if words.is_empty() && self.watches_of(watch.workflow).len() > 1 {

@@ -177,7 +177,7 @@ tests:
           - exp_labels: {severity: critical, instance: fra1}
             exp_annotations:
               summary: "fra1 cannot write its journal: workflows are paused, DNS goes on"
-              description: "Usually a full disk. What is owed to the journal is written as soon as there is room."
+              description: "Usually a full disk, or an etcd that is lost or full; `pointsman status` gives the cause. What is owed to the journal is written as soon as there is room."
 
   - name: a state directory that remembers less than the databases
     interval: 1m
@@ -411,3 +411,54 @@ tests:
               summary: "Clients cannot write to db: DNS points to a region without its writer"
               description: "`pointsman status` shows the cause and the command that fixes it."
       - {eval_time: 5m, alertname: PointsmanClientsMisdirected, exp_alerts: []}
+
+  - name: a stalled failover pages, unless it starts within half a minute
+    interval: 15s
+    input_series:
+      - {series: 'pointsman_failover_stalled{workflow="move",region="eu"}', values: '0 1 1 1 1'}
+      - {series: 'pointsman_failover_stalled{workflow="move",region="us"}', values: '0 1 0 0 0'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: PointsmanFailoverStalled
+        exp_alerts:
+          - exp_labels: {severity: critical, workflow: move, region: eu}
+            exp_annotations:
+              summary: "Clients may be sent to eu, which is lost: move has not failed over"
+              description: "`pointsman status` gives the reason and the command that overrides it."
+
+  - name: an etcd that fills up warns, and one that has lost state pages
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_store_size_bytes{instance="a"}', values: '70x14 80x15'}
+      - {series: 'pointsman_store_quota_bytes{instance="a"}', values: '100x30'}
+      - {series: 'pointsman_store_behind{instance="a"}', values: '0 1 1 0'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: PointsmanStoreFillingUp, exp_alerts: []}
+      - eval_time: 28m
+        alertname: PointsmanStoreFillingUp
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: "Etcd has used three quarters of its quota; no failover can start once it is full"
+              description: "Compact and defragment etcd. Before etcd 3.6 the quota is assumed to be the default of 2 GiB."
+      - eval_time: 2m
+        alertname: PointsmanStoreBehind
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "No failover can start: etcd has lost shared state"
+              description: "Start the missing sites, or compare the copies in `pointsman status` and run `pointsman store adopt --from SITE`."
+
+  - name: a clock that is behind warns as well
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_site_clock_offset_seconds{site="fra1"}', values: '-30x15'}
+      - {series: 'pointsman_site_clock_offset_seconds{site="ams1"}', values: '1x15'}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: PointsmanClockSkew
+        exp_alerts:
+          - exp_labels: {severity: warning, site: fra1}
+            exp_annotations:
+              summary: "The clock of site fra1 differs from another site's"
+              description: "Expiries are corrected for it, but schedules and signatures are not. Check the time synchronisation."

@@ -704,9 +704,12 @@ fn prometheus_takes_the_metrics_and_the_alerts() {
         "pointsman_cluster_parts",
         "pointsman_cluster_sides",
         "pointsman_database_alert",
+        "pointsman_site_clock_offset_seconds",
         "pointsman_site_connected",
         "pointsman_site_leads",
         "pointsman_site_same_config",
+        "pointsman_store_quota_bytes",
+        "pointsman_store_size_bytes",
     ];
     let source = include_str!("../../src/control/telemetry.rs");
     assert!(elsewhere.iter().all(|metric| source.matches(&format!("\"{metric}\"")).count() > 1));

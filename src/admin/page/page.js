@@ -149,12 +149,19 @@ const databaseAlert = (alert) =>
     make("p", {}, alert.what),
     alert.command ? make("pre", {}, make("code", {}, alert.command)) : null);
 
+const stall = (stall) =>
+  make("article", { class: "bad" },
+    make("h3", {}, `${stall.workflow} has not failed over from ${stall.region}`),
+    make("p", {}, stall.why),
+    make("pre", {}, make("code", {}, stall.command)));
+
 function site(site) {
-  const kind = site.away_since || site.blind || !site.connected ? "bad" : site.differs?.length ? "odd" : "good";
+  const kind = site.away_since || site.blind || site.copy || !site.connected ? "bad" : site.differs?.length ? "odd" : "good";
   const words = site.away_since ? "away" : site.blind ? "blind" : !site.connected ? "without the store" : "connected";
   return make("article", { class: kind },
     make("h3", {}, site.name, make("span", { class: "quiet" }, site.here ? " (this one)" : "")),
     state(kind, words), site.leads ? " leads" : "",
+    site.copy ? make("p", {}, `its copy of the shared state: ${site.copy}`) : null,
     (site.differs || []).map((what) => make("p", {}, what)));
 }
 
@@ -166,6 +173,8 @@ function summary(status, executions) {
   if (bad.length) said.push(bad.map(({ name, health }) => `${name} is ${plain(health)}`).join(", "));
   else said.push(status.regions.length ? `All ${count(status.regions.length, "region")} healthy` : "No region is configured");
   for (const { cluster, kind } of status.database_alerts || []) said.push(`${cluster}: ${plain(kind)}`);
+  for (const { workflow } of status.stalls || []) said.push(`${workflow} is stalled`);
+  if (status.store_behind) said.push("etcd has lost shared state");
   if (waits) said.push(`${waits} workflow${waits > 1 ? "s wait" : " waits"} for a person`);
   if (!status.serving && status.mode !== "observe") said.push("DNS is not served");
   if (status.mode === "act" && !status.automation.enabled) said.push("automation is off");
@@ -185,7 +194,8 @@ async function look() {
     tell(summary(status, executions));
     document.getElementById("site").textContent = `${status.site} · ${status.mode} · ${status.version}`;
     map(status.regions);
-    fill("decisions", [...(status.database_alerts || []).map(databaseAlert), ...newest.flatMap(decisions)]);
+    const alerts = [...(status.stalls || []).map(stall), ...(status.database_alerts || []).map(databaseAlert)];
+    fill("decisions", [...alerts, ...newest.flatMap(decisions)]);
     const worst = (one) => ["bad", "odd", "good"].indexOf(HEALTH[one.health] || "bad");
     fill("regions", status.regions.slice().sort((a, b) => worst(a) - worst(b)).map(region));
     fill("services", status.services.map(service));

@@ -35,6 +35,8 @@ pub(super) struct Clocks {
     changed: bool,
     /// Both clocks of this site at an earlier moment, to notice a step of the wall clock.
     anchor: Option<Now>,
+    /// When this site last joined the store, and when it last published its time.
+    joined: Mono,
     published: Option<Mono>,
     is_asked: bool,
     asks: bool,
@@ -47,8 +49,13 @@ impl Clocks {
     }
 
     /// Starts a new round of measurements, because this site has joined the store.
-    pub(super) fn measure(&mut self) {
-        (self.asks, self.published) = (true, None);
+    pub(super) fn measure(&mut self, now: Mono) {
+        (self.asks, self.joined, self.published) = (true, now, None);
+    }
+
+    /// Whether readings that this site has asked for on joining may still be on their way.
+    pub(super) fn is_measuring(&self, now: Mono) -> bool {
+        now.since(self.joined) < EVERY[0] * 3
     }
 
     /// Notices a step of this site's wall clock, and returns it.
@@ -151,7 +158,7 @@ mod tests {
     #[test]
     fn sites_with_a_constant_skew_stop_asking_each_other() {
         let (mut one, mut other) = (Clocks::default(), Clocks::default());
-        one.measure();
+        one.measure(Mono::default());
         let mut readings = 0;
         for second in 0..3000 {
             let (here, there) = (at(second, second.cast_signed()), at(second, 500 + second.cast_signed()));

@@ -58,7 +58,7 @@ impl Daemon {
         sites.peers.applied.clear();
         sites.peers.offers.clear();
         sites.orders.forget_mail();
-        sites.clocks.measure();
+        sites.clocks.measure(now.mono);
         let known = sites.peers.reports.keys().chain(&self.setup.config.sites);
         let gone: Vec<String> =
             known.filter(|site| !content.contains_key(&format!("sites/{site}"))).cloned().collect();
@@ -183,7 +183,6 @@ impl Daemon {
             Ok(engine) => self.engine = engine,
             Err(reason) => self.events.push(Event::Store { healthy: false, reason }),
         }
-        self.engine_moved = true;
     }
 
     /// Puts one value of the shared state into force.

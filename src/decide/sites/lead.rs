@@ -70,7 +70,6 @@ impl Daemon {
             self.reads_fences(false, now);
         }
         self.traffic.order_anew();
-        self.engine_moved = true;
         self.carry_out_waiting(owed, now);
     }
 

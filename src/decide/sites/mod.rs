@@ -371,6 +371,13 @@ impl Sites {
         self.cut_off().filter(|why| *why != NOT_YET).or(self.outbox.failing())
     }
 
+    /// Whether this site ends orders that have expired. A leader first waits for the other sites' clocks: its own may
+    /// be wrong after a reboot.
+    pub(super) fn may_expire(&self, now: Mono) -> bool {
+        let is_measuring = self.clocks.is_measuring(now) && self.peers.reports.len() > 1;
+        self.cut_off().is_some() || (self.leads() && !is_measuring)
+    }
+
     /// A region's health as enough sites agree on it.
     pub(super) fn seen_together(&self, region: RegionId) -> &RegionState {
         &self.regions[region]

@@ -90,7 +90,7 @@ impl Orders {
 
     /// Takes the owed orders, because this site is about to lead, and withdraws them from the store.
     pub(super) fn take_owed(&mut self, own: &mut Changes) -> Vec<Handed> {
-        for (key, _) in self.asking.extract_if(.., |_, (handed, _)| handed.alone_since.is_some()) {
+        for (key, _) in take_where(&mut self.asking, |_, (handed, _)| handed.alone_since.is_some()) {
             self.mail.remove(&key);
             own.push((key, None));
         }
@@ -224,8 +224,8 @@ impl Daemon {
     /// a leader has them, so those on traffic are applied here at least.
     pub(super) fn withdraw_orders(&mut self, is_withdrawn: impl Fn(Mono) -> bool, now: Now) {
         let Some(sites) = &mut self.sites else { return };
-        let withdrawn: Vec<_> = sites.orders.asking.extract_if(.., |_, (_, at)| is_withdrawn(*at)).collect();
-        sites.own.extend(withdrawn.iter().map(|(key, _)| (key.clone(), None)));
+        let withdrawn = take_where(&mut sites.orders.asking, |_, (_, at)| is_withdrawn(*at));
+        sites.own.extend(withdrawn.keys().map(|key| (key.clone(), None)));
         for (key, (handed, _)) in
             withdrawn.into_iter().filter(|(_, (handed, _))| handed.alone_since.is_none())
         {
@@ -468,8 +468,8 @@ impl Daemon {
         let Sites { orders, outbox, peers, .. } = sites;
         orders.unwritten.retain(|(round, _)| !outbox.has_written(*round));
         // Nobody reads the answers to a site that is gone.
-        let is_unread = |key: &String, _: &mut String| matches!(Key::parse(key), Key::Answer(site) if !peers.reports.contains_key(site));
-        orders.mail.extract_if(.., is_unread).for_each(|(key, _)| outbox.remove(key));
+        let is_unread = |key: &str, _: &String| matches!(Key::parse(key), Key::Answer(site) if !peers.reports.contains_key(site));
+        take_where(&mut orders.mail, is_unread).into_keys().for_each(|key| outbox.remove(key));
         for (key, words, ticket) in std::mem::take(&mut sites.orders.answering) {
             match sites.confirm(&words, self.epoch, ticket, now) {
                 Some(words) => sites.outbox.put(key, &Ok::<_, String>(words)),
@@ -543,6 +543,13 @@ impl Sites {
         remarks.insert(0, format!("{words}\nin force at {}", have.join(", ")));
         Some(remarks.join("; "))
     }
+}
+
+/// Removes the entries for which `is_taken` is true, and returns them.
+fn take_where<V>(map: &mut BTreeMap<String, V>, is_taken: impl Fn(&str, &V) -> bool) -> BTreeMap<String, V> {
+    let keys: Vec<String> =
+        map.iter().filter(|(key, value)| is_taken(key, value)).map(|(key, _)| key.clone()).collect();
+    keys.iter().filter_map(|key| map.remove_entry(key)).collect()
 }
 
 /// Whether a site may apply an order alone. Switching automation on is not safe without the others.

@@ -52,6 +52,8 @@ pub enum Refusal {
     NoSpace,
     /// The same request would be refused again.
     Permanent,
+    /// The lease has ended, or the store was replaced.
+    NoSuchLease,
     /// The revision was discarded.
     Compacted,
     /// The store has not reached the revision.
@@ -74,6 +76,7 @@ impl Refusal {
             ("too many operations in txn request", Self::Permanent),
             ("duplicate key given in txn request", Self::Permanent),
             ("permission denied", Self::Permanent),
+            ("requested lease not found", Self::NoSuchLease),
             ("required revision has been compacted", Self::Compacted),
             ("required revision is a future revision", Self::FutureRevision),
         ];

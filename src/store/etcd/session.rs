@@ -153,6 +153,9 @@ impl Session {
                 Ended::Failed(why) => {
                     debug!(%why, "the connection to the store has failed");
                     self.lapse(&why);
+                    if self.lease.take_if(|_| Refusal::of(&why) == Some(Refusal::NoSuchLease)).is_some() {
+                        self.lose(&why);
+                    }
                     // A store that was reached counts as lost when the lease may have ended.
                     if self.feed.position().is_none() {
                         self.lose(&why);
@@ -294,7 +297,7 @@ impl Session {
             holder.lease == self.lease_id() || (is_namesake && self.feed.may_replace_namesake())
         });
         if !is_free {
-            return Err(Ended::Failed(name_taken(site)));
+            return Err(Ended::Refused(name_taken(site)));
         }
         let put = Put { key: key.clone().into(), value: instance.clone().into(), lease: self.lease_id() };
         let unchanged = Compare::new(&key, Expected::Revision(holder.map_or(0, |holder| holder.revision)));
