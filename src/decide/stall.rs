@@ -86,9 +86,9 @@ impl Daemon {
 
     fn is_stalled(&self, watch: &Watch) -> bool {
         let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup).region);
-        if self.engine.runs(&workflow.name) {
+        if self.engine.has_open(&workflow.name) {
             // An open execution reports its own problems, but only while some site runs it.
-            return !self.has_leader();
+            return !self.has_leader() || self.store_trouble().is_some();
         }
         let from = watch.trigger(&self.setup).deactivate.unwrap_or(region);
         let has_nothing_to_move = self.still_in(workflow, from).is_some_and(|still| still.is_empty());
@@ -203,6 +203,9 @@ impl Daemon {
         let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup));
         if let Some(why) = self.sites.as_ref().and_then(|sites| sites.obstacle(&self.setup, watch)) {
             return why;
+        }
+        if let Some(why) = self.store_trouble().filter(|_| self.engine.has_open(&workflow.name)) {
+            return format!("its execution is paused, because the store fails: {why}");
         }
         if let Some(view) = self.run_for_outage(workflow, trigger.region) {
             return format!(

@@ -1,6 +1,6 @@
 //! Queries about executions and obligations.
 
-use super::{Claimed, Engine};
+use super::{Claim, Claimed, Engine};
 use crate::base::{Now, Timestamp};
 use crate::workflow::execution::Execution;
 use crate::workflow::view::{ExecutionView, ObligationView};
@@ -20,6 +20,11 @@ impl Engine {
     fn view(&self, execution: &Execution, now: Now) -> ExecutionView {
         let disarmed = self.disarmed.as_deref().filter(|_| execution.plan.clusters().next().is_some());
         execution.view(Some((now, self.held().or(disarmed))))
+    }
+
+    /// Whether a workflow has an execution that is not over. One whose start is not written yet does not count.
+    pub fn has_open(&self, workflow: &str) -> bool {
+        matches!(self.claims.get(&Claimed::Workflow(workflow.to_owned())), Some(Claim::Execution(_)))
     }
 
     /// Executions that are not over, oldest first.

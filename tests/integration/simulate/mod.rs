@@ -40,7 +40,7 @@ use crate::times;
 /// How many seeds the tests try.
 const SEEDS: u32 = 15;
 /// Seeds that have found defects, which are repaired. They run each time.
-const FOUND: &[u64] = &[19, 74, 104, 177, 243, 389, 469, 514];
+const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
 /// Seeds that find defects which are not repaired yet, and the defect. They are skipped; once a defect is repaired, its
 /// seeds belong to [`FOUND`].
 const KNOWN: &[(u64, &str)] = &[];
