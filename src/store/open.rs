@@ -13,6 +13,7 @@ use super::StoreError;
 use super::batch::{Batch, Replayed};
 use super::careful::Careful;
 use super::file::{self, Disk, Lock};
+use super::import::{Contents, Import};
 use super::reader::Reader;
 use super::tables::{Fault, Limits, RECORDS_MAX, Tables};
 use super::writer::{Job, Writer};
@@ -90,18 +91,32 @@ impl Store {
     /// [`StoreError::InUse`] if another process has it open; otherwise why it cannot be used. The
     /// daemon can answer DNS without it.
     pub fn open(directory: &Path, tell: impl FnMut(Event) + Send + 'static) -> Result<Opened, StoreError> {
-        let path = file::path(directory);
-        let (disk, lock) = Disk::own(directory, |disk| make(disk, &path))?;
-        Self::open_on(disk, Some(lock), &path, RECORDS_MAX, Box::new(tell))
+        Self::open_with(directory, tell, |_| None)
     }
 
-    pub(super) fn open_on(
+    /// Like [`Store::open`], but first applies the import that `plan` derives from the store's contents.
+    ///
+    /// # Errors
+    /// As for [`Store::open`]. After an error the file holds either all of the import or nothing of it.
+    pub fn open_with(
+        directory: &Path,
+        tell: impl FnMut(Event) + Send + 'static,
+        plan: impl FnOnce(Contents<'_>) -> Option<Import>,
+    ) -> Result<Opened, StoreError> {
+        let path = file::path(directory);
+        let (disk, lock) = Disk::own(directory, |disk| make(disk, &path))?;
+        Self::open_on_with(disk, Some(lock), &path, RECORDS_MAX, Box::new(tell), plan)
+    }
+
+    pub(super) fn open_on_with(
         medium: impl StorageBackend,
         lock: Option<Lock>,
         path: &Path,
         limits: impl Into<Limits>,
         tell: Box<dyn FnMut(Event) + Send>,
+        plan: impl FnOnce(Contents<'_>) -> Option<Import>,
     ) -> Result<Opened, StoreError> {
+        let limits = limits.into();
         let unreadable = |why: String| StoreError::Unreadable { file: path.to_owned(), why };
         // The database would fill an empty file as a new one, and the store would seem to have no history.
         if medium.len().is_ok_and(|len| len == 0) {
@@ -111,10 +126,9 @@ impl Store {
         let closing = Arc::new(AtomicBool::new(false));
         let medium = Careful::new(medium);
         let refused = |error| unwritten(&medium, path).unwrap_or(error);
-        let mut writer =
-            Writer::new(reader.shared.clone(), medium.clone(), limits.into(), tell, closing.clone());
+        let mut writer = Writer::new(reader.shared.clone(), medium.clone(), limits, tell, closing.clone());
         let mut tries = 0;
-        let epoch = loop {
+        let mut epoch = loop {
             tries += 1;
             match writer.reopen_now().and_then(|_| writer.take_epoch()) {
                 Ok(Ok(epoch)) => break epoch,
@@ -125,7 +139,11 @@ impl Store {
                 Err(why) => return Err(refused(unreadable(why))),
             }
         };
-        let (replay, state) = (reader.replay()?, reader.state()?);
+        let (mut replay, mut state) = (reader.replay()?, reader.state()?);
+        if let Some(import) = plan(Contents { epoch, replay: &replay, state: &state }) {
+            reader.import(limits, import).map_err(refused)?;
+            (epoch, replay, state) = (reader.head()?.epoch, reader.replay()?, reader.state()?);
+        }
         let (jobs, queue) = mpsc::sync_channel(QUEUE_MAX);
         let thread =
             std::thread::Builder::new()

@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use redb::ReadableDatabase;
+use redb::{Database, ReadableDatabase};
 
 use super::StoreError;
 use super::batch::{Record, Replayed};
 use super::file::{self, Disk, Lock};
+use super::import::{self, Import};
 use super::open::{self, Base};
 use super::overlay::Overlay;
-use super::tables::{Fault, View};
+use super::tables::{Fault, Limits, RECORDS_MAX, View};
 
 /// The database that readers use. `None` while the writer opens it again after a failure.
 pub(super) type Shared = Arc<RwLock<Option<Base>>>;
@@ -71,7 +72,7 @@ impl Reader {
         self.view(|view| Ok(head(view)))
     }
 
-    /// At most `most` records, beginning with index `from`. Pruned records are left out.
+    /// The records with the `most` indices from `from` on. Pruned records are left out.
     ///
     /// # Errors
     /// The first record that is broken, or why it cannot be read.
@@ -103,16 +104,29 @@ impl Reader {
         self.view(|view| Ok(Verified { records: view.verify()?, head: head(view) }))
     }
 
+    /// Shows the store as it would be after an import. Only for a reader from [`Reader::open`], which never changes the
+    /// file.
+    ///
+    /// # Errors
+    /// The first record that is broken, or why the store cannot be read.
+    pub fn import_in_memory(&self, import: Import) -> Result<(), StoreError> {
+        self.import(RECORDS_MAX.into(), import)
+    }
+
+    pub(super) fn import(&self, limits: Limits, import: Import) -> Result<(), StoreError> {
+        self.with(|database| import::apply(database, limits, import))
+    }
+
     fn view<T>(&self, read: impl FnOnce(&View) -> Result<T, Fault>) -> Result<T, StoreError> {
+        self.with(|database| read(&View::new(database.begin_read()?)?))
+    }
+
+    fn with<T>(&self, work: impl FnOnce(&Database) -> Result<T, Fault>) -> Result<T, StoreError> {
         let guard = self.shared.read().unwrap_or_else(PoisonError::into_inner);
         let Some(base) = guard.as_ref() else {
             return Err(self.unreadable("it is being opened anew after a failure".to_owned()));
         };
-        let outcome = base.with(|database| {
-            let view = View::new(database.begin_read()?)?;
-            read(&view)
-        });
-        match outcome {
+        match base.with(work) {
             Ok(Ok(value)) => Ok(value),
             Ok(Err(fault)) => Err(self.error(fault)),
             Err(why) => Err(self.unreadable(why)),

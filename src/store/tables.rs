@@ -15,6 +15,7 @@ use redb::{ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransacti
 
 use super::batch::{Batch, Entry, Record, Replayed};
 use super::chain::{Hash, Link, ROOT, plain_hash, state_hash};
+use super::import::ImportedJournal;
 use crate::base::Timestamp;
 use crate::workflow::{SETTLED_MAX, Thread};
 
@@ -222,7 +223,12 @@ impl<'t> Tables<'t> {
         self.journal.insert(index, (self.meta.epoch, at, kind, body, &previous, &hash))?;
         (self.meta.next, self.meta.head) = (index + 1, hash);
         self.octets += row_octets(kind, body);
-        for thread in &entry.threads {
+        self.link(index, &entry.threads)
+    }
+
+    /// Applies a record's effect on its threads.
+    fn link(&mut self, index: u64, threads: &[Thread]) -> Result<(), Fault> {
+        for thread in threads {
             match thread {
                 Thread::Opens => self.add(index, index)?,
                 Thread::Continues(thread) if self.is_open(*thread)? => self.add(*thread, index)?,
@@ -241,6 +247,52 @@ impl<'t> Tables<'t> {
             }
         }
         Ok(())
+    }
+
+    /// Replaces all threads by those of another journal.
+    ///
+    /// The imported records have gaps between them, so they go below `pruned`, where the chain may have gaps. The records
+    /// that were there move above them and form a new chain.
+    pub fn import(&mut self, imported: &ImportedJournal) -> Result<(), Fault> {
+        let own = self.meta.pruned..self.meta.next;
+        let after_imported = imported.records.last().map_or(0, |(record, _)| record.index + 1);
+        let first = own.end.max(imported.next).max(after_imported);
+        self.threads.retain(|_, ()| false)?;
+        self.closed.retain(|_, _| false)?;
+        self.held.retain(|_, _| false)?;
+        self.journal.retain_in(..own.start, |_, _| false)?;
+        let epoch = self.meta.epoch.max(imported.epoch);
+        self.meta = Meta { epoch, next: first, pruned: first, anchor: self.meta.head, ..self.meta };
+        self.octets = 0;
+
+        // The other journal may have started as a copy of this one, and a report must not list a record twice.
+        let is_imported = |own: &Record| {
+            let position = imported.records.binary_search_by_key(&own.index, |(record, _)| record.index);
+            position.is_ok_and(|position| imported.records[position].0.at == own.at)
+        };
+        for index in own {
+            let moved = self.journal.remove(index)?.map(|row| record(index, row.value()));
+            let moved = moved.ok_or_else(|| Fault::Broken { index, why: "it is gone".to_owned() })??;
+            if !is_imported(&moved) {
+                self.entry(&Entry { at: moved.at, kind: moved.kind, body: moved.body, threads: Vec::new() })?;
+            }
+        }
+        imported.records.iter().try_for_each(|(record, threads)| self.insert_imported(record, threads))
+    }
+
+    fn insert_imported(&mut self, record: &Record, threads: &[Thread]) -> Result<(), Fault> {
+        let (index, epoch, at) = (record.index, record.epoch, record.at.as_microsecond());
+        let (kind, body) = (record.kind.as_str(), record.body.as_str());
+        let hash = Link { previous: &ROOT, index, epoch, at, kind, body }.hash();
+        self.journal.insert(index, (epoch, at, kind, body, &ROOT, &hash))?;
+        for thread in threads {
+            // Only the last record of a closed thread is imported, so nothing has opened that thread here.
+            if let Thread::Closes(thread) = thread {
+                self.closed.insert(index, *thread)?;
+                self.hold(index)?;
+            }
+        }
+        self.link(index, threads)
     }
 
     /// Finishes the transaction, once, after all batches: prunes old records and writes the heading.
@@ -366,11 +418,11 @@ impl View {
         Ok(Self { transaction, meta })
     }
 
-    /// Records from an index on, without pruned ones.
+    /// The records with the `most` indices from `from` on, without pruned ones.
     pub fn records(&self, from: u64, most: usize) -> Result<Vec<Record>, Fault> {
         let journal = self.transaction.open_table(JOURNAL)?;
         let mut records = Vec::new();
-        for row in journal.range(from..)?.take(most) {
+        for row in journal.range(from..from.saturating_add(most as u64))? {
             let (index, row) = row?;
             records.push(record(index.value(), row.value())?);
         }

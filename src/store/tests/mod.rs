@@ -2,6 +2,7 @@
 
 mod damage;
 mod faults;
+mod import;
 mod killed;
 mod plain;
 mod platter;
@@ -12,6 +13,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
+use super::file::Lock;
+use super::tables::Limits;
 use super::{Batch, Event, Opened, Store, StoreError, Ticket};
 use crate::base::Timestamp;
 use crate::workflow::Thread;
@@ -40,6 +43,19 @@ impl std::ops::Deref for Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+impl Store {
+    /// Opens a store on any medium, without an import.
+    pub(super) fn open_on(
+        medium: impl redb::StorageBackend,
+        lock: Option<Lock>,
+        path: &Path,
+        limits: impl Into<Limits>,
+        tell: Box<dyn FnMut(Event) + Send>,
+    ) -> Result<Opened, StoreError> {
+        Self::open_on_with(medium, lock, path, limits, tell, |_| None)
     }
 }
 
