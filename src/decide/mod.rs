@@ -54,5 +54,6 @@ pub use report::{Report, Step, Written, report, report_begins};
 pub use sense::{Change, GroupState, HealthTracker};
 pub use setup::{Setup, in_place_of_refused};
 pub use sites::{Changes, Head, Leader, SharedEvent, SharedWork, Sighting, SiteReport};
+pub use sites::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
 pub use traffic::{Moved, Outside, ServiceMemory, Traffic};
 pub use trigger::{TriggerState, objection, target_objection};

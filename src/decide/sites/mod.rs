@@ -22,6 +22,7 @@
 //! answering, changes no role, and takes orders on traffic for itself. It hands them to the leader once it can.
 
 mod evidence;
+mod export;
 mod follow;
 mod journal;
 mod lead;
@@ -33,6 +34,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use self::evidence::Sighting;
+pub use self::export::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
 pub use self::journal::Changes;
 use self::journal::{Journal, is_journal, replay};
 use super::journal::Outbox;
