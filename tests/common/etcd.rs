@@ -96,14 +96,39 @@ impl Etcd {
     /// Starts a single member with the keys and revisions of a file that `etcdctl snapshot save` wrote.
     pub fn restore(snapshot: &Path) -> Option<Self> {
         let etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[])?, None, &[])?;
-        let (peer, data) = (etcd.members[0].peer_url(), etcd.directory(0).join("data"));
-        let mut restore = etcd.etcdctl(0);
+        etcd.unpack(snapshot);
+        Some(etcd.start_all())
+    }
+
+    /// Saves a snapshot of the first member, and returns its path.
+    pub fn snapshot(&self) -> PathBuf {
+        let path = self.scratch.path().join("snapshot");
+        let (saved, said) = self.ctl(0, &["snapshot", "save", path.to_str().unwrap()]);
+        assert!(saved, "{said}");
+        path
+    }
+
+    /// Restarts the only member at the same address, with the data of a snapshot or with none.
+    pub fn replace_data(&mut self, snapshot: Option<&Path>) {
+        assert_eq!(self.members.len(), 1);
+        self.kill(0);
+        std::fs::remove_dir_all(self.directory(0).join("data")).unwrap();
+        if let Some(snapshot) = snapshot {
+            self.unpack(snapshot);
+        }
+        self.start_member(0);
+        self.wait_for_leader();
+    }
+
+    /// Creates the data directory of the only member from a snapshot.
+    fn unpack(&self, snapshot: &Path) {
+        let (peer, data) = (self.members[0].peer_url(), self.directory(0).join("data"));
+        let mut restore = self.etcdctl(0);
         restore.args(["snapshot", "restore"]).arg(snapshot).arg("--data-dir").arg(data);
         restore.args(["--name", "m0", "--initial-cluster", &format!("m0={peer}")]);
-        restore.args(["--initial-advertise-peer-urls", &peer, "--initial-cluster-token", &etcd.token()]);
+        restore.args(["--initial-advertise-peer-urls", &peer, "--initial-cluster-token", &self.token()]);
         let output = restore.output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        Some(etcd.start_all())
     }
 
     fn start_with(size: usize, tls: Option<Tls>) -> Option<Self> {

@@ -2,9 +2,17 @@
 //! on answering without the others.
 #![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
 
+mod link;
+mod lost_store;
+mod maintenance;
+mod mixed;
+mod orders;
 mod owner;
 mod parted;
+mod single;
+mod stalls;
 mod store;
+mod trio;
 mod world;
 mod zones;
 

@@ -1,0 +1,56 @@
+//! Sites of the first release and of this version share one etcd during a rolling upgrade.
+
+use super::trio::{ADDED, EU, Trio, US, first_release};
+use crate::common::daemon::command_of;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: part of `make test-long`"]
+async fn orders_and_workflows_work_at_each_step_of_a_rolling_upgrade() {
+    let Some(old) = first_release() else { return };
+    // Upgrading the leader first keeps an old site in the lead until the last step.
+    for leader_first in [true, false] {
+        let Some(mut trio) = Trio::prepare() else { return };
+        trio.start_all_by(|| command_of(&old));
+        exercise(&trio, 0);
+        let mut waiting = vec![0, 1, 2];
+        for step in 1..=3 {
+            let leader = trio.leader();
+            waiting.sort_by_key(|site| (Some(*site) == leader) == leader_first);
+            let site = waiting.pop().unwrap();
+            trio.sites[site].stop();
+            trio.sites[site].start();
+            if !leader_first && step == 2 {
+                // A new site takes the lead while an old one still follows.
+                trio.sites[waiting[0]].stop();
+                trio.until_connected();
+                trio.sites[waiting[0]].start_by(command_of(&old));
+            }
+            trio.until_in_step();
+            exercise(&trio, step);
+        }
+        trio.eu.set_healthy(false);
+        trio.until_answer("shop", US);
+        trio.until_succeeded(13);
+    }
+}
+
+/// Checks that the earlier steps' changes are in force, then gives orders and runs a workflow at every site.
+fn exercise(trio: &Trio, step: usize) {
+    let direction =
+        |run: usize| if run.is_multiple_of(2) { ("eu", "us", EU, US) } else { ("us", "eu", US, EU) };
+    for site in 0..3 {
+        let run = step * 3 + site;
+        let (from, to, before, after) = direction(run);
+        trio.assert_answers(&[("shop", before)]);
+        (0..run).for_each(|earlier| trio.assert_answers(&[(&format!("name-{earlier}"), ADDED)]));
+        trio.add(site, &format!("name-{run}"));
+        trio.order(site, "region drain eu --expires 1h");
+        trio.until_answer("www", US);
+        trio.order((site + 1) % 3, "region release eu");
+        trio.until_answer("www", EU);
+        trio.order(site, &format!("workflow run move --from {from} --to {to}"));
+        trio.until_succeeded(run + 1);
+        trio.until_answer("shop", after);
+        assert_eq!(trio.program_runs(), run + 1);
+    }
+}

@@ -1,0 +1,120 @@
+//! Operators' orders while sites are isolated, have wrong clocks, or have different configurations.
+
+use std::time::Duration;
+
+use super::link::LinkState;
+use super::trio::{NAMES, REACTION, TRIGGER, Trio, US, answer, leader_at, throughout, try_add};
+use super::world::{LEASE, PATIENCE};
+use crate::common::daemon::{Said, at_time, tested};
+use crate::common::until;
+
+/// The sites at which a reply says that the order is in force, and the sites that it names as exceptions.
+#[track_caller]
+fn sites_named(reply: &Said) -> (Vec<&'static str>, Vec<&'static str>) {
+    let (_, rest) = reply.out.split_once("in force at ").unwrap_or_else(|| panic!("{reply}"));
+    let (in_force, exceptions) = rest.split_once(';').unwrap_or((rest, ""));
+    let named = |text: &str| NAMES.into_iter().filter(|name| text.contains(name)).collect();
+    (named(in_force), named(exceptions))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_later_of_two_isolated_orders_wins() {
+    let Some(trio) = Trio::running() else { return };
+    trio.links.iter().for_each(|link| link.set(LinkState::Cut));
+    trio.until_alone();
+    trio.order(0, "dial shop eu=100");
+    // The orders must be further apart than the uncertainty of the sites' clocks.
+    std::thread::sleep(Duration::from_secs(3));
+    trio.order(2, "dial shop us=100");
+
+    // The older order reaches the store first.
+    trio.links[0].set(LinkState::Open);
+    until("the first site to write again", PATIENCE, || try_add(&trio.sites[0], "back").is_empty());
+    trio.links.iter().for_each(|link| link.set(LinkState::Open));
+    trio.until_in_step();
+    trio.until_answer("shop", US);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_order_is_in_force_at_all_sites() {
+    let Some(trio) = Trio::running() else { return };
+    for _ in 0..3 {
+        let reply = trio.order(0, "dial shop us=100");
+        assert_eq!(sites_named(&reply), (NAMES.to_vec(), vec![]), "{reply}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_a_fast_clock_does_not_end_a_drain() {
+    let Some(mut trio) = Trio::prepare() else { return };
+    let in_two_hours = pointsman::io::Clock.now().wall + Duration::from_secs(7200);
+    let Some(fast) = at_time(&tested(), in_two_hours) else { return };
+    trio.sites[0].start();
+    trio.until_connected();
+    trio.sites[1].start_by(fast);
+    trio.until_connected();
+    trio.order(0, "region drain eu --expires 1h");
+    trio.until_answer("www", US);
+
+    trio.sites[0].stop();
+    until("the fast site to lead", PATIENCE, || trio.leader() == Some(1));
+    throughout("eu to stay drained", REACTION, || trio.all_answer("www", US));
+    trio.sites[0].start();
+    trio.until_connected();
+    trio.assert_answers(&[("www", US)]);
+    until("status to report the skew", PATIENCE, || {
+        trio.live().all(|site| site.cli(&["status"]).out.contains("clock"))
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_that_lacks_the_region_keeps_its_last_dial() {
+    const AP: &str = "192.0.2.3";
+    let Some(mut trio) = Trio::prepare() else { return };
+    let region =
+        format!("  ap: {{layers: {{service: [{{http: {{url: \"{}\"}}}}]}}}}\n", trio.us.url("/healthz"));
+    for site in 0..2 {
+        trio.edit(site, "services:\n", &format!("{region}services:\n"));
+        trio.edit(site, "[eu, us]}, answers: {", &format!("[eu, us, ap]}}, answers: {{ap: {{a: [{AP}]}}, "));
+        trio.edit(site, TRIGGER, "");
+    }
+    trio.edit(2, TRIGGER, "");
+    trio.start_all();
+    until("ap to be healthy", PATIENCE, || trio.sites[0].health("ap") == "healthy");
+    trio.order(0, "dial shop us=100");
+    trio.until_answer("shop", US);
+
+    let reply = trio.order(0, "dial shop ap=100");
+    trio.until_in_step();
+    assert_eq!(trio.sites.each_ref().map(|site| answer(site, "shop")), [AP, AP, US]);
+    assert_eq!(sites_named(&reply), (NAMES[..2].to_vec(), vec![NAMES[2]]), "{reply}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_service_keeps_its_dial() {
+    let Some(mut trio) = Trio::prepare() else { return };
+    trio.edit_all(TRIGGER, "");
+    trio.start_all();
+    trio.order(0, "dial shop us=100");
+    let keeps_the_dial = |trio: &Trio| {
+        trio.assert_answers(&[("shop", US)]);
+        trio.until_in_step();
+        trio.assert_answers(&[("shop", US)]);
+    };
+
+    // The leader gets the new name by a reload, and the second site by a restart. The third keeps the old name.
+    (0..2).for_each(|site| trio.edit(site, "  shop: ", "  store: "));
+    let reloaded = trio.sites[0].cli(&["reload"]);
+    assert!(reloaded.succeeded(), "{reloaded}");
+    keeps_the_dial(&trio);
+    trio.sites[1].stop();
+    trio.sites[1].start();
+    keeps_the_dial(&trio);
+
+    // The site with the old name leads, and the others return.
+    trio.sites[..2].iter_mut().for_each(|site| site.stop());
+    until("the third site to lead", PATIENCE, || leader_at(&trio.sites[2]) == Some(2));
+    trio.sites[..2].iter_mut().for_each(|site| site.start());
+    keeps_the_dial(&trio);
+    throughout("the dial to stay", LEASE, || trio.all_answer("shop", US));
+}
