@@ -30,7 +30,7 @@ pub const ADDED: &str = "192.0.2.9";
 /// The lines of the configuration that list the sites, and that start `move` when `eu` is lost.
 pub const SITE_LIST: &str = "sites: [ams1, fra1, nyc1]\n";
 pub const TRIGGER: &str =
-    "workflows: [{file: move.yaml, when: {region: eu, turns: [unreachable], for: 500ms}}]\n";
+    "workflows: [{file: move.yaml, when: {region: eu, turns: [unreachable], for: 500ms, cooldown: 0s}}]\n";
 /// Long enough for a lost region to be detected and for its workflow to start.
 pub const REACTION: Duration = Duration::from_secs(3);
 
