@@ -63,5 +63,6 @@ pub use sites::{
     SharedWork, Sighting, SiteReport, StoreUsage, Ticket, spare_sites,
 };
 pub use stall::StallView;
+pub use sites::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
 pub use traffic::{Moved, Outside, ServiceMemory, Traffic};
 pub use trigger::{TriggerState, objection, target_objection};
