@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::Value;
+use tracing::{info, warn};
 
 use crate::base::{Now, Timestamp};
 use crate::decide::oversight::add_stored_losses;
-use crate::decide::{Ahead, Restored};
-use crate::store::{self, Reader, Replayed, Store, StoreError};
-use crate::workflow::{Engine, ExecutionView};
+use crate::decide::{Ahead, Conversion, ConversionKind, Restored, SharedJournal, StoreMode, convert};
+use crate::store::{self, Contents, Import, ImportedJournal, Reader, Replayed, Store, StoreError};
+use crate::workflow::{self, Engine, ExecutionView, Thread};
 
 /// Store key of the time at which a daemon was last known to be alive.
 pub(super) const ALIVE: &str = "alive";
@@ -39,30 +40,40 @@ pub(super) struct Opened {
 /// If the store cannot be written to, DNS is served from what can be read of it: a full disk must not bring
 /// back a region that was dialled away or drained.
 ///
+/// A site that has stopped sharing an etcd first turns its copy of the shared store into its own state.
+///
 /// # Errors
 /// [`StoreError::InUse`]: another daemon owns the store and knows the dials. A second daemon that does not
 /// know them could send clients back to a former writer.
 pub(super) fn open(
     directory: &Path,
+    mode: StoreMode,
     tell: impl FnMut(store::Event) + Send + 'static,
     now: Now,
 ) -> Result<Opened, StoreError> {
     let (mut new, mut may_pass) = (false, false);
-    let (store, kept) = match Store::open(directory, tell) {
+    let mut converted = Ok(None);
+    let opened = Store::open_with(directory, tell, |contents| {
+        new = contents.epoch == 1 && contents.state.is_empty();
+        plan_import(mode, contents, &mut converted)
+    });
+    let (store, kept) = match opened {
         Ok(opened) => {
+            if let Ok(Some(kind)) = &converted {
+                log_conversion(kind);
+            }
             let epoch = opened.store.epoch();
             let head = opened.store.reader().head();
-            new = epoch == 1 && opened.state.is_empty();
             let kept =
                 head.map(|head| Kept { epoch, next: head.next, replay: opened.replay, state: opened.state });
             (Ok(opened.store), kept.map_err(|why| why.to_string()))
         }
         Err(why @ StoreError::InUse { .. }) => return Err(why),
         Err(why) => {
-            let kept = read(directory);
+            let kept = read(directory, mode, &mut converted);
             // Retry only a store whose state was read: otherwise a daemon that does not know that state would
             // overwrite it later.
-            may_pass = kept.is_ok();
+            may_pass = kept.is_ok() && converted.is_ok();
             (Err(why.to_string()), kept.map_err(|why| why.to_string()))
         }
     };
@@ -76,9 +87,63 @@ pub(super) fn open(
             return Ok(Opened::nothing(store, new, may_pass));
         }
     };
-    let (restored, alive, sound) = kept.understood(now);
+    let (mut restored, alive, sound) = kept.understood(now);
+    if let Ok(Some(ConversionKind::Export(journal))) = &converted {
+        // The site's own records now follow the shared ones. A database that remembers a token with one of their indices
+        // got it from a leader after this copy was made, and that must disarm role changes.
+        restored.head = journal.next.saturating_sub(1);
+    }
+    let sound = sound.and(converted.map(drop));
     let instance = restored.state.get(INSTANCE).and_then(|name| name.as_str()).map(str::to_owned);
     Ok(Opened { store: sound.and(store), restored, instance, alive, new, may_pass })
+}
+
+/// How the store was converted when it was opened, or why it could not be.
+type Converted = Result<Option<ConversionKind>, String>;
+
+/// The import that a store needs before it is used in this mode. The outcome is noted in `converted`.
+fn plan_import(mode: StoreMode, contents: Contents<'_>, converted: &mut Converted) -> Option<Import> {
+    // An unreadable journal is reported when the engine is restored.
+    let records = store::workflow_records(contents.replay).ok()?;
+    let conversion = convert(mode, contents.state, &records, contents.epoch);
+    let Conversion { state, kind } = match conversion {
+        Ok(conversion) => conversion?,
+        Err(why) => {
+            *converted = Err(format!("this site's copy of the shared store cannot be converted: {why}"));
+            return None;
+        }
+    };
+    let journal = match &kind {
+        ConversionKind::Export(journal) => Some(imported(journal)),
+        ConversionKind::Bookkeeping | ConversionKind::DiscardStale => None,
+    };
+    *converted = Ok(Some(kind));
+    Some(Import { puts: state, journal })
+}
+
+fn imported(journal: &SharedJournal) -> ImportedJournal {
+    let records = journal.records.iter().map(|workflow::Replayed { stamp, record, open }| {
+        let threads = record.threads().into_iter().filter(|thread| *open || *thread != Thread::Opens);
+        let (index, epoch) = (stamp.token.index, stamp.token.epoch);
+        let (kind, body) = (record.kind().to_owned(), record.body());
+        (store::Record { index, epoch, at: stamp.at, kind, body }, threads.collect())
+    });
+    ImportedJournal { records: records.collect(), next: journal.next, epoch: journal.epoch }
+}
+
+fn log_conversion(kind: &ConversionKind) {
+    match kind {
+        ConversionKind::Bookkeeping => {}
+        ConversionKind::Export(_) => info!(
+            event = "store.converted",
+            "`store.etcd` is no longer configured: this site continues from its copy of the shared store"
+        ),
+        ConversionKind::DiscardStale => warn!(
+            event = "store.copy_discarded",
+            "this site's copy of the shared store was discarded: the site has since run workflows or accepted dynamic \
+             updates without etcd, and continues from that newer state"
+        ),
+    }
 }
 
 impl Opened {
@@ -97,8 +162,17 @@ struct Kept {
 }
 
 /// Reads a store that cannot be opened for writing, unless another daemon owns it.
-fn read(directory: &Path) -> Result<Kept, StoreError> {
+fn read(directory: &Path, mode: StoreMode, converted: &mut Converted) -> Result<Kept, StoreError> {
     let reader = Reader::open(directory)?;
+    let (epoch, replay, state) = (reader.head()?.epoch + 1, reader.replay()?, reader.state()?);
+    *converted = Ok(None);
+    // A full disk must not hide the dynamic updates and quarantines that only the copy has.
+    if let Some(import) = plan_import(mode, Contents { epoch, replay: &replay, state: &state }, converted)
+        && let Err(why) = reader.import_in_memory(import)
+    {
+        *converted = Err(why.to_string());
+        return Ok(Kept { epoch, next: reader.head()?.next, replay, state });
+    }
     let head = reader.head()?;
     // Nothing is written under this epoch, so the next process that can write may take the same one.
     Ok(Kept { epoch: head.epoch + 1, next: head.next, replay: reader.replay()?, state: reader.state()? })
@@ -161,7 +235,7 @@ mod tests {
         let directory = std::env::temp_dir().join(format!("pointsman-unreadable-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         std::fs::write(directory.join("pointsman.redb"), "no store").unwrap();
-        let opened = open(&directory, |_| {}, Clock.now()).unwrap();
+        let opened = open(&directory, StoreMode::Single, |_| {}, Clock.now()).unwrap();
         assert!(opened.store.is_err() && !opened.may_pass);
         std::fs::remove_dir_all(&directory).unwrap();
     }

@@ -34,7 +34,9 @@ use crate::agent::{Agents, Guards};
 use crate::base::{Mono, Now, show_span};
 use crate::cluster::NodeView;
 use crate::config::Mode;
-use crate::decide::{Daemon, Order, OrderResult, Setup, SharedEvent, SharedWork, Ticket, What, Write};
+use crate::decide::{
+    Daemon, Order, OrderResult, Setup, SharedEvent, SharedWork, StoreMode, Ticket, What, Write,
+};
 use crate::dns::Counts;
 use crate::io::{Certificate, Clock, Net, PemFiles};
 use crate::notify::Notifier;
@@ -207,10 +209,11 @@ impl Control {
         let now = Clock.now();
         let (tell_stored, stored) = mpsc::unbounded_channel();
         let directory = setup.config.state_directory().to_owned();
+        let mode = if setup.config.store.etcd.is_some() { StoreMode::Shared } else { StoreMode::Single };
         let opened = tokio::task::spawn_blocking(move || {
             // The store's writer thread must never block on this channel, so it is unbounded; it stays short
             // because there is one write at a time.
-            restore::open(&directory, move |event| drop(tell_stored.send(event)), now)
+            restore::open(&directory, mode, move |event| drop(tell_stored.send(event)), now)
         });
         let opened =
             opened.await.unwrap_or_else(|why| Ok(Opened::nothing(Err(why.to_string()), false, false)));

@@ -62,7 +62,7 @@ pub use sites::{
     Attempt, Campaign, Changes, Feed, Head, Interruption, KeyChange, Leader, LeaderWrite, SharedEvent,
     SharedWork, Sighting, SiteReport, StoreUsage, Ticket, spare_sites,
 };
-pub use stall::StallView;
 pub use sites::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
+pub use stall::StallView;
 pub use traffic::{Moved, Outside, ServiceMemory, Traffic};
 pub use trigger::{TriggerState, objection, target_objection};

@@ -13,8 +13,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::journal::replay;
 use super::content::Key;
+use super::journal::replay;
 use super::{CLOCKS, COPY, Head, OWED, STATE};
 use crate::base::Timestamp;
 use crate::decide::ServiceMemory;
@@ -129,7 +129,9 @@ pub fn convert(
 
 /// The time of the newest workflow record or dynamic update.
 fn last_single_write(state: &Values, records: &[Replayed]) -> Option<Timestamp> {
-    let updates = below::<ZoneUpdates>(state, &StateKey::Update("").to_string()).flat_map(|zone| zone.sets).map(|set| set.at);
+    let updates = below::<ZoneUpdates>(state, &StateKey::Update("").to_string())
+        .flat_map(|zone| zone.sets)
+        .map(|set| set.at);
     updates.chain(records.iter().map(|record| record.stamp.at)).max()
 }
 
@@ -164,7 +166,9 @@ impl SharedCopy {
 
     fn export(self, local: &Values, epoch: u64, changes: &mut Changes) -> Result<SharedJournal, String> {
         // These date from before the site shared a store. Marks count flips in a numbering that is replaced below.
-        let outdated = local.keys().filter(|key| key.starts_with(Mark::PREFIX) || StateKey::parse(key) == StateKey::Disarmed);
+        let outdated = local
+            .keys()
+            .filter(|key| key.starts_with(Mark::PREFIX) || StateKey::parse(key) == StateKey::Disarmed);
         changes.extend(outdated.map(|key| (key.clone(), None)));
         for (key, text) in &self.state {
             changes.extend(embedded_value(key, text, local)?.map(|(key, value)| (key, Some(value))));
@@ -197,18 +201,27 @@ fn embedded_value(key: &str, text: &str, local: &Values) -> Result<Option<(Strin
         }
         // A site applies orders only to regions and services that its configuration has.
         StateKey::Override(region) => {
-            let is_known = local.contains_key(key) || local.contains_key(&StateKey::Region(region).to_string());
+            let is_known =
+                local.contains_key(key) || local.contains_key(&StateKey::Region(region).to_string());
             (!is_known).then(verbatim)
         }
         StateKey::Dial(service) => {
             let local_key = StateKey::Service(service).to_string();
             let own: ServiceMemory = get(local, &local_key)?.unwrap_or_default();
             let StoredDial { dial, left, names, .. } = parse(key, text)?;
-            own.dial.is_none().then(|| (local_key, json!(ServiceMemory { dial, left, names, ..own }).to_string()))
+            own.dial
+                .is_none()
+                .then(|| (local_key, json!(ServiceMemory { dial, left, names, ..own }).to_string()))
         }
         StateKey::Zone(_) => serial_above(key, text, local)?.map(|value| (key.to_owned(), value)),
         // The automation switch is in the embedded state and DNSSEC keys are in files. The rest coordinates sites.
-        StateKey::Automation | StateKey::Keys(_) | StateKey::Release(_) | StateKey::Ordered(_) | StateKey::Lineage | StateKey::Filling | StateKey::Unverified => None,
+        StateKey::Automation
+        | StateKey::Keys(_)
+        | StateKey::Release(_)
+        | StateKey::Ordered(_)
+        | StateKey::Lineage
+        | StateKey::Filling
+        | StateKey::Unverified => None,
         _ => Some(verbatim()),
     })
 }
@@ -397,7 +410,8 @@ mod tests {
         assert_eq!(epoch(&[]), 71);
         assert_eq!(epoch(&[("service/shop", dial("eu", 80))]), 81);
         assert_eq!(epoch(&[(&StateKey::Ahead.to_string(), json!({"by": 100, "adopted": 0}))]), 105);
-        let (state, _) = exported(site(&[], &[(&StateKey::Ahead.to_string(), json!({"by": 30, "adopted": 60}))]));
+        let (state, _) =
+            exported(site(&[], &[(&StateKey::Ahead.to_string(), json!({"by": 30, "adopted": 60}))]));
         assert_eq!(state[&StateKey::Ahead.to_string()], json!({"by": 0, "adopted": 60}));
     }
 

@@ -138,7 +138,9 @@ async fn diverged_copies_wait_for_an_operator() {
 
     trio.order(0, &format!("store adopt --from {}", NAMES[2]));
     until("all sites to serve the chosen copy under a higher serial", PATIENCE, || {
-        trio.all_answer("fork", ADDED) && trio.all_answer("new", "") && trio.live().all(|site| serial(site) > highest)
+        trio.all_answer("fork", ADDED)
+            && trio.all_answer("new", "")
+            && trio.live().all(|site| serial(site) > highest)
     });
     assert!(trio.sites[0].log().contains("store.copy_discarded"));
 }
@@ -151,7 +153,8 @@ async fn a_value_that_cannot_be_read_does_not_count_as_missing() {
     let value = trio.etcdctl(&["get", "--print-value-only", key]);
     trio.etcdctl(&["put", key, r#"{"dial": 7}"#]);
     until("the sites to name the key", PATIENCE, || {
-        trio.live().all(|site| !is_store_healthy(site) && site.cli(&["status"]).out.contains("state/dial/shop"))
+        trio.live()
+            .all(|site| !is_store_healthy(site) && site.cli(&["status"]).out.contains("state/dial/shop"))
     });
     trio.assert_answers(&[("shop", US)]);
     trio.etcdctl(&["put", key, value.trim()]);

@@ -130,7 +130,9 @@ async fn an_isolated_order_does_not_override_a_workflows_dial() {
     std::thread::sleep(Duration::from_secs(2));
     trio.order(2, "dial shop eu=100");
     trio.links[2].set(LinkState::Open);
-    until("the order to be reported as dropped", PATIENCE, || trio.sites[2].log().contains("site.order_dropped"));
+    until("the order to be reported as dropped", PATIENCE, || {
+        trio.sites[2].log().contains("site.order_dropped")
+    });
     trio.until_in_step();
     trio.assert_answers(&[("shop", US)]);
 }
