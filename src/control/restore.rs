@@ -187,7 +187,8 @@ impl Kept {
         let marks = store::marks(state.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         let state: BTreeMap<String, Value> = state
             .into_iter()
-            .filter_map(|(key, value)| Some((key, serde_json::from_str(&value).ok()?)))
+            // A value that is no JSON stays as text, so that the daemon reports it instead of missing it.
+            .map(|(key, text)| (key, serde_json::from_str(&text).unwrap_or(Value::String(text))))
             .collect();
         let epoch = epoch + Ahead::read(&state).by;
         let replayed = store::workflow_records(&replay).map_err(|(index, why)| broken(index, why));

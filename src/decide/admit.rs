@@ -1,16 +1,16 @@
 //! Decides whether a workflow may start. Triggers, schedules, webhooks, operators, drills, `workflow plan` and
-//! `workflow ready` all ask [`Daemon::admit`], so the same guards bind automation and people.
+//! `workflow ready` all ask [`StateView::admit`], so the same guards bind automation and people.
 
-use super::daemon::Daemon;
 use super::guard::Stages;
 use super::show::moment;
 use super::sites::spare_sites;
+use super::state_view::StateView;
 use super::trigger::{objection, target_objection};
 use super::{Guard, What};
 use crate::base::{Health, Now, RegionId, Timestamp};
 use crate::config::Trigger;
 use crate::region::OverrideKind;
-use crate::workflow::{Ends, Gate, ObligationId, Plan, Refusal, Workflow};
+use crate::workflow::{Ends, Gate, ObligationId, Plan, Refusal, Wish, Workflow};
 
 /// A reason to refuse an order or a start.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,7 +68,7 @@ pub(super) fn overriding_all(what: What, objections: Vec<Objection>) -> Result<W
     })
 }
 
-impl Daemon {
+impl StateView<'_> {
     /// All objections to starting a plan now. Changes nothing.
     pub(super) fn admit(&self, plan: &Plan, initiator: Initiator<'_>, now: Now) -> Vec<Objection> {
         let mut objections = Vec::new();
@@ -96,9 +96,27 @@ impl Daemon {
         objections
     }
 
-    /// Whether this site, or another one that it can reach, runs workflows.
-    pub(super) fn has_leader(&self) -> bool {
-        self.sites.as_ref().is_none_or(|sites| sites.leads() || sites.leader().is_some())
+    /// The regions that a workflow moves from and to: to a healthy one, or to a degraded one if there is no healthy
+    /// one. If that leaves a choice, it moves to one for which `may` is true.
+    pub(super) fn ends(
+        &self,
+        workflow: &Workflow,
+        wish: Wish,
+        may: &dyn Fn(RegionId) -> bool,
+    ) -> Result<Ends, String> {
+        let config = &self.setup.config;
+        let eligibility = |region: RegionId| self.traffic.eligibility_of(region);
+        let healthy =
+            |region: RegionId| eligibility(region).is_some_and(|eligibility| eligibility.fully_fit());
+        let serves = |region: RegionId| {
+            eligibility(region)
+                .is_some_and(|eligibility| target_objection(config, region, eligibility).is_none())
+        };
+        let ends = workflow.ends(config, wish, &|region| healthy(region) && may(region));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &|region| serves(region) && may(region)));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &healthy));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &serves));
+        ends.map_err(|why| why.to_string())
     }
 
     /// The objections that bind only a trigger and can pass by themselves.

@@ -13,9 +13,8 @@ use super::traffic::Moved;
 use super::watch::Watch;
 use super::{Event, ServiceMemory, view};
 use crate::base::{Index, Mono, Now, RegionId, ServiceId};
-use crate::config::Mode;
 use crate::region::{Known, UNKNOWN};
-use crate::workflow::{By, Gate, Op, Step};
+use crate::workflow::{Op, Step};
 
 /// An event lists at most this many different answers of one service for other classes of clients.
 const ELSEWHERE_MAX: usize = 16;
@@ -188,52 +187,11 @@ impl Daemon {
         self.outside.dialling = dialling;
     }
 
-    pub(super) fn gate(&self) -> Gate {
-        if self.stopping {
-            let who = "the daemon".to_owned();
-            return Gate::AutomationOff(By { who, why: "it is stopping".to_owned() });
-        }
-        if let Some(sites) = &self.sites {
-            if let Some(why) = sites.passive() {
-                return Gate::Elsewhere(why);
-            }
-            if let Some(why) = sites.outbox.failing() {
-                return Gate::StoreFailing(why.to_owned());
-            }
-            return self.gate_here();
-        }
-        if let Some(why) = &self.storeless {
-            return Gate::StoreFailing(why.clone());
-        }
-        if let Some(why) = self.outbox.failing() {
-            return Gate::StoreFailing(why.to_owned());
-        }
-        self.gate_here()
-    }
-
-    /// Whether new work is allowed as far as the store has no say in it.
-    fn gate_here(&self) -> Gate {
-        if let Some(blind) = self.senses.self_check.blind().filter(|_| self.setup.config.mode == Mode::Act) {
-            return Gate::Blind(blind.words.clone());
-        }
-        match (&self.off, self.setup.config.mode) {
-            (Some(off), Mode::Act) => {
-                let until = off.expires;
-                Gate::AutomationOff(By {
-                    who: off.owner.clone(),
-                    why: format!("{}, until {until}", off.reason),
-                })
-            }
-            (None, Mode::Act) => Gate::Open,
-            (_, mode) => Gate::Mode(mode),
-        }
-    }
-
     /// Lets the engine do what is due; returns whether it has dialled a service or ended a wait, so that all must be
     /// decided again.
     fn drive_engine(&mut self, now: Now, effects: &mut Effects) -> bool {
         self.show_engine(now);
-        let gate = self.gate();
+        let gate = self.view().gate();
         if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
             return false;
         }

@@ -66,12 +66,12 @@ impl Daemon {
             (config.services[service].switched_by == SwitchedBy::Workflow).then_some(())?;
             let before = self.traffic.choice(service)?.regions();
             before.iter().find(|region| !self.is_lost(service, **region))?;
-            let why = self.gaining(service, &op.shares).into_iter().find_map(|region| {
+            let why = self.view().gaining(service, &op.shares).into_iter().find_map(|region| {
                 // Clients follow their writer: they could write nowhere else, and the region's health may still be that
                 // from before the promotion.
                 let why = self.refuses(service, region)?;
-                let writes = |cluster| self.writer_of(cluster) == Some(region);
-                (!self.clusters_of(service).into_iter().any(writes)).then_some(why)
+                let writes = |cluster| self.view().writer_of(cluster) == Some(region);
+                (!self.view().clusters_of(service).into_iter().any(writes)).then_some(why)
             })?;
             Some((name, why))
         })

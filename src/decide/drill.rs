@@ -107,7 +107,7 @@ impl Daemon {
     /// After a whole drill, workflows may move by themselves again, in either direction.
     pub(super) fn forget_drills(&mut self, ended: &[ExecutionView], now: Now) {
         for view in ended.iter().filter(|view| has_run_back(view)) {
-            if let Ok(region) = self.region(&view.deactivate) {
+            if let Ok(region) = self.view().region(&view.deactivate) {
                 self.forget_leaving(region, now.wall);
             }
         }
@@ -127,7 +127,7 @@ impl Daemon {
         let [first, rest @ ..] = &services.iter().copied().collect::<Vec<_>>()[..] else {
             return Err(format!("`{}` sends no clients anywhere: there is nothing to try", plan.workflow));
         };
-        let from = self.region(&plan.deactivate)?;
+        let from = self.view().region(&plan.deactivate)?;
         let refused: Vec<String> =
             services.iter().filter_map(|service| self.may_not_drill(service, from, &plan.activate)).collect();
         if !refused.is_empty() {
@@ -172,7 +172,7 @@ impl Daemon {
         let config = &self.setup.config;
         let id = config.services.id(name)?;
         if config.services[id].switched_by == SwitchedBy::Workflow {
-            return Some(match self.clusters_of(id).is_empty() {
+            return Some(match self.view().clusters_of(id).is_empty() {
                 false => format!(
                     "`{name}` moves with its database, which a drill leaves where it is: clients in {to} could not write"
                 ),

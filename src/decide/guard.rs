@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) use super::admit::overriding_all;
 use super::admit::{Objection, Obstacle};
 use super::command::command;
-use super::daemon::Daemon;
+use super::state_view::StateView;
 use super::trigger::target_objection;
 use super::{Guard, What};
 use crate::base::{ClusterId, Now, RegionId, ServiceId, listed};
@@ -41,7 +40,7 @@ impl<'a> Stages<'a> {
     }
 }
 
-impl Daemon {
+impl StateView<'_> {
     /// Accepts an order if there are no objections, or if it overrides them all. Returns its reason, extended by what
     /// it overrides: that is journaled, and shown with the order.
     ///

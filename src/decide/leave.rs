@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::admit::{Initiator, Obstacle};
 use super::command::command;
 use super::daemon::Daemon;
+use super::state_view::StateView;
 use super::{EvenIf, What};
 use crate::base::{ClusterId, Now, RegionId, ServiceId};
 use crate::config::SwitchedBy;
@@ -44,16 +45,23 @@ impl Staying {
 }
 
 impl Daemon {
+    /// The orders that move out of a region what health does not move.
+    ///
+    /// # Errors
+    /// There is no such region.
+    pub fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
+        self.view().ways_out(region, now)
+    }
+}
+
+impl StateView<'_> {
     /// What stays in a region when it is drained, as text.
     pub(super) fn stays_in(&self, region: RegionId) -> Vec<String> {
         self.names_of(&self.staying(region))
     }
 
     /// The orders that move out of a region what health does not move.
-    ///
-    /// # Errors
-    /// There is no such region.
-    pub fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
+    fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
         let region = self.region(region)?;
         let mut staying = self.staying(region);
         let (mut ways, mut stuck) = (Vec::new(), Vec::new());

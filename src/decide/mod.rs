@@ -36,6 +36,7 @@ mod setup;
 mod sites;
 mod show;
 mod stall;
+mod state_view;
 mod switchover;
 mod traffic;
 mod trigger;

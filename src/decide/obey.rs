@@ -9,7 +9,7 @@ use super::conclude::shares_words;
 use super::daemon::{Daemon, Off, OrderResult};
 use super::keys::StateKey;
 use super::{Event, OVERRIDE_SPAN_MAX, Order, What};
-use crate::base::{Expiry, Now, RegionId, ServiceId, Timestamp, Token, listed, show_span};
+use crate::base::{Expiry, Now, ServiceId, Timestamp, Token, listed, show_span};
 use crate::config::SwitchedBy;
 use crate::region::{Dial, Override, OverrideKind};
 use crate::workflow::{By, Cause, DialOp, Plan, Wish, quoted};
@@ -51,7 +51,7 @@ impl Daemon {
         let done = |words: String| OrderResult::Done { words, ticket };
         match order.what.clone() {
             What::Override { region, kind, expires, even_if_empty: _ } => {
-                let id = self.region(&region)?;
+                let id = self.view().region(&region)?;
                 expiry(expires, now)?;
                 // Only one order per region: if this one replaced the other, the other would not be back when this
                 // one ends.
@@ -61,7 +61,12 @@ impl Daemon {
                         "there is another word on {region}: {other}; `pointsman region release {region}` takes it back"
                     ));
                 }
-                let reason = self.pass(&order.what, self.against(&order.what, now), &order.reason, now)?;
+                let reason = self.view().pass(
+                    &order.what,
+                    self.view().against(&order.what, now),
+                    &order.reason,
+                    now,
+                )?;
                 let word =
                     Override { kind, owner: order.owner, reason, since: now.wall, expires: expires.into() };
                 self.outbox.put(StateKey::Override(&region), &word);
@@ -78,13 +83,13 @@ impl Daemon {
                     self.stop_drills(&region, "was drained");
                 }
                 let stays = match kind {
-                    OverrideKind::Drain => self.ways_out_words(&region, &order.reason, now),
+                    OverrideKind::Drain => self.view().ways_out_words(&region, &order.reason, now),
                     OverrideKind::Force | OverrideKind::Hold => String::new(),
                 };
                 Ok(done(said + &stays))
             }
             What::Release { region } => {
-                let id = self.region(&region)?;
+                let id = self.view().region(&region)?;
                 let held: Vec<_> = self.traffic.held_services(id).collect();
                 let word = self.traffic.release(id);
                 let was_left = self.forget_leaving(id, now.wall);
@@ -134,7 +139,12 @@ impl Daemon {
                         return Err(stays_dialled(&service));
                     }
                 }
-                let reason = self.pass(&order.what, self.against(&order.what, now), &order.reason, now)?;
+                let reason = self.view().pass(
+                    &order.what,
+                    self.view().against(&order.what, now),
+                    &order.reason,
+                    now,
+                )?;
                 // This token is higher than those of all calls in the journal, and lower than those of all calls
                 // still to come.
                 let token = Token { epoch: self.epoch, index: self.head + 1 };
@@ -238,7 +248,12 @@ impl Daemon {
                 Err("give this order to a running daemon, at its own site".to_owned())
             }
             What::Steer { of, word, even_if: _ } => {
-                let why = self.pass(&order.what, self.against(&order.what, now), &order.reason, now)?;
+                let why = self.view().pass(
+                    &order.what,
+                    self.view().against(&order.what, now),
+                    &order.reason,
+                    now,
+                )?;
                 let by = By { who: order.owner, why };
                 self.engine.order(of, word, by).map(OrderResult::Later).map_err(|refusal| refusal.to_string())
             }
@@ -247,13 +262,13 @@ impl Daemon {
 
     /// Starts an execution that an operator wants. `given`: values of parameters, for people.
     fn run(&mut self, plan: Plan, order: Order, given: &str, now: Now) -> Result<OrderResult, String> {
-        let objections = self.admit(&plan, Initiator::Order, now);
-        let mut why = self.pass(&order.what, objections, &order.reason, now)?;
+        let objections = self.view().admit(&plan, Initiator::Order, now);
+        let mut why = self.view().pass(&order.what, objections, &order.reason, now)?;
         if !given.is_empty() {
             why.push_str(&format!(" (with {given})"));
         }
         let by = By { who: order.owner, why };
-        let receipt = self.engine.start(plan, Cause::Person(by), &self.gate(), &mut self.rng);
+        let receipt = self.engine.start(plan, Cause::Person(by), &self.view().gate(), &mut self.rng);
         receipt.map(OrderResult::Later).map_err(|refusal| refusal.to_string())
     }
 
@@ -261,14 +276,6 @@ impl Daemon {
     fn pending(&self) -> BTreeSet<String> {
         let waiting = self.triggers.all().iter().filter(|watch| watch.state.waits());
         waiting.map(|watch| self.setup.workflows[watch.workflow].name.clone()).collect()
-    }
-
-    pub(super) fn region(&self, name: &str) -> Result<RegionId, String> {
-        let regions = &self.setup.config.regions;
-        regions.id(name).ok_or_else(|| {
-            let names: Vec<_> = regions.names().collect();
-            format!("there is no region `{name}`; there are {}", listed(&names))
-        })
     }
 
     fn switched_by(&self, service: &str) -> Result<SwitchedBy, String> {
@@ -292,11 +299,11 @@ impl Daemon {
             format!("there is no workflow `{name}`; there are {}", listed(&names))
         })?;
         let wish = Wish {
-            activate: activate.map(|name| self.region(name)).transpose()?,
-            deactivate: Some(self.region(deactivate)?),
+            activate: activate.map(|name| self.view().region(name)).transpose()?,
+            deactivate: Some(self.view().region(deactivate)?),
         };
         let workflow = workflow.with(parameters, use_, &setup.config)?;
-        let ends = self.ends(&workflow, wish, &|_| true)?;
+        let ends = self.view().ends(&workflow, wish, &|_| true)?;
         let plan = workflow.plan(&setup.config, ends).map_err(|why| why.to_string())?;
         Ok(self.informed(plan))
     }

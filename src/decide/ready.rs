@@ -41,7 +41,7 @@ impl Daemon {
             let plans = self.plans(workflow, use_);
             let targets = self.targets(workflow, use_, plans.as_deref().unwrap_or_default());
             let triggered = plans.iter().flatten().filter(|_| !use_.when.is_empty());
-            let objections = triggered.flat_map(|plan| self.admit(plan, Initiator::Inquiry, now));
+            let objections = triggered.flat_map(|plan| self.view().admit(plan, Initiator::Inquiry, now));
             // Region health and open executions are shown elsewhere, and change too often for a test.
             let lasting = objections
                 .filter(|it| matches!(it.kind, Obstacle::Guard(Guard::Standby | Guard::Contradictory)));
@@ -125,7 +125,7 @@ impl Daemon {
     ) -> Result<Vec<String>, String> {
         let plan = self.plan(workflow, to, from, parameters)?;
         let objections =
-            self.admit(&plan, Initiator::Inquiry, now).into_iter().map(|objection| objection.why);
+            self.view().admit(&plan, Initiator::Inquiry, now).into_iter().map(|objection| objection.why);
         let tested = self.bulletin.tested(workflow);
         let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
         let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
@@ -151,6 +151,7 @@ impl Daemon {
         let regions: BTreeSet<_> = use_.when.iter().map(|trigger| trigger.region).collect();
         let voters = regions.into_iter().filter_map(|region| {
             let never = self
+                .view()
                 .lacks_judges(region)
                 .map(|why| Finding::advice(format!("an operator must start it: {why}")));
             never.or_else(|| sites.lacks_voters(&self.setup.config, region).map(Finding::stops))

@@ -54,7 +54,7 @@ impl Daemon {
             return view::Automation { enabled: elsewhere.is_empty(), because: elsewhere };
         }
         let because: Vec<String> =
-            self.gate().reason().into_iter().chain(self.engine.held().map(str::to_owned)).collect();
+            self.view().gate().reason().into_iter().chain(self.engine.held().map(str::to_owned)).collect();
         let mut seen = BTreeSet::new();
         let because: Vec<String> = because.into_iter().filter(|why| seen.insert(why.clone())).collect();
         view::Automation { enabled: because.is_empty(), because }
@@ -123,7 +123,7 @@ impl Daemon {
     pub fn trigger_words(&self, workflow: usize, now: Mono) -> (String, String) {
         let (state, words) = self.leaders_trigger_words(workflow, now);
         match self.watches_of(workflow).iter().find(|watch| watch.stalled_since().is_some()) {
-            Some(watch) if state != "blocked" && (state != "ran" || !self.has_leader()) => {
+            Some(watch) if state != "blocked" && (state != "ran" || !self.view().has_leader()) => {
                 ("blocked".to_owned(), self.stall_cause(watch, now))
             }
             _ => (state, words),
@@ -189,10 +189,10 @@ impl Daemon {
         let mut regions = view::regions(config, &self.senses, &self.traffic, obligations, now);
         for (id, region) in config.regions.ids().zip(&mut regions) {
             region.together = self.sites.as_ref().filter(|_| config.sites.len() > 1).map(|_| {
-                let together = self.turned(id);
+                let together = self.view().turned(id);
                 format!("{}: {}", together.known_health().unwrap_or(Health::Unknown), together.why())
             });
-            let stays = self.stays_in(id);
+            let stays = self.view().stays_in(id);
             if region.duty == Duty::Drained && !stays.is_empty() {
                 let word = region.duty_why.take().unwrap_or_default();
                 region.duty_why = Some(format!("{word}; still there: {}", listed(&stays)));

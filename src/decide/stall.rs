@@ -88,10 +88,10 @@ impl Daemon {
         let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup).region);
         if self.engine.has_open(&workflow.name) {
             // An open execution reports its own problems, but only while some site runs it.
-            return !self.has_leader() || self.store_trouble().is_some();
+            return !self.view().has_leader() || self.store_trouble().is_some();
         }
         let from = watch.trigger(&self.setup).deactivate.unwrap_or(region);
-        let has_nothing_to_move = self.still_in(workflow, from).is_some_and(|still| still.is_empty());
+        let has_nothing_to_move = self.view().still_in(workflow, from).is_some_and(|still| still.is_empty());
         let is_done =
             |view: &ExecutionView| matches!(view.state, State::Succeeded | State::SucceededWithExceptions);
         // The journal keeps a limited number of ended executions.
@@ -104,7 +104,7 @@ impl Daemon {
 
     /// Whether the trigger has started the workflow for the loss of the region that the sites agree on.
     fn has_run_for_outage(&self, workflow: &Workflow, region: RegionId) -> bool {
-        let episode = self.turned(region).known().and_then(|known| known.episode);
+        let episode = self.view().turned(region).known().and_then(|known| known.episode);
         episode.is_some()
             && self.engine.ran(&workflow.name, self.setup.config.regions.name(region)) >= episode
     }
@@ -167,7 +167,8 @@ impl Daemon {
         };
         let has_failed =
             self.run_for_outage(workflow, region).is_some_and(|view| view.state == State::Failed);
-        has_failed || (is_blocked && watch.state.turn().is_some_and(|turn| turn > 0) && self.has_leader())
+        has_failed
+            || (is_blocked && watch.state.turn().is_some_and(|turn| turn > 0) && self.view().has_leader())
     }
 
     /// The names of the stalled triggers that this site would notify the channels of.
@@ -218,7 +219,7 @@ impl Daemon {
             true => self.watch_words(watch, now).1,
             false => self.leaders_trigger_words(watch.workflow, now).1,
         };
-        let health = self.turned(trigger.region).known_health().unwrap_or(Health::Unknown);
+        let health = self.view().turned(trigger.region).known_health().unwrap_or(Health::Unknown);
         if words.is_empty() { format!("the region counts as {health}, which starts nothing") } else { words }
     }
 
@@ -226,12 +227,12 @@ impl Daemon {
     fn stall_override(&self, watch: &Watch, now: Now) -> (What, bool) {
         let config = &self.setup.config;
         let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup));
-        let ends = self.ends(workflow, Wish::of(trigger), &|_| true);
+        let ends = self.view().ends(workflow, Wish::of(trigger), &|_| true);
         let ends = ends.or_else(|_| workflow.ends(config, Wish::of(trigger), &|_| true)).ok();
         let from = ends.map_or(trigger.region, |ends| ends.deactivate);
         let plan = ends.and_then(|ends| workflow.plan(config, ends).ok());
         let objections =
-            plan.as_ref().map(|plan| self.admit(plan, Initiator::Inquiry, now)).unwrap_or_default();
+            plan.as_ref().map(|plan| self.view().admit(plan, Initiator::Inquiry, now)).unwrap_or_default();
         let is_closed = objections.iter().any(|objection| objection.kind == Obstacle::Closed)
             || self.sites.as_ref().is_some_and(|sites| sites.leader_lacks(&workflow.name));
         // A dial needs no store, but it is refused where the database would have to move first.
@@ -239,10 +240,11 @@ impl Daemon {
             config.services[*service].switched_by == SwitchedBy::Workflow
                 && self.traffic.is_dialled_to(config, *service, from)
         });
-        let dial = || switched.into_iter().find_map(|service| self.way_by_dial(service, from, now).ok());
+        let dial =
+            || switched.into_iter().find_map(|service| self.view().way_by_dial(service, from, now).ok());
         let first = match () {
             () if self.is_recovering() => Some(What::AdoptCopy { site: "SITE".to_owned() }),
-            () if self.off.is_some() && self.has_leader() => Some(What::AutomationOn),
+            () if self.off.is_some() && self.view().has_leader() => Some(What::AutomationOn),
             () if is_closed && self.disarmed().is_some() => Some(What::Adopt),
             () if is_closed => dial(),
             () => None,

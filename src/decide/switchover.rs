@@ -49,8 +49,9 @@ impl Daemon {
         (after, now): (Timestamp, Timestamp),
     ) -> Option<Order> {
         let config = &self.setup.config;
-        let (from, to) = (config.regions.name(trigger.region), config.regions.name(self.writer_of(cluster)?));
-        let moved = self.writer_moved(cluster).filter(|_| from != to)?;
+        let (from, to) =
+            (config.regions.name(trigger.region), config.regions.name(self.view().writer_of(cluster)?));
+        let moved = self.view().writer_moved(cluster).filter(|_| from != to)?;
         // Whoever has dialled clients away from the writer since then has meant it.
         let stranded = workflow.services().into_iter().any(|service| {
             self.traffic.is_dialled_to(config, service, trigger.region)

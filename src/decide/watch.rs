@@ -11,11 +11,11 @@ use super::daemon::Daemon;
 use super::guard::Stages;
 use super::sites::trigger_name;
 use super::stall::Outage;
-use super::trigger::{TriggerState, objection, target_objection};
+use super::trigger::{TriggerState, objection};
 use super::{EvenIf, Event, Setup, What};
 use crate::base::{Health, Mono, Now, RegionId, Timestamp};
 use crate::config::Trigger;
-use crate::workflow::{Cause, Ends, Receipt, Refusal, Wish, Workflow};
+use crate::workflow::{Cause, Receipt, Refusal, Wish};
 
 /// The triggers of all workflows, and the starts that they have asked for.
 #[derive(Debug, Default)]
@@ -199,7 +199,7 @@ impl Daemon {
             let wavers = self.sites.is_none()
                 && (self.senses.mends(&setup.config, trigger.region)
                     || self.senses.may_be_deaf(trigger.region));
-            let region = self.turned(trigger.region).clone();
+            let region = self.view().turned(trigger.region).clone();
             let due = self.triggers.watches[position].state.step(trigger, &region, wavers, now.mono);
             if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
                 // The site that leads starts it, and says what prevents that.
@@ -282,7 +282,7 @@ impl Daemon {
     fn outlook(&self, watch: &Watch, turn: u64, now: Now) -> TriggerForecast {
         let (setup, config) = (&self.setup, &self.setup.config);
         let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
-        let (region, name) = (self.turned(trigger.region), config.regions.name(trigger.region));
+        let (region, name) = (self.view().turned(trigger.region), config.regions.name(trigger.region));
         // No question is asked about a workflow that has already started, by itself or by an operator.
         let ran = self.engine.ran(&workflow.name, name);
         if turn == 0
@@ -295,15 +295,15 @@ impl Daemon {
         {
             return TriggerForecast::Starts;
         }
-        let left = |region| self.left_within(workflow, region, trigger.cooldown, now.wall);
-        let Ok(ends) = self.ends(workflow, Wish::of(trigger), &|region| left(region).is_none()) else {
+        let left = |region| self.view().left_within(workflow, region, trigger.cooldown, now.wall);
+        let Ok(ends) = self.view().ends(workflow, Wish::of(trigger), &|region| left(region).is_none()) else {
             return TriggerForecast::Starts;
         };
         let (from, to) = (config.regions.name(ends.deactivate), config.regions.name(ends.activate));
-        if self.still_in(workflow, ends.deactivate).is_some_and(|still| still.is_empty()) {
+        if self.view().still_in(workflow, ends.deactivate).is_some_and(|still| still.is_empty()) {
             return TriggerForecast::Left(from.to_string());
         }
-        let why = match self.question_for_operator(workflow, trigger, ends, now) {
+        let why = match self.view().question_for_operator(workflow, trigger, ends, now) {
             None => return TriggerForecast::Starts,
             Some(Objection { kind: Obstacle::Cooldown(until), .. }) => return TriggerForecast::Later(until),
             Some(objection) => objection.why,
@@ -315,7 +315,8 @@ impl Daemon {
             parameters: Default::default(),
             even_if: EvenIf::default(),
         };
-        let against = workflow.plan(config, ends).map(|plan| self.against_plan(&Stages::of(&plan), now));
+        let against =
+            workflow.plan(config, ends).map(|plan| self.view().against_plan(&Stages::of(&plan), now));
         let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
         let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
         let run = command(&run, &format!("{from} is {health}"), now.wall);
@@ -357,7 +358,7 @@ impl Daemon {
     }
 
     fn health_words(&self, region: RegionId) -> String {
-        let health = self.turned(region).known_health().unwrap_or(Health::Unknown);
+        let health = self.view().turned(region).known_health().unwrap_or(Health::Unknown);
         format!("{} is {health}", self.setup.config.regions.name(region))
     }
 
@@ -365,7 +366,7 @@ impl Daemon {
         let setup = Arc::clone(&self.setup);
         let watch = &self.triggers.watches[position];
         let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(&setup));
-        let (region, name) = (self.turned(trigger.region), setup.config.regions.name(trigger.region));
+        let (region, name) = (self.view().turned(trigger.region), setup.config.regions.name(trigger.region));
         if let Some(generation) = self.engine.ran(&workflow.name, name).filter(|ran| *ran >= occasion) {
             return Err(Refusal::AlreadyRan {
                 workflow: workflow.name.clone(),
@@ -375,10 +376,10 @@ impl Daemon {
         }
         // If the region itself is the reason, it does not matter whether there is a target.
         let unfit = |why: String| Refusal::Unfit(objection(&setup.config, trigger, region).unwrap_or(why));
-        let fresh = |region| self.left_within(workflow, region, trigger.cooldown, now.wall).is_none();
-        let ends = self.ends(workflow, Wish::of(trigger), &fresh).map_err(unfit)?;
+        let fresh = |region| self.view().left_within(workflow, region, trigger.cooldown, now.wall).is_none();
+        let ends = self.view().ends(workflow, Wish::of(trigger), &fresh).map_err(unfit)?;
         let plan = self.informed(workflow.plan(&setup.config, ends).map_err(|why| unfit(why.to_string()))?);
-        let objections = self.admit(&plan, Initiator::Trigger(workflow, trigger, ends), now);
+        let objections = self.view().admit(&plan, Initiator::Trigger(workflow, trigger, ends), now);
         // The engine refuses a busy workflow itself, and tells the execution that is in the way.
         if let Some(first) = objections.into_iter().next().filter(|first| first.kind != Obstacle::Busy) {
             return Err(Refusal::Unfit(first.why));
@@ -390,30 +391,7 @@ impl Daemon {
             generation: occasion,
             why: known.why.to_string(),
         };
-        let gate = self.gate();
+        let gate = self.view().gate();
         self.engine.start(plan, cause, &gate, &mut self.rng)
-    }
-
-    /// The regions that a workflow moves from and to: to a healthy one, or to a degraded one if there is no healthy
-    /// one. If that leaves a choice, it moves to one for which `may` is true.
-    pub(super) fn ends(
-        &self,
-        workflow: &Workflow,
-        wish: Wish,
-        may: &dyn Fn(RegionId) -> bool,
-    ) -> Result<Ends, String> {
-        let config = &self.setup.config;
-        let eligibility = |region: RegionId| self.traffic.eligibility_of(region);
-        let healthy =
-            |region: RegionId| eligibility(region).is_some_and(|eligibility| eligibility.fully_fit());
-        let serves = |region: RegionId| {
-            eligibility(region)
-                .is_some_and(|eligibility| target_objection(config, region, eligibility).is_none())
-        };
-        let ends = workflow.ends(config, wish, &|region| healthy(region) && may(region));
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &|region| serves(region) && may(region)));
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &healthy));
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &serves));
-        ends.map_err(|why| why.to_string())
     }
 }

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::Setup;
 use super::daemon::Daemon;
 use super::keys::StateKey;
+use super::state_view::StateView;
 use crate::base::{ClusterId, GroupId, Mono, Now, RegionId, ServiceId, Timestamp};
 use crate::cluster::{DatabaseFacts, Facts, NodeView};
 use crate::workflow::Workflow;
@@ -102,7 +103,7 @@ impl Daemon {
             return;
         }
         self.writers.unasked.remove(name);
-        let roles = self.roles(cluster);
+        let roles = self.view().roles(cluster);
         let mut writers = roles.into_iter().filter(|(_, role)| *role == Role::Writer);
         if let (Some((region, _)), None) = (writers.next(), writers.next()) {
             let config = &self.setup.config;
@@ -126,6 +127,27 @@ impl Daemon {
         self.writers.known.insert(cluster.to_owned(), writer);
     }
 
+    /// Ends the cooldown of a region; returns whether there was one.
+    pub(super) fn forget_leaving(&mut self, region: RegionId, now: Timestamp) -> bool {
+        let name = self.setup.config.regions.name(region).clone();
+        let triggers = self.setup.config.workflows.iter().flat_map(|use_| &use_.when);
+        let cooldown = triggers.map(|trigger| trigger.cooldown).max().unwrap_or_default();
+        let mut left: Vec<Timestamp> = Vec::new();
+        for (service, at) in self.traffic.forget_leaving(&name) {
+            self.keep_service(service);
+            left.push(at);
+        }
+        for (cluster, writer) in &mut self.writers.known {
+            if let Some(at) = writer.left.remove(&*name) {
+                self.outbox.put(StateKey::Writer(cluster), writer);
+                left.push(at);
+            }
+        }
+        left.into_iter().any(|left| is_within(left, cooldown, now))
+    }
+}
+
+impl StateView<'_> {
     /// The region in which the writer of a cluster was last seen.
     pub(super) fn writer_of(&self, cluster: ClusterId) -> Option<RegionId> {
         let config = &self.setup.config;
@@ -155,25 +177,6 @@ impl Daemon {
         let writers = clusters.iter().filter(|cluster| writes(cluster));
         let writers = writers.map(|cluster| format!("the writer of {}", config.clusters.name(*cluster)));
         Some(dialled.chain(writers).collect())
-    }
-
-    /// Ends the cooldown of a region; returns whether there was one.
-    pub(super) fn forget_leaving(&mut self, region: RegionId, now: Timestamp) -> bool {
-        let name = self.setup.config.regions.name(region).clone();
-        let triggers = self.setup.config.workflows.iter().flat_map(|use_| &use_.when);
-        let cooldown = triggers.map(|trigger| trigger.cooldown).max().unwrap_or_default();
-        let mut left: Vec<Timestamp> = Vec::new();
-        for (service, at) in self.traffic.forget_leaving(&name) {
-            self.keep_service(service);
-            left.push(at);
-        }
-        for (cluster, writer) in &mut self.writers.known {
-            if let Some(at) = writer.left.remove(&*name) {
-                self.outbox.put(StateKey::Writer(cluster), writer);
-                left.push(at);
-            }
-        }
-        left.into_iter().any(|left| is_within(left, cooldown, now))
     }
 
     /// When something that the workflow moves last left a region; `None` if that was longer ago than `span`.

@@ -7,11 +7,9 @@ use std::collections::BTreeMap;
 use super::database::Database;
 use super::{AlertKind, AlertView, Problem, Route, describe};
 use crate::base::Now;
-use crate::decide::guard::{Stages, overriding_all};
+use crate::decide::admit::{Initiator, Obstacle, overriding_all};
 use crate::decide::{Daemon, EvenIf, Guard, What, command};
-use crate::workflow::{
-    DatabaseRole, ExecutionId, Gate, Moved, NodeRole, ObligationId, Plan, Refusal, Subject, Word,
-};
+use crate::workflow::{DatabaseRole, ExecutionId, Gate, Moved, NodeRole, Plan, Subject, Word};
 
 /// Most workflows that are tried for one move.
 const WORKFLOWS_MAX: usize = 8;
@@ -63,7 +61,8 @@ impl Daemon {
         let promoted =
             self.oversight.history.last(&self.engine, cluster).map(|last| database.successor(last));
         let promoted = promoted.map(|successor| successor.servers).unwrap_or_default();
-        let last_writer = self.writer_of(database.scope.id).map(|id| &**self.setup.config.regions.name(id));
+        let last_writer =
+            self.view().writer_of(database.scope.id).map(|id| &**self.setup.config.regions.name(id));
         let region = |server: usize| database.region_of(server);
         // Of several writers the promoted one stays, or else the one that was the writer before.
         let rank = |at: &usize| (promoted.contains(at), Some(region(*at)) == last_writer, Reverse(*at));
@@ -83,7 +82,7 @@ impl Daemon {
                 let to = servers.iter().copied().max_by_key(rank).unwrap_or_default();
                 let other = servers.iter().copied().find(|at| *at != to);
                 let is_owed = |at| self.engine.owes_fence(cluster, &database.scope.op.nodes[at]);
-                let advice = match other.filter(|at| is_owed(*at) && self.gate() == Gate::Open) {
+                let advice = match other.filter(|at| is_owed(*at) && self.view().gate() == Gate::Open) {
                     Some(other) => {
                         format!("Pointsman is fencing {}. If that fails:", database.name_of(other))
                     }
@@ -124,7 +123,7 @@ impl Daemon {
                     .iter()
                     .find_map(|at| self.engine.fence_owed(cluster, &database.scope.op.nodes[*at]));
                 let advice = "Once you have made sure that it cannot accept writes:".to_owned();
-                return Remedy { advice, order: owed.map(|id| Box::new(resolve(id))) };
+                return Remedy { advice, order: owed.map(|id| Box::new(What::resolve(id))) };
             }
         };
         match self.move_to(database, problem, from, region(to), now) {
@@ -155,7 +154,7 @@ impl Daemon {
         config.regions.id(region).filter(|id| regions.contains(id) && !self.engine.owes(region))?;
         let shares = BTreeMap::from([(region.to_owned(), 100)]);
         let dial = What::Dial { service, shares, expires: None, even_if: EvenIf::default() };
-        let objections = self.against(&dial, now);
+        let objections = self.view().against(&dial, now);
         overriding_all(dial, objections).ok().filter(|dial| !dial.overrides(Guard::Standby))
     }
 
@@ -184,17 +183,16 @@ impl Daemon {
         let quarantined = |id| {
             let advice =
                 format!("{to} is quarantined until it is fenced. If it must become the writer, first:");
-            Remedy::order(advice, resolve(id))
+            Remedy::order(advice, What::resolve(id))
         };
         let cannot = |why: String| Remedy::none(format!("No workflow can move the writer to {to}: {why}."));
         let plan = self.plan_towards(database, from, to, now).map_err(cannot)?;
-        // Another site takes the order over.
-        let gate = Some(self.gate()).filter(|gate| !matches!(gate, Gate::Elsewhere(_))).unwrap_or(Gate::Open);
-        self.engine.admits(&plan, &gate).map_err(|refusal| match refusal {
-            Refusal::Owes { obligation, .. } => quarantined(obligation),
-            refusal => cannot(refusal.to_string()),
-        })?;
-        let objections = self.against_plan(&Stages::of(&plan), now);
+        let objections = self.view().admit(&plan, Initiator::Inquiry, now);
+        if let Some(refusal) =
+            objections.iter().find(|it| matches!(it.kind, Obstacle::Closed | Obstacle::Busy))
+        {
+            return Err(cannot(refusal.why.clone()));
+        }
         let run = What::Run {
             workflow: plan.workflow,
             activate: Some(plan.activate),
@@ -226,7 +224,7 @@ impl Daemon {
         let best = plans
             .flatten()
             .filter(promotes)
-            .min_by_key(|plan| self.against_plan(&Stages::of(plan), now).len());
+            .min_by_key(|plan| self.view().admit(plan, Initiator::Inquiry, now).len());
         best.ok_or_else(|| format!("none leads there from {from}"))
     }
 
@@ -255,11 +253,7 @@ impl Daemon {
             }
         };
         let steer = What::Steer { of, word, even_if: EvenIf::default() };
-        let objections = self.against(&steer, now);
-        Remedy::order(advice, overriding_all(steer, objections).unwrap_or_else(resolve))
+        let objections = self.view().against(&steer, now);
+        Remedy::order(advice, overriding_all(steer, objections).unwrap_or_else(What::resolve))
     }
-}
-
-fn resolve(obligation: ObligationId) -> What {
-    What::Steer { of: Subject::Obligation(obligation), word: Word::Applied, even_if: EvenIf::default() }
 }

@@ -127,14 +127,14 @@ impl Daemon {
             spanning_patroni: op.spanning_patroni().is_some(),
             changing_roles: self.engine.holder(&op.cluster).is_some_and(|holder| holder.changes_roles),
             armed: self.engine.is_armed(),
-            automation: self.gate() == Gate::Open,
+            automation: self.view().gate() == Gate::Open,
         }
     }
 
     /// Where DNS sends the clients that must be able to write.
     fn routes(&self, database: &Database) -> Vec<Route> {
         let config = &self.setup.config;
-        let writer = self.writer_of(database.scope.id);
+        let writer = self.view().writer_of(database.scope.id);
         let services = database.scope.services.iter().filter(|_| config.mode != Mode::Observe);
         let routes = services.flat_map(|service| {
             let mut regions: Vec<RegionId> =

@@ -129,9 +129,9 @@ pub fn convert(
 
 /// The time of the newest workflow record or dynamic update.
 fn last_single_write(state: &Values, records: &[Replayed]) -> Option<Timestamp> {
-    let updates = below::<ZoneUpdates>(state, &StateKey::Update("").to_string())
-        .flat_map(|zone| zone.sets)
-        .map(|set| set.at);
+    let zones = state.iter().filter(|(key, _)| matches!(StateKey::parse(key), StateKey::Update(_)));
+    let zones = zones.filter_map(|(key, text)| parse::<ZoneUpdates>(key, text).ok());
+    let updates = zones.flat_map(|zone| zone.sets).map(|set| set.at);
     updates.chain(records.iter().map(|record| record.stamp.at)).max()
 }
 

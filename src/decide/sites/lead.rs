@@ -9,14 +9,14 @@ use super::content::{Content, head_change, text};
 use super::evidence::assess;
 use super::journal::Journal;
 use super::{Head, LeaderWrite, Link, SharedWork, Sites};
-use crate::base::{Now, RegionId};
+use crate::base::Now;
 use crate::decide::arming::{Ahead, Arming};
 use crate::decide::daemon::Daemon;
 use crate::decide::dial_book::{StoredDial, names_of};
 use crate::decide::journal::{Limit, Outbox};
 use crate::decide::keys::StateKey;
 use crate::decide::{Event, Write};
-use crate::region::{Known, RegionState};
+use crate::region::Known;
 use crate::workflow::Refusal;
 
 /// Etcd takes 128 operations and 1.5 MiB in one request. A write has values and records of the workflow engine. A
@@ -154,15 +154,6 @@ impl Daemon {
             if let Some(known) = sites.regions[region].known().filter(differs).cloned() {
                 sites.share(key, Some(&known));
             }
-        }
-    }
-
-    /// The region's health that decides whether workflows start: what enough sites agree on, or what this site sees if
-    /// it is the only one.
-    pub(in crate::decide) fn turned(&self, region: RegionId) -> &RegionState {
-        match &self.sites {
-            Some(sites) => sites.seen_together(region),
-            None => &self.senses.regions[region],
         }
     }
 

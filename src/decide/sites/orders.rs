@@ -435,7 +435,7 @@ impl Daemon {
             // The operator could not know where the writer is now.
             What::Dial { even_if, .. } => even_if.standby = false,
             What::Override { region, .. } => {
-                let region = self.region(region)?;
+                let region = self.view().region(region)?;
                 replaced = self.traffic.end_override(region).map(|before| (region, before));
             }
             _ => {}

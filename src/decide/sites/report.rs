@@ -91,7 +91,7 @@ impl Daemon {
     pub(super) fn is_eligible(&self) -> bool {
         let (config, Some(sites)) = (&self.setup.config, &self.sites) else { return false };
         let home = config.site_regions.get(&config.site.name);
-        let is_lost = home.is_some_and(|region| self.turned(*region).health().is_bad());
+        let is_lost = home.is_some_and(|region| self.view().turned(*region).health().is_bad());
         let is_blind = self.senses.self_check.blind().is_some();
         let has_others = sites.peers.reports.keys().any(|site| *site != sites.name);
         // A process that takes over from another one may still have to give everything back.
