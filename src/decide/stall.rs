@@ -11,7 +11,7 @@ use super::admit::{Initiator, Obstacle, overriding_all};
 use super::event::SitesEvent;
 use super::sites::trigger_name;
 use super::trigger::TriggerState;
-use super::watch::Watch;
+use super::watch::{TOLD_AFTER, Watch};
 use super::{Daemon, EvenIf, Event, What, command};
 use crate::base::{Health, Mono, Now, RegionId, Timestamp};
 use crate::config::{Mode, SwitchedBy};
@@ -133,9 +133,15 @@ impl Daemon {
             return;
         };
         let reporter = Some(self.epoch).filter(|_| self.is_reported_by_leader(&watch));
-        outage.reporter = reporter.filter(|_| !was_stalled || reporter == outage.reporter);
+        let age = now.mono.since(since.mono);
+        // The leader has sent its notification once the trigger has been blocked for long enough.
+        if !was_stalled || (reporter != outage.reporter && age + STALLED_AFTER <= TOLD_AFTER + CHECK_EVERY) {
+            outage.reporter = reporter.filter(|_| !was_stalled);
+        }
+        // A trigger that ceases to be blocked is about to start.
+        let is_starting = watch.starting.is_some() && age < TOLD_AFTER - STALLED_AFTER;
         let is_due = !outage.notified
-            && now.mono.since(since.mono) >= NOTIFY_AFTER
+            && age >= NOTIFY_AFTER && !is_starting
             && outage.reporter.is_none()
             && self.sites.as_ref().is_none_or(|sites| sites.is_first_to_report_stall(&name));
         if was_stalled && !is_due {

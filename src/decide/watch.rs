@@ -125,7 +125,7 @@ enum TriggerForecast {
 /// seldom changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// After this long, channels are told about a blocked trigger, as the alert `PointsmanWorkflowBlocked` does.
-const TOLD_AFTER: Duration = Duration::from_secs(60);
+pub(super) const TOLD_AFTER: Duration = Duration::from_secs(60);
 
 impl Watch {
     /// A watch for each trigger, in the order of the configuration.

@@ -16,7 +16,9 @@ pub(super) const UNCERTAINTY: SignedDuration = SignedDuration::from_secs(1);
 /// Offsets up to this are neither reported nor corrected.
 const TOLERATED: SignedDuration = SignedDuration::from_secs(2);
 /// Least and most time between two readings of one site. Each is a write that etcd keeps in its history.
-const EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3600)];
+const EVERY: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(3600)];
+/// How long the other sites may take to answer a request for their time.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
 
 /// The value of `clocks/SITE`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -55,7 +57,7 @@ impl Clocks {
 
     /// Whether readings that this site has asked for on joining may still be on their way.
     pub(super) fn is_measuring(&self, now: Mono) -> bool {
-        now.since(self.joined) < EVERY[0] * 3
+        now.since(self.joined) < ANSWERED_WITHIN
     }
 
     /// Notices a step of this site's wall clock, and returns it.
