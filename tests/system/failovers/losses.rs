@@ -6,6 +6,7 @@ use super::world::{
     PATIENCE, Setup, World, disconnect, has_succeeded, insert, is_fenced, is_standby, obligations, orders,
     postgres, question,
 };
+use crate::common::daemon::tested;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::postgres::Postgres;
 use crate::common::{Scratch, until};
@@ -120,4 +121,57 @@ fn the_counted_loss_reaches_the_report_and_the_channel() {
     until("the channel to get the count", PATIENCE, || {
         world.messages().iter().any(|message| message.contains("25 transactions"))
     });
+}
+
+/// Fails over from `fra`, which has 25 commits of its own. These commands fail on `ams`, so the attempt ends between the
+/// promotion and its record. `ams` then reuses the ids of the lost transactions and restarts.
+fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon: bool) {
+    let Some([mut fra, mut ams]) = postgres(&[]) else { return };
+    fra.sql(&format!(
+        "CREATE FUNCTION fail() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END';
+         CREATE EVENT TRIGGER fail ON ddl_command_start WHEN TAG IN ({failing_commands}) EXECUTE FUNCTION fail()"
+    ));
+    fra.wait_for(&ams);
+    let setup = Setup { triggers: &["fra"], single_attempt: Some("20s"), ..Setup::default() };
+    let mut world = World::postgres(&[&fra, &ams], setup);
+    disconnect(&ams);
+    // The fence of `fra` needs the same commands. This is the first of the 25 commits.
+    fra.sql("DROP EVENT TRIGGER fail");
+    for _ in 1..25 {
+        insert(&fra, 1).unwrap();
+    }
+    fra.kill();
+    world.asks();
+    world.order(&["workflow", "approve"]);
+    assert_eq!(world.settled()["state"], "paused");
+
+    for _ in 0..30 {
+        insert(&ams, 1).unwrap();
+    }
+    ams.sql("DROP EVENT TRIGGER fail");
+    ams.shut_down();
+    ams.start();
+    if restarts_daemon {
+        world.restart_as(tested());
+    }
+    world.order(&["workflow", "retry"]);
+    if question(&world.settled()).is_some() {
+        world.order(&["workflow", "approve"]);
+    }
+    world.succeeds("ams");
+
+    fra.start();
+    until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
+    let report = world.describe("report");
+    assert!(report.contains(" 25 transactions") && !report.contains("at least 25 transactions"), "{report}");
+}
+
+#[test]
+fn the_loss_is_counted_if_the_new_writer_stores_nothing_before_it_restarts() {
+    counts_after_an_interrupted_promotion("'CREATE SCHEMA'", false);
+}
+
+#[test]
+fn the_loss_is_counted_if_the_daemon_restarts_between_the_promotion_and_its_record() {
+    counts_after_an_interrupted_promotion("'CREATE TABLE'", true);
 }

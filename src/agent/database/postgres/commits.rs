@@ -64,9 +64,11 @@ pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Resul
     // A server on a later timeline has left the common log at its own fork.
     let fork = node.facts.forked_at.filter(|_| cut.timeline.is_some_and(|at| at < node.facts.timeline));
     let common = fork.map_or(cut.position, |fork| cut.position.min(fork.into()));
+    // A late cut on a later timeline has a position in the new writer's own log, which says nothing about this one.
+    let is_comparable = !cut.late || cut.timeline.is_none_or(|at| at <= node.facts.timeline);
     let counted = Counted {
         transactions: row.get::<_, i64>(0).unsigned_abs(),
-        bytes: Some(u64::from(node.facts.received).saturating_sub(common)),
+        bytes: is_comparable.then(|| u64::from(node.facts.received).saturating_sub(common)),
         exact: row.get::<_, bool>(1) && is_replayed && !cut.late,
     };
     Ok(counted.by_ids(cut, node.facts.timeline, !node.facts.in_recovery, row.get(2)))

@@ -1,5 +1,6 @@
 //! PostgreSQL, with or without Patroni.
 
+mod branch;
 mod commits;
 mod fence;
 mod inspect;
@@ -23,7 +24,7 @@ pub(super) use node::Node;
 
 use super::pulse::Pulse;
 use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
-use super::task::Task;
+use super::task::{Task, stopped};
 use crate::agent::Step;
 use crate::io::Deadline;
 use crate::io::postgres::SqlFailure;
@@ -59,6 +60,10 @@ impl Server for Node {
         }
         let late_commits = commits::after_fence(self, task).await?;
         let facts = self.refresh(task.statement()).await?.clone();
+        if facts.in_recovery {
+            // A later promotion of this standby, perhaps by hand, has another branch point.
+            branch::forget(self);
+        }
         let roles = if facts.in_recovery { Vec::new() } else { fence::roles(self, task).await? };
         let role = match (facts.in_recovery, fence::stands(self, &roles)) {
             (true, _) => Role::Standby,
@@ -120,6 +125,10 @@ impl Server for Node {
     }
 
     async fn cut(&mut self, task: Task<'_>) -> Step<TookOver> {
+        let unread = |error| stopped(&format!("{}: cannot read its branch point", self.region()), &error);
+        if let Some(cut) = branch::recall(self, task).await.map_err(unread)? {
+            return Ok(cut);
+        }
         let cut = commits::cut(self, task).await?;
         // A recorded promotion has taken over from the timeline before it already.
         let is_recorded = self
@@ -132,7 +141,9 @@ impl Server for Node {
     }
 
     async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
-        takeover::give_logins(self, task, entry).await
+        let roles = takeover::give_logins(self, task, entry).await?;
+        branch::forget(self);
+        Ok(roles)
     }
 
     async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use tokio_postgres::types::PgLsn;
 
+use super::branch::{self, Recorder};
 use super::node::Node;
 use super::record::{self, fenced_roles, in_transaction, quoted};
-use super::{commits, proof, written};
+use super::{commits, fence, proof, written};
 use crate::agent::database::patroni;
 use crate::agent::database::server::Entry;
 use crate::agent::database::task::{Task, pause, stopped};
@@ -97,11 +98,34 @@ async fn blockers(target: &Node, task: Task<'_>) -> Result<Option<String>, SqlFa
 
 /// Promotes a standby. `requested` is true while the promotion may take effect.
 pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> Step<TookOver> {
-    let before = target.facts.timeline;
-    // Afterwards applications may commit at once, under the ids of the old writer's lost transactions.
-    let mut cut = commits::cut(target, task).await?;
+    // Unless the standby has replayed a fence, applications may commit as soon as it is promoted, under the ids of the
+    // old writer's lost transactions.
+    let roles = fence::roles(target, task).await;
+    let is_open = !roles.is_ok_and(|roles| roles.iter().all(|role| !role.can_login));
+    let mut cut = TookOver { after: branch::last_promotion(target), ..commits::cut(target, task).await? };
+    let recorder = if is_open { Recorder::open(target, task, &cut).await } else { None };
+    branch::remember(target, &cut);
     *requested = true;
-    let confirmed = match &task.op.patroni {
+    let confirmed = match &recorder {
+        Some(recorder) => recorder.during(task, request(target, task)).await,
+        None => request(target, task).await,
+    };
+    // A promotion that the server refuses does not happen later.
+    *requested = !matches!(confirmed, Err(Outcome::NotApplied { .. }));
+    if !*requested {
+        branch::forget(target);
+        branch::end_recorders(target, task).await;
+    }
+    confirmed?;
+    cut.position = target.facts.forked_at.map_or(cut.position, u64::from);
+    branch::remember(target, &cut);
+    Ok(cut)
+}
+
+/// Requests the promotion, and waits until it has happened.
+async fn request(target: &mut Node, task: Task<'_>) -> Step<()> {
+    let before = target.facts.timeline;
+    match &task.op.patroni {
         Some(rest) => match patroni::promote(task, rest, &target.spec).await {
             Err(refused @ Outcome::NotApplied { .. }) => Err(refused),
             // Patroni may have been told, even if its answer was lost.
@@ -111,12 +135,7 @@ pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut b
             let refused = ask_to_promote(target, task).await;
             confirm(target, task, before, refused).await
         }
-    };
-    // A promotion that the server refuses does not happen later.
-    *requested = !matches!(confirmed, Err(Outcome::NotApplied { .. }));
-    confirmed?;
-    cut.position = target.facts.forked_at.map_or(cut.position, u64::from);
-    Ok(cut)
+    }
 }
 
 /// Has the server promote itself. Returns the outcome if it refuses.
