@@ -61,8 +61,10 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
     }
     if case.needs_approval(&hazards) {
         let (reasons, region) = (reasons.join(". "), &case.op().region);
+        let is_certain = !case.snapshot.reachable().any(|(_, state)| state.has_unfinished_fence());
+        let accept = if is_certain { "accept" } else { "may accept" };
         let question = format!(
-            "Two servers accept writes, and no recorded promotion decides between them. {reasons}. Fence {region}?"
+            "Two servers {accept} writes, and no recorded promotion decides between them. {reasons}. Fence {region}?"
         );
         return Err(Verdict::Ask { question, hazards });
     }

@@ -8,14 +8,14 @@ use std::cmp::Ordering;
 
 use super::history::{Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus};
 use super::loss::{Estimate, estimate};
-use super::request::{Case, Seen, none_of};
+use super::request::{Case, Request, Seen, none_of};
 use super::snapshot::{Concern, Log, Role, ServerId, State};
 use super::unseen::Unseen;
 use super::verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
 use super::{amount, confirm, demote, question};
 use crate::cluster::WriterLog;
 use crate::config::LagUnit;
-use crate::workflow::{Hazard, Retry};
+use crate::workflow::{DatabaseOp, Hazard, Retry};
 
 /// The reachable servers, as they relate to the candidate.
 struct Lineup<'a> {
@@ -84,6 +84,39 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
     }
     unseen.outlast(case)?;
     lineup.plan(&unseen)
+}
+
+/// What a move to another server would meet among the servers that answer.
+pub(super) enum Prospect {
+    /// It keeps all of their commits.
+    Complete,
+    /// It loses commits of the servers with these names.
+    Loses(String),
+    /// It is refused or has to wait, for this reason.
+    Blocked(String),
+}
+
+/// Applies the rules to a new execution that would promote `other`.
+pub(super) fn prospect(case: Case<'_>, other: Seen<'_>) -> Prospect {
+    let op = DatabaseOp { region: case.region(other.0).to_owned(), ..case.op().clone() };
+    let request = Request { op: &op, key: "", done: &[], ..case.request.clone() };
+    let case = Case { snapshot: case.snapshot, request: &request };
+    let ahead = || {
+        no_gap(case, other)?;
+        let lineup = Lineup::of(case, other)?;
+        none_of(lineup.defects())?;
+        lineup.replicates()?;
+        Ok(lineup.ahead.iter().map(|((id, _), _)| case.name(*id)).collect::<Vec<_>>())
+    };
+    match ahead() {
+        Ok(names) if names.is_empty() => Prospect::Complete,
+        Ok(names) => Prospect::Loses(names.join(" or ")),
+        Err(Verdict::Refuse(refusals)) => {
+            Prospect::Blocked(refusals.iter().map(ToString::to_string).collect::<Vec<_>>().join(". "))
+        }
+        Err(Verdict::Wait { why, .. }) => Prospect::Blocked(why),
+        Err(_) => Prospect::Blocked("`pointsman workflow ready` shows why".to_owned()),
+    }
 }
 
 /// Refuses servers that cannot belong to one cluster.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::history::Surplus;
 use super::loss::{Doubt, Estimate, amount, whole_seconds};
+use super::promote::{self, Prospect};
 use super::request::{Case, Seen};
 use super::snapshot::{Log, Role, ServerId, State, Stream, lsn};
 use super::unseen::Unseen;
@@ -29,13 +30,25 @@ pub(super) fn promotion(
         state.role == Role::Standby && matches!(surplus, Surplus::Known(_)) && !case.is_own(*other)
     };
     let best = ahead.iter().filter(is_better).max_by_key(|(_, surplus)| *surplus);
-    text.extend(best.map(|((other, _), _)| {
-        let region = case.region(*other);
-        format!("To keep them, cancel this execution and run the workflow with `--to {region}`.")
-    }));
+    text.extend(best.map(|(other, _)| alternative(case, *other)));
     text.push(standing(case, &new, candidate));
     text.push(format!("Make {new} the writer of `{}`?", case.op().cluster));
     text.join(" ")
+}
+
+/// What a move to a standby with more commits would do instead. It is recommended only if it is possible, and loses
+/// nothing that another reachable server has.
+fn alternative(case: Case<'_>, standby @ (id, _): Seen<'_>) -> String {
+    let (name, region) = (case.name(id), case.region(id));
+    let command = format!("cancel this execution and run the workflow with `--to {region}`");
+    match promote::prospect(case, standby) {
+        Prospect::Complete => format!("To keep the commits of {name}, {command}."),
+        Prospect::Loses(others) => format!(
+            "A move to {name} would lose the commits that only {others} has, so either choice loses commits. To \
+             choose {name}, {command}."
+        ),
+        Prospect::Blocked(why) => format!("A move to {name} is not possible now ({why})."),
+    }
 }
 
 fn suspects(case: Case<'_>, new: &str, unseen: &Unseen<'_>) -> Vec<String> {
@@ -140,6 +153,10 @@ pub(super) fn more(case: Case<'_>, (id, state): Seen<'_>, surplus: Surplus, new:
         ),
     };
     match state.role {
+        Role::Writer if state.has_unfinished_fence() => format!(
+            "{has}: the commits in that part are lost. Its fence was interrupted, so sessions that are still open can \
+             commit more"
+        ),
         Role::Writer => format!("{has}, and accepts writes: all that it commits until it is fenced is lost"),
         Role::Fenced | Role::Standby => format!("{has}: the commits in that part are lost"),
     }
@@ -154,6 +171,9 @@ fn standing(case: Case<'_>, new: &str, candidate: &State) -> String {
         Log::Gtids { executed, received } => (executed.lacks(received), received.to_string()),
     };
     let state = match (candidate.role, waiting) {
+        (Role::Writer, _) if candidate.has_unfinished_fence() => {
+            "has a fence that was interrupted".to_owned()
+        }
         (Role::Writer, _) => "accepts writes already".to_owned(),
         (Role::Fenced, _) => "follows no server and accepts no writes".to_owned(),
         (Role::Standby, 0) => "has replayed everything it received".to_owned(),

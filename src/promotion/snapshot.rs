@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::members::Members;
-use super::record::Record;
+use super::record::{Record, Stage};
 use crate::base::{Timestamp, Token};
 use crate::cluster::GtidSet;
 use crate::workflow::{Retry, TookOver};
@@ -258,6 +258,14 @@ impl State {
     /// Whether it follows no other server.
     pub fn is_primary(&self) -> bool {
         self.role != Role::Standby
+    }
+
+    /// Whether a fence has taken logins and was interrupted before its proof. The server counts as a writer, because
+    /// sessions may be left.
+    pub fn has_unfinished_fence(&self) -> bool {
+        self.role == Role::Writer
+            && !self.shut_out.is_empty()
+            && self.record.as_ref().is_some_and(|record| record.stage == Stage::Fencing)
     }
 
     /// Its timeline. MySQL has none, so the fence record counts the promotions.

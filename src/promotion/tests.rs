@@ -236,6 +236,57 @@ fn a_standby_that_was_promoted_by_hand_does_not_win_unasked() {
     }
 }
 
+#[track_caller]
+fn question(verdict: Verdict) -> String {
+    let Verdict::Ask { question, .. } = verdict else { panic!("{verdict:?}") };
+    question
+}
+
+#[test]
+fn a_question_recommends_only_a_move_that_is_possible() {
+    let to_b = DatabaseOp { mysql: Some(Box::default()), ..op("abc") };
+    let to_c = DatabaseOp { region: "c".to_owned(), ..to_b.clone() };
+    let servers = |b: State| {
+        snapshot([
+            Some(gtids(Role::Fenced, "1", "0-1-10")),
+            Some(b),
+            Some(gtids(Role::Standby, "3", "0-1-40")),
+        ])
+    };
+
+    let behind = servers(gtids(Role::Standby, "2", "0-1-20"));
+    let asked = question(assess(&behind, &request(&to_b)));
+    assert!(asked.contains("To keep the commits of c") && asked.contains("`--to c`"), "{asked}");
+    plan(assess(&behind, &request(&to_c)));
+
+    // b was promoted by hand, and has commits of its own.
+    let promoted = servers(gtids(Role::Writer, "2", "0-1-20,1-2-5"));
+    let (asked, refused) =
+        (question(assess(&promoted, &request(&to_b))), refusal(assess(&promoted, &request(&to_c))));
+    assert!(!asked.contains("--to c") && asked.contains(&refused), "{asked}");
+
+    let stopped = servers(gtids(Role::Standby, "2", "0-1-20,1-2-5"));
+    let asked = question(assess(&stopped, &request(&to_b)));
+    assert!(asked.contains("would lose the commits that only b has"), "{asked}");
+}
+
+#[test]
+fn a_server_whose_fence_was_interrupted_is_not_said_to_accept_writes() {
+    let old = recorded(wal(Role::Writer, 1, 90), Stage::Fencing, (KEY, "a"), 98, 0);
+    let log = Log::Wal { system: 7, timeline: 2, received: 60, replayed: 60, forked_at: Some(40) };
+    let ask = |op: &DatabaseOp, shut_out: &[&str]| {
+        let old = State { shut_out: shut_out.iter().map(ToString::to_string).collect(), ..old.clone() };
+        question(assess(&snapshot([Some(old), Some(State::new(Role::Writer, log.clone()))]), &request(op)))
+    };
+    let demote = DatabaseOp { role: DatabaseRole::Reader, region: "a".to_owned(), ..op("ab") };
+    for op in [op("ab"), demote] {
+        let asked = ask(&op, &["app"]);
+        assert!(asked.contains("fence was interrupted") && !asked.contains("and accepts writes"), "{asked}");
+        // An operator has given the logins back.
+        assert!(ask(&op, &[]).contains("and accepts writes"));
+    }
+}
+
 #[test]
 fn a_completed_promotion_stands_against_the_server_that_it_replaced() {
     let writer = recorded(wal(Role::Writer, 2, 60), Stage::Writer, ("move-1-aaaa/promote", "b"), 5, 5);
