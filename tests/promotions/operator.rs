@@ -24,6 +24,8 @@ const COMMANDS_MAX: usize = 12;
 enum Advice {
     /// The arguments of `pointsman`, without `--reason`.
     Command(String),
+    /// The command that approves, and the question. One execution may ask several questions.
+    Approval(String, String),
     /// A statement, and the region to run it in.
     Sql(String, usize),
 }
@@ -41,6 +43,11 @@ fn choices(execution: &Value) -> Vec<String> {
     offered.flat_map(|command| commands_in(text(command))).collect()
 }
 
+/// What a paused execution wants to have decided.
+fn question(execution: &Value) -> String {
+    list(&execution["decisions"]).iter().map(|decision| text(&decision["what"])).collect()
+}
+
 /// Runs a command, and records the question if the command approves one. The error is the refusal.
 fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), String> {
     let asking = cluster.sites.executions().into_iter().rfind(is_open);
@@ -50,8 +57,7 @@ fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), S
         return Err(said.to_string());
     }
     if let Some(asking) = asking.filter(|_| command.contains("workflow approve")) {
-        let question: String =
-            list(&asking["decisions"]).iter().map(|decision| text(&decision["what"])).collect();
+        let question = question(&asking);
         cluster.story.note(format!("approved: {question}"));
         history.approvals.push(Approval { execution: text(&asking["id"]).to_owned(), question });
     }
@@ -68,7 +74,10 @@ pub fn sole_writer(cluster: &Cluster) -> Option<usize> {
 }
 
 /// Follows the printed advice until exactly one server accepts writes and DNS points to it. Returns its region.
-pub fn restore_service(cluster: &Cluster, history: &mut History, approves: bool) -> Result<usize, Flag> {
+///
+/// Unless the operator `approves`, the first question is declined, in the hope of a way that loses nothing. If the advice
+/// then leads to a question again, the operator accepts the stated loss: once two servers have diverged, every way has one.
+pub fn restore_service(cluster: &Cluster, history: &mut History, mut approves: bool) -> Result<usize, Flag> {
     within(PATIENCE, || {
         let mut servers = cluster.servers.iter();
         servers.all(|server| server.is_barred() || !server.runs() || server.answers())
@@ -106,12 +115,14 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, approves: bool)
             None => printed_advice(cluster, waited > GRACE / 2.0),
         };
         advice.extend(commands_in(&refusal).into_iter().map(Advice::Command));
+        let is_asked = advice.iter().any(|advice| matches!(advice, Advice::Approval(..)));
         let attempts = |advice: &Advice| tried.get(advice).copied().unwrap_or(0);
         if let Some(next) = advice.into_iter().filter(|advice| attempts(advice) < 2).min_by_key(attempts) {
             if paused.is_none() {
                 check_alert(cluster, history)?;
             }
             refusal = follow(cluster, history, &next).err().unwrap_or_default();
+            approves |= is_asked && matches!(&next, Advice::Command(command) if command.contains("cancel"));
             *tried.entry(next).or_default() += 1;
             last_action = now();
         } else if waited > GRACE || writers.len() > 1 && has_alert(cluster) && waited > GRACE / 4.0 {
@@ -181,7 +192,11 @@ fn answers(execution: &Value, approves: bool) -> Vec<Advice> {
     };
     let offered = choices(execution);
     let matching = |verb| offered.iter().find(|command| command.starts_with(&format!("workflow {verb}")));
-    order.into_iter().filter_map(matching).cloned().map(Advice::Command).collect()
+    let answer = |command: &String| match command.starts_with("workflow approve") {
+        true => Advice::Approval(command.clone(), question(execution)),
+        false => Advice::Command(command.clone()),
+    };
+    order.into_iter().filter_map(matching).map(answer).collect()
 }
 
 /// The advice in `status` and, if the operator `searches`, in the other places that Pointsman writes to.
@@ -222,7 +237,7 @@ fn commands_in(printed: &str) -> Vec<String> {
 
 fn follow(cluster: &Cluster, history: &mut History, advice: &Advice) -> Result<(), String> {
     match advice {
-        Advice::Command(command) => give(cluster, history, command),
+        Advice::Command(command) | Advice::Approval(command, _) => give(cluster, history, command),
         Advice::Sql(statement, region) => {
             let result = cluster.servers[*region].sql(&[statement]).map(drop);
             cluster.story.note(format!("in {}: {statement}: {result:?}", REGIONS[*region]));

@@ -79,7 +79,8 @@ pub struct Step {
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub steps: Vec<Step>,
-    /// The operator approves a question that is open after the last step, before the faults are undone.
+    /// The operator approves a question that is open after the last step, before the faults are undone. Otherwise the
+    /// operator declines the first question.
     pub approves: bool,
     /// Planned moves go to the previous region instead of the next one.
     pub backwards: bool,
