@@ -8,7 +8,11 @@ use crate::postgres::{BINARIES, SETTINGS, as_postgres};
 use crate::server::Server;
 
 pub fn command_line(server: &Server) -> Vec<String> {
-    let mut words = as_postgres("patroni");
+    // As process 1 of its namespace, Patroni logs from a handler of SIGCHLD, which can deadlock on the queue of its log.
+    // So a shell is process 1: it reaps orphans and passes SIGTERM on. The signal interrupts the first `wait`.
+    const INIT: &str = r#"patroni "$0" & trap 'kill $!' TERM; wait $!; wait $!"#;
+    let mut words = as_postgres("sh");
+    words.extend(["-c", INIT].map(str::to_owned));
     words.push(server.directory().join("patroni.yml").display().to_string());
     words
 }
