@@ -135,13 +135,14 @@ impl Daemon {
         let reporter = Some(self.epoch).filter(|_| self.is_reported_by_leader(&watch));
         let age = now.mono.since(since.mono);
         // The leader has sent its notification once the trigger has been blocked for long enough.
-        if !was_stalled || (reporter != outage.reporter && age + STALLED_AFTER <= TOLD_AFTER + CHECK_EVERY) {
+        if !was_stalled || (reporter != outage.reporter && age < TOLD_AFTER) {
             outage.reporter = reporter.filter(|_| !was_stalled);
         }
         // A trigger that ceases to be blocked is about to start.
-        let is_starting = watch.starting.is_some() && age < TOLD_AFTER - STALLED_AFTER;
+        let is_starting = watch.starting.is_some() && age < TOLD_AFTER;
         let is_due = !outage.notified
-            && age >= NOTIFY_AFTER && !is_starting
+            && age >= NOTIFY_AFTER
+            && !is_starting
             && outage.reporter.is_none()
             && self.sites.as_ref().is_none_or(|sites| sites.is_first_to_report_stall(&name));
         if was_stalled && !is_due {
