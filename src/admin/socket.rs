@@ -20,7 +20,7 @@ use tokio::net::{UnixListener, UnixStream};
 use super::api::{Problem, problem, routes, within};
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
-use crate::control::{Handle, Reloader};
+use crate::control::{Handle, Reloader, UPGRADE_WAIT_DEFAULT};
 use crate::decide::Order;
 
 /// Most concurrent connections on the control socket.
@@ -97,7 +97,7 @@ pub fn serve(
     let listener = listener.map_err(|why| format!("control socket {}: {why}", path.display()))?;
     let orders = Router::new()
         .route("/v1/orders", post(order))
-        .route("/v1/upgrade", post(upgrade))
+        .route("/v1/upgrade", post(upgrade).get(upgrade_obstacle))
         .route("/v1/readiness", post(test_readiness))
         .route("/v1/zone", get(zone))
         .with_state(handle.clone())
@@ -169,8 +169,18 @@ pub(super) async fn carry_out(handle: &Handle, order: Order) -> Response {
     }
 }
 
-async fn upgrade(Extension(reloader): Extension<Arc<Reloader>>) -> Response {
-    match reloader.upgrade().await {
+#[derive(Deserialize)]
+struct Upgrade {
+    /// How long to wait for running stages, in seconds.
+    wait: Option<u64>,
+}
+
+async fn upgrade_obstacle(State(handle): State<Handle>) -> Result<impl IntoResponse, Problem> {
+    within(handle.upgrade_obstacle()).await.map(Json)
+}
+
+async fn upgrade(Extension(reloader): Extension<Arc<Reloader>>, Query(asked): Query<Upgrade>) -> Response {
+    match reloader.upgrade(asked.wait.map_or(UPGRADE_WAIT_DEFAULT, Duration::from_secs)).await {
         Ok(Ok(said)) => Json(OrderAnswer { said }).into_response(),
         Ok(Err(why)) => problem(StatusCode::CONFLICT, &why),
         Err(gone) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),

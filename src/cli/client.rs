@@ -74,9 +74,12 @@ pub(super) fn test_readiness(common: &Common, workflow: Option<&str>) -> Result<
     ask(common, Method::POST, "/v1/readiness", &query, None::<&()>)
 }
 
-/// Asks the daemon to hand over to a new process, and returns its answer.
-pub(super) fn upgrade(common: &Common) -> Result<String, Exit> {
-    let answer: OrderAnswer = ask_for(UPGRADE_WAIT, common, Method::POST, "/v1/upgrade", &[], None::<&()>)?;
+/// Asks the daemon to hand over to a new process, and returns its answer. `wait`: how long the daemon may wait for
+/// running stages.
+pub(super) fn upgrade(common: &Common, wait: Duration) -> Result<String, Exit> {
+    let seconds = wait.as_secs().to_string();
+    let query = [("wait", seconds.as_str())];
+    let answer: OrderAnswer = ask_for(wait + UPGRADE_WAIT, common, Method::POST, "/v1/upgrade", &query, None::<&()>)?;
     Ok(answer.said)
 }
 

@@ -23,6 +23,7 @@ mod serve;
 mod show;
 mod store;
 mod text;
+mod upgrade;
 mod workflow;
 mod zone;
 
@@ -88,7 +89,7 @@ pub fn run() -> ExitCode {
         Command::Zone(command) => zone::run(&common, command),
         Command::Store(command) => store::run(&common, command),
         Command::Reload { zone } => order::reload(&common, zone.as_deref()),
-        Command::Upgrade => order::upgrade(&common),
+        Command::Upgrade { wait } => upgrade::run(&common, wait),
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&directory),
         Command::Demo { real, keep } => demo::run(demo::Options { real, keep }).map_err(|why| match why {

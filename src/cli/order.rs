@@ -62,12 +62,6 @@ pub(super) fn reload(common: &Common, zone: Option<&str>) -> Done {
     Ok(())
 }
 
-pub(super) fn upgrade(common: &Common) -> Done {
-    let said = client::upgrade(common)?;
-    text::print(&format!("{said}\n"));
-    Ok(())
-}
-
 /// Gives an order, and prints the daemon's answer.
 pub(super) fn give(common: &Common, why: Why, what: What) -> Done {
     text::print(&format!("{}\n", ask(common, why, what)?));

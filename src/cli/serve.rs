@@ -11,11 +11,11 @@ use tracing::{info, warn};
 
 use super::args::Common;
 use super::text::{colour, complain};
-use super::{Done, Exit};
+use super::{Done, Exit, upgrade};
 use crate::admin;
 use crate::base::Mistakes;
 use crate::config::{Balanced, Carries, Config, Mode};
-use crate::control::{self, End, Options, Reloader};
+use crate::control::{self, End, Options, Reloader, UPGRADE_WAIT_DEFAULT};
 use crate::decide::Setup;
 use crate::io::{Certificate, PemFiles};
 use crate::serve::Sockets;
@@ -181,7 +181,7 @@ async fn serve(
     let signed = tokio::task::spawn_blocking(move || control::sign(&to_sign, &to_sign.keys)).await;
     let signed = signed.map_err(|why| Exit::Missing(format!("signing broke: {why}")))?;
     let predecessor = match predecessor {
-        Some(predecessor) => Some(wait_for_store(predecessor).await?),
+        Some(predecessor) => Some(wait_for_store(common.clone(), predecessor).await?),
         None => None,
     };
     let control_socket = setup.config.listen.control.clone();
@@ -255,7 +255,7 @@ async fn serve(
             Some(()) = orders.upgrade.recv() => {
                 let reloader = Arc::clone(&reloader);
                 // The outcome is logged where it is decided.
-                tokio::spawn(async move { reloader.upgrade().await });
+                tokio::spawn(async move { reloader.upgrade(UPGRADE_WAIT_DEFAULT).await });
             }
             Some(()) = terminate.recv() => { asked_to_stop = true; handle.stop().await; }
             Some(()) = interrupt.recv() => {
@@ -280,7 +280,12 @@ fn succession(sockets: Option<&Sockets>, http: Option<&std::net::TcpListener>) -
 }
 
 /// Reports that everything is prepared, and waits until the previous daemon has closed the store.
-async fn wait_for_store(mut predecessor: Predecessor) -> Result<Predecessor, Exit> {
-    let waited = tokio::task::spawn_blocking(move || predecessor.give_way().map(|()| predecessor));
-    waited.await.map_err(|why| why.to_string()).flatten().map_err(Exit::Missing)
+async fn wait_for_store(common: Common, mut predecessor: Predecessor) -> Result<Predecessor, Exit> {
+    let waited = tokio::task::spawn_blocking(move || {
+        if !Predecessor::waits_for_stages() {
+            upgrade::wait_as_successor(&common)?;
+        }
+        predecessor.give_way().map(|()| predecessor).map_err(Exit::Missing)
+    });
+    waited.await.map_err(|why| Exit::Missing(why.to_string()))?
 }

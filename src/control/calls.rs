@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use tokio::task::{Id, JoinError, JoinSet};
 use tracing::{error, info};
 
+use super::run::RunningStage;
 use super::telemetry;
 use crate::agent::Agents;
 use crate::base::{Mono, show_span};
@@ -38,6 +39,11 @@ impl Calls {
 
     pub(super) fn len(&self) -> usize {
         self.tasks.len()
+    }
+
+    /// The stages whose calls another process could not simply repeat.
+    pub(super) fn running_stages(&self) -> Vec<RunningStage> {
+        self.under_way.values().filter_map(|under_way| RunningStage::of_call(&under_way.call)).collect()
     }
 
     pub(super) fn perform(&mut self, call: Call) {

@@ -1,10 +1,12 @@
 //! How other tasks reach the control loop: by message only.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::ready::TestRequest;
+use super::run::UpgradeObstacle;
 use crate::base::{Now, Timestamp};
 use crate::decide::{Daemon, Event, Lookup, Order, Setup};
 use crate::dns::Counts;
@@ -44,8 +46,10 @@ pub(super) enum ControlMessage {
     Ready(Vec<Readiness>),
     /// Result of a reload, of one zone (`Some`) or of everything (`None`).
     Reloaded(Option<Name>, Result<(), ReloadRefused>),
-    /// Hands over to a new process that runs the program on disk.
-    Upgrade(oneshot::Sender<Result<String, String>>),
+    /// Hands over to a new process that runs the program on disk, after waiting at most this long for running stages.
+    Upgrade(Duration, oneshot::Sender<Result<String, String>>),
+    /// Asks what the requested upgrade waits for.
+    UpgradeObstacle(oneshot::Sender<Option<UpgradeObstacle>>),
     /// The predecessor of this process has ended and will not take the store back.
     Established,
     /// Stops the daemon.
@@ -220,10 +224,17 @@ impl Handle {
     }
 
     /// Hands over to a new process. Returns when that process serves, or when the upgrade has failed.
-    pub(super) async fn upgrade(&self) -> Result<Result<String, String>, DaemonStopped> {
+    pub(super) async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
         let (reply, said) = oneshot::channel();
-        self.messages.send(ControlMessage::Upgrade(reply)).await.map_err(|_| DaemonStopped)?;
+        self.messages.send(ControlMessage::Upgrade(wait, reply)).await.map_err(|_| DaemonStopped)?;
         said.await.map_err(|_| DaemonStopped)
+    }
+
+    /// What the requested upgrade waits for; `None` if no upgrade waits.
+    pub async fn upgrade_obstacle(&self) -> Result<Option<UpgradeObstacle>, DaemonStopped> {
+        let (reply, obstacle) = oneshot::channel();
+        self.messages.send(ControlMessage::UpgradeObstacle(reply)).await.map_err(|_| DaemonStopped)?;
+        obstacle.await.map_err(|_| DaemonStopped)
     }
 
     /// Waits until DNS is served.

@@ -13,7 +13,7 @@
 //! - `keys`, `parent`: roll the keys of signed zones and check the DS records at their parents
 //! - `signatures`: signs zones before their signatures expire
 //! - `ready`: tests whether workflows could be carried out
-//! - `fences`: reads the fencing state kept in databases
+//! - `fences`: reads the fencing state kept in databases, and rebuilds the bars of guards
 //! - `tell`, `telemetry`, `unmeasured`: log lines and metrics
 
 mod aliases;
@@ -47,6 +47,6 @@ pub use handle::{DaemonStopped, Handle, Running, TraceEvent};
 pub use reload::Reloader;
 pub use reports::{report_on, report_on_disk};
 pub use restore::executions_on_disk;
-pub use run::{End, Options, STOP_WAIT, start};
+pub use run::{End, Options, RunningStage, STOP_WAIT, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle, start};
 pub use shared_keys::fetch_keys;
 pub use signatures::sign;

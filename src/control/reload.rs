@@ -81,12 +81,13 @@ impl Reloader {
 
     /// Hands over to a new process. The served version of each zone is saved first: if the new process finds
     /// a zone file broken it serves the saved version, which must not be older than what is served now.
+    /// `wait`: how long to wait for running stages.
     ///
     /// # Errors
     /// The daemon has ended.
-    pub async fn upgrade(&self) -> Result<Result<String, String>, DaemonStopped> {
+    pub async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
         match self.keep_zones().await? {
-            (_, Ok(())) => self.handle.upgrade().await,
+            (_, Ok(())) => self.handle.upgrade(wait).await,
             (_, Err(why)) => Ok(Err(no_upgrade(&why))),
         }
     }

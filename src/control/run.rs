@@ -4,6 +4,7 @@
 //! table and starts agent calls, and only then logs and journals what happened. Nothing here waits for a
 //! disk, a target or a client: slow work runs in other tasks, which send back its result.
 
+mod pending;
 mod upgrade;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 use tracing::{error, info, warn};
 
+pub use self::pending::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle};
+use self::upgrade::PendingUpgrade;
 pub(super) use self::upgrade::no_upgrade;
 use super::calls::Calls;
 use super::catch_up::{self, CatchUp};
@@ -188,8 +191,10 @@ struct Control {
     /// When a stopping daemon ends at the latest; `None` while it is not stopping.
     stop_at: Option<Mono>,
     succession: Option<Arc<Succession>>,
-    /// A successor that is still preparing, and where the answer to the upgrade order goes.
-    preparing: JoinSet<(Result<Successor, String>, Reply)>,
+    /// An upgrade that was requested and has not begun to hand over.
+    upgrade: Option<PendingUpgrade>,
+    /// Its successor, while that is preparing.
+    preparing: JoinSet<Result<Successor, String>>,
     /// A successor that is prepared and waits for the store.
     successor: Option<(Successor, Reply)>,
 }
@@ -297,6 +302,7 @@ impl Control {
             wake: None,
             stop_at: None,
             succession,
+            upgrade: None,
             preparing: JoinSet::new(),
             successor: None,
         };
@@ -319,7 +325,7 @@ impl Control {
             let wake = self.wake.map(|at| at.since(Clock.mono()));
             let setup = Arc::clone(self.daemon.setup());
             tokio::select! {
-                count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if !self.is_stopping() => {
+                count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if self.is_probing() => {
                     if count == 0 {
                         self.give_up("probing has ended by itself");
                     }
@@ -335,20 +341,20 @@ impl Control {
                 Some(event) = next(&mut self.shared) => self.shared(event),
                 Some(ended) = self.calls.ended() => {
                     ended.into_iter().for_each(|(call, outcome)| self.call_ended(&call, outcome));
+                    // Before the next decision, which may start the next stage.
+                    self.upgrade_if_due();
                 }
                 Some(ended) = self.notices.ended() => {
                     ended.iter().for_each(|(call, outcome)| self.daemon.notice_ended(call, outcome, Clock.now()));
                 }
                 Some((found, asked)) = self.fences.found() => self.fences_found(&found, asked),
-                Some(prepared) = self.preparing.join_next() => self.prepared(prepared).await,
+                Some(prepared) = self.preparing.join_next() => self.prepared(prepared),
                 Some(written) = self.catch_up.ended() => {
                     // Go on from the store only if no order was given since this write began; else the next
                     // write includes it.
                     if written.is_some_and(|written| written == *self.daemon.owed_state()) && !self.is_stopping() {
                         info!(event = "store.opened", "the store can be written to: the daemon goes on from it");
-                        if let Some(probes) = self.probes.take() {
-                            probes.stop().await;
-                        }
+                        self.stop_probes().await;
                         self.leave(false).await;
                         return self.again();
                     }
@@ -363,15 +369,17 @@ impl Control {
             self.amend_if_due();
             self.open_if_due();
             self.notify_if_due();
+            self.upgrade_if_due();
             if let Some(stop_at) = self.stop_at {
-                let settled = self.calls.is_empty() && self.daemon.is_settled();
+                // A handover begins only when the successor can resume all calls that are left.
+                let settled = (self.calls.is_empty() || self.successor.is_some()) && self.daemon.is_settled();
                 if settled || Clock.mono() >= stop_at {
                     break;
                 }
             }
         }
         match self.successor.take() {
-            Some((successor, reply)) => self.hand_over(successor, reply, messages).await,
+            Some((successor, reply)) => self.hand_over(successor, reply, messages, &mut inputs.reports).await,
             None => {
                 self.end().await;
                 Ended::For(End::Stopped)
@@ -457,6 +465,9 @@ impl Control {
             ControlMessage::Ready(readiness) => self.daemon.note_readiness(readiness),
             ControlMessage::Reconfigure(setup, signed, reply) => {
                 let said = self.reconfigure(setup, signed, inputs).await;
+                if let (Ok(_), Some(upgrade)) = (&said, &mut self.upgrade) {
+                    upgrade.note_reload();
+                }
                 // Publish first: a client that hears of the reload must find it served.
                 self.decide();
                 // An error means that the client has gone.
@@ -480,7 +491,8 @@ impl Control {
                 }
                 self.daemon.geo_in_trouble(why);
             }
-            ControlMessage::Upgrade(reply) => self.upgrade(reply),
+            ControlMessage::Upgrade(wait, reply) => self.upgrade(wait, reply),
+            ControlMessage::UpgradeObstacle(reply) => drop(reply.send(self.shown_obstacle())),
             ControlMessage::Established => self.daemon.established(),
             ControlMessage::Stop => {
                 if !self.is_stopping() {
@@ -490,7 +502,8 @@ impl Control {
                 // Dropping the successor kills it and its answer channel, which tells the client that the
                 // upgrade failed.
                 self.successor = None;
-                self.begin_to_stop().await;
+                self.begin_to_stop();
+                self.stop_probes().await;
             }
         }
     }
@@ -787,14 +800,22 @@ impl Control {
         Running { now: Clock.now(), serving, counts, notified, certificate_ends, journal }
     }
 
-    async fn begin_to_stop(&mut self) {
+    fn begin_to_stop(&mut self) {
         self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
         self.daemon.stop();
         self.daemon.keep_writers(true, Clock.now());
         self.daemon.keep(ALIVE, &Clock.now().wall);
+    }
+
+    async fn stop_probes(&mut self) {
         if let Some(probes) = self.probes.take() {
             probes.stop().await;
         }
+    }
+
+    /// Checks continue during a handover, because this process still answers queries.
+    fn is_probing(&self) -> bool {
+        !self.is_stopping() || self.successor.is_some()
     }
 
     fn is_stopping(&self) -> bool {

@@ -35,6 +35,9 @@ use crate::io::Clock;
 
 /// Environment variable that tells a process that it is a successor.
 const VARIABLE: &str = "POINTSMAN_SUCCEEDS";
+/// Its value if the running daemon hands over only while no stage is running. Earlier releases set `1`, and accept any
+/// value.
+const WAITS_FOR_STAGES: &str = "2";
 /// Descriptors per message. The kernel allows 253 (unix(7), SCM_MAX_FD).
 const CHUNK: usize = 64;
 /// Most sockets handed over: enough for thousands of addresses with one socket per thread.
@@ -83,7 +86,7 @@ impl Succession {
         let (line, theirs) = UnixStream::pair()?;
         let child = Command::new(&self.program)
             .args(&self.arguments)
-            .env(VARIABLE, "1")
+            .env(VARIABLE, WAITS_FOR_STAGES)
             // These variables are meant for this process only (sd_watchdog_enabled(3), sd_listen_fds(3)).
             .env_remove("WATCHDOG_PID")
             .env_remove("LISTEN_PID")
@@ -184,6 +187,11 @@ impl Predecessor {
     /// Whether this process was started to take over from another daemon.
     pub fn is_there() -> bool {
         std::env::var_os(VARIABLE).is_some()
+    }
+
+    /// Whether the previous daemon waits for its running stages before it hands over.
+    pub fn waits_for_stages() -> bool {
+        std::env::var_os(VARIABLE).is_some_and(|value| value == WAITS_FOR_STAGES)
     }
 
     /// Takes over the sockets of the previous daemon; `None` if this process is no successor. Call it once

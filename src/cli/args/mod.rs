@@ -18,7 +18,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::base::{Prefix, parse_span};
+use crate::base::{Prefix, parse_span, show_span};
+use crate::control::UPGRADE_WAIT_MAX;
 use crate::sys::Format;
 
 /// A health-sensing global traffic manager.
@@ -63,6 +64,13 @@ pub struct Common {
     /// For people, or for scripts.
     #[arg(short, long, global = true, default_value = "text")]
     pub output: Output,
+}
+
+fn parse_upgrade_wait(text: &str) -> Result<Duration, String> {
+    match parse_span(text).map_err(|why| why.to_string())? {
+        wait if wait > UPGRADE_WAIT_MAX => Err(format!("an upgrade waits at most {}", show_span(UPGRADE_WAIT_MAX))),
+        wait => Ok(wait),
+    }
 }
 
 /// For whom output is.
@@ -177,7 +185,11 @@ pub enum Command {
     },
     /// Has the daemon hand over to a new process of the program on disk, without losing a query;
     /// if the new process fails to start, the running daemon continues.
-    Upgrade,
+    Upgrade {
+        /// How long to wait for running stages of workflows before the upgrade is refused; at most 7m.
+        #[arg(long, value_parser = parse_upgrade_wait, value_name = "DURATION", default_value = "5m")]
+        wait: Duration,
+    },
     /// Prints the completions for a shell, to be loaded by it: `source <(pointsman completions bash)`.
     Completions {
         /// The shell that is to load them.

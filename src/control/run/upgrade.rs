@@ -1,11 +1,11 @@
 //! Hands over to a new process that runs the program on disk (see [`crate::sys::Succession`]).
 //!
 //! ```text
-//! upgrade ─► successor prepares ───► this daemon stops its work ─► the store changes hands ─► the successor serves
-//!                                                                          │
-//!                                    this daemon goes on from the store ◄──┘ if it does not
+//! upgrade ─► successor prepares ─► running stages end ─► the store changes hands ─► the successor serves
+//!                                                                  │
+//!                            this daemon resumes from the store ◄──┘ if it does not
 //! ```
-//! This process answers queries until the successor serves.
+//! This process runs its checks and answers queries until the successor serves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,12 @@ use tokio::task::JoinError;
 use tokio::time::interval;
 use tracing::{error, info};
 
-use super::{Control, End, Ended, Options, Reply, Service, TICK};
+use super::pending::{Action, UPGRADE_WAIT_MAX, UpgradeObstacle, Waiting};
+use super::{Control, End, Ended, Options, REPORTS_MAX, Reply, Service, TICK};
 use crate::base::show_span;
 use crate::control::handle::ControlMessage;
 use crate::io::Clock;
+use crate::probe::Report;
 use crate::sys::Successor;
 
 /// Log target of these events, so that `POINTSMAN_LOG` filters select them together with those of `run.rs`.
@@ -31,59 +33,123 @@ const TAKE_OVER_WAIT: Duration = Duration::from_secs(30);
 /// Time for the answer to the upgrade order to leave before this process ends.
 const LAST_WORDS: Duration = Duration::from_millis(100);
 
+/// An upgrade that was requested and has not begun to hand over.
+pub(super) struct PendingUpgrade {
+    reply: Reply,
+    /// How long it may wait for running stages.
+    wait: Duration,
+    waiting: Waiting,
+    /// `None` while the successor is preparing.
+    successor: Option<Successor>,
+    /// Whether the wait was logged.
+    has_waited: bool,
+}
+
+impl PendingUpgrade {
+    pub(super) fn note_reload(&mut self) {
+        self.waiting.outdated = true;
+    }
+}
+
 impl Control {
-    /// Starts a successor in the background; nothing else changes until it is prepared.
-    pub(super) fn upgrade(&mut self, reply: Reply) {
+    /// Starts a successor in the background; nothing else changes until it is prepared and no stage is running.
+    pub(super) fn upgrade(&mut self, wait: Duration, reply: Reply) {
         let refused = match &self.succession {
             _ if self.is_stopping() => "the daemon is stopping",
-            _ if !self.preparing.is_empty() => "an upgrade is under way",
+            _ if self.upgrade.is_some() => "an upgrade is under way",
             None => "this daemon cannot hand over",
-            Some(succession) => {
-                info!(target: LOG_TARGET, event = "daemon.upgrading", program = %succession.program().display(), "a successor is started");
-                let succession = Arc::clone(succession);
-                self.preparing.spawn_blocking(move || {
-                    let program = succession.program().display();
-                    let begun = succession.begin().map_err(|why| format!("cannot start {program}: {why}"));
-                    let prepared = begun.and_then(|mut successor| {
-                        successor.prepared(PREPARE_WAIT).map_err(|why| format!("{program}: {why}"))?;
-                        Ok(successor)
-                    });
-                    (prepared, reply)
-                });
-                return;
+            Some(_) => {
+                let (now, wait) = (Clock.mono(), wait.min(UPGRADE_WAIT_MAX));
+                let waiting = Waiting { deadline: now + wait, prepared_at: now, outdated: false };
+                self.upgrade = Some(PendingUpgrade { reply, wait, waiting, successor: None, has_waited: false });
+                return self.start_successor();
             }
         };
         let _ = reply.send(Err(refused.to_owned()));
     }
 
-    /// The successor is prepared, or has failed. If it is prepared this daemon begins to stop its work.
-    pub(super) async fn prepared(&mut self, prepared: Result<(Result<Successor, String>, Reply), JoinError>) {
-        match prepared {
-            Ok((Ok(successor), reply)) if !self.is_stopping() => {
-                info!(
-                    target: LOG_TARGET,
-                    event = "daemon.handing_over",
-                    successor = successor.id(),
-                    calls = self.calls.len(),
-                    "process {} is prepared",
-                    successor.id()
-                );
-                self.successor = Some((successor, reply));
-                self.begin_to_stop().await;
+    fn start_successor(&mut self) {
+        let Some(succession) = self.succession.clone() else { return };
+        info!(target: LOG_TARGET, event = "daemon.upgrading", program = %succession.program().display(), "a successor is started");
+        self.preparing.spawn_blocking(move || {
+            let program = succession.program().display();
+            let mut successor = succession.begin().map_err(|why| format!("cannot start {program}: {why}"))?;
+            successor.prepared(PREPARE_WAIT).map_err(|why| format!("{program}: {why}"))?;
+            Ok(successor)
+        });
+    }
+
+    /// The successor is prepared, or has failed.
+    pub(super) fn prepared(&mut self, prepared: Result<Result<Successor, String>, JoinError>) {
+        let Some(mut upgrade) = self.upgrade.take() else { return };
+        match prepared.unwrap_or_else(|broken| Err(format!("the upgrade broke: {broken}"))) {
+            Ok(successor) => {
+                (upgrade.successor, upgrade.waiting.prepared_at) = (Some(successor), Clock.mono());
+                self.upgrade = Some(upgrade);
             }
-            Ok((Ok(_), reply)) => drop(reply.send(Err("the daemon is stopping".to_owned()))),
-            Ok((Err(why), reply)) => not_succeeded(&why, reply),
-            Err(broken) => error!(target: LOG_TARGET, %broken, "the upgrade broke"),
+            Err(why) => not_succeeded(&why, upgrade.reply),
         }
     }
 
-    /// Closes the store and lets the successor open it. Until the successor serves, queries are answered here
-    /// from the last table; if it never does, this process goes on from the store.
+    /// Begins the handover if a successor is prepared and nothing is in the way, or gives the upgrade up.
+    ///
+    /// Every durable start of a stage must have been turned into a call, so call this only after a decision and before
+    /// the store reports another write.
+    pub(super) fn upgrade_if_due(&mut self) {
+        let Some(mut upgrade) = self.upgrade.take_if(|upgrade| upgrade.successor.is_some()) else { return };
+        if self.is_stopping() {
+            return drop(upgrade.reply.send(Err("the daemon is stopping".to_owned())));
+        }
+        if upgrade.has_waited && upgrade.reply.is_closed() {
+            return not_succeeded("the command that requested it has ended", upgrade.reply);
+        }
+        let obstacle = self.obstacle();
+        match (upgrade.waiting.action(obstacle.as_ref(), Clock.mono()), obstacle) {
+            (Action::HandOver, _) => {
+                let Some(successor) = upgrade.successor else { return };
+                let (id, calls) = (successor.id(), self.calls.len());
+                info!(target: LOG_TARGET, event = "daemon.handing_over", successor = id, calls, "process {id} is prepared");
+                self.successor = Some((successor, upgrade.reply));
+                return self.begin_to_stop();
+            }
+            (Action::Refuse, Some(obstacle)) => return not_succeeded(&obstacle.refusal(upgrade.wait), upgrade.reply),
+            (Action::Replace, _) => {
+                // Dropping a successor waits for the end of its process.
+                let replaced = upgrade.successor.take();
+                tokio::task::spawn_blocking(move || drop(replaced));
+                upgrade.waiting.outdated = false;
+                self.start_successor();
+            }
+            (_, Some(obstacle @ UpgradeObstacle::Stages(_))) if !upgrade.has_waited => {
+                info!(target: LOG_TARGET, event = "daemon.upgrade_waiting", "the upgrade waits for {obstacle}");
+                upgrade.has_waited = true;
+            }
+            _ => {}
+        }
+        self.upgrade = Some(upgrade);
+    }
+
+    fn obstacle(&self) -> Option<UpgradeObstacle> {
+        UpgradeObstacle::of_stages(self.calls.running_stages()).or_else(|| {
+            // Without an open execution no write is about a stage, so a failing store does not prevent an upgrade.
+            let is_open = || !self.daemon.executions(Clock.now(), 0).is_empty();
+            (!self.daemon.is_settled() && is_open()).then_some(UpgradeObstacle::UnfinishedWrite)
+        })
+    }
+
+    /// What the requested upgrade waits for; `None` if there is no such upgrade, or nothing is in its way.
+    pub(super) fn shown_obstacle(&self) -> Option<UpgradeObstacle> {
+        self.upgrade.as_ref().and_then(|_| self.obstacle())
+    }
+
+    /// Closes the store and lets the successor open it. Until the successor serves, this process answers by its
+    /// own checks; if the successor never serves, this process resumes from the store.
     pub(super) async fn hand_over(
         mut self,
         mut successor: Successor,
         reply: Reply,
         messages: &mut mpsc::Receiver<ControlMessage>,
+        reports: &mut mpsc::Receiver<Report>,
     ) -> Ended {
         let began = Clock.mono();
         self.calls.abort();
@@ -96,10 +162,22 @@ impl Control {
         });
         let mut tick = interval(TICK);
         let mut asked_to_stop = false;
+        let mut arrived = Vec::new();
         let taken = loop {
             tokio::select! {
                 taken = &mut taking_over => break taken,
-                _ = tick.tick() => self.systemd.alive(),
+                _ = tick.tick() => {
+                    self.systemd.alive();
+                    self.decide();
+                }
+                1.. = reports.recv_many(&mut arrived, REPORTS_MAX) => {
+                    let now = Clock.now();
+                    arrived.drain(..).for_each(|report| self.report(report, now));
+                    // This only publishes tables: the daemon has no store, and starts no stage while it is stopping.
+                    if self.daemon.has_news() {
+                        self.decide();
+                    }
+                }
                 Some(message) = messages.recv() => asked_to_stop |= self.answer_shortly(message),
             }
         };
@@ -122,6 +200,7 @@ impl Control {
                     })
                     .await
                 });
+                self.stop_probes().await;
                 // Control clients that have connected to this process are still answered.
                 loop {
                     tokio::select! {
@@ -136,6 +215,7 @@ impl Control {
             Err(broken) => format!("the upgrade broke: {broken}"),
         };
         not_succeeded(&failed, reply);
+        self.stop_probes().await;
         if asked_to_stop {
             self.end().await;
             return Ended::For(End::Stopped);
@@ -158,10 +238,11 @@ impl Control {
             ControlMessage::Look(look) => look(&self.daemon, &self.running()),
             ControlMessage::Order(_, reply)
             | ControlMessage::Reconfigure(_, _, reply)
-            | ControlMessage::Upgrade(reply) => {
+            | ControlMessage::Upgrade(_, reply) => {
                 let why = "the daemon hands over to another process: try again in a moment";
                 let _ = reply.send(Err(why.to_owned()));
             }
+            ControlMessage::UpgradeObstacle(reply) => drop(reply.send(None)),
             // `false` leaves the old geo databases; the files are checked again later.
             ControlMessage::Relocate(_, _, reply) => drop(reply.send(false)),
             ControlMessage::Reloaded(..)
