@@ -79,7 +79,8 @@ pub(super) fn test_readiness(common: &Common, workflow: Option<&str>) -> Result<
 pub(super) fn upgrade(common: &Common, wait: Duration) -> Result<String, Exit> {
     let seconds = wait.as_secs().to_string();
     let query = [("wait", seconds.as_str())];
-    let answer: OrderAnswer = ask_for(wait + UPGRADE_WAIT, common, Method::POST, "/v1/upgrade", &query, None::<&()>)?;
+    let answer: OrderAnswer =
+        ask_for(wait + UPGRADE_WAIT, common, Method::POST, "/v1/upgrade", &query, None::<&()>)?;
     Ok(answer.said)
 }
 

@@ -57,7 +57,9 @@ fn request_with_progress(common: &Common, wait: Duration, progress: &mut Progres
         loop {
             match answer.recv_timeout(POLL_EVERY) {
                 Ok(answer) => return answer,
-                Err(RecvTimeoutError::Disconnected) => return Err(Exit::Missing("the request failed".to_owned())),
+                Err(RecvTimeoutError::Disconnected) => {
+                    return Err(Exit::Missing("the request failed".to_owned()));
+                }
                 // Errors are left to the request itself: the socket changes hands during an upgrade.
                 Err(RecvTimeoutError::Timeout) => {
                     if let Ok(Some(obstacle)) = obstacle(common) {
@@ -77,7 +79,8 @@ fn wait_for_earlier_release(common: &Common, progress: &mut Progress) -> Done {
     let Status { site } = client::get(common, "/v1/status", &[])?;
     loop {
         let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
-        let Some(obstacle) = UpgradeObstacle::of_stages(RunningStage::of_executions(&executions, &site)) else {
+        let Some(obstacle) = UpgradeObstacle::of_stages(RunningStage::of_executions(&executions, &site))
+        else {
             return Ok(());
         };
         if Clock.mono().since(progress.began) >= progress.limit {

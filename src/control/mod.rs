@@ -47,6 +47,8 @@ pub use handle::{DaemonStopped, Handle, Running, TraceEvent};
 pub use reload::Reloader;
 pub use reports::{report_on, report_on_disk};
 pub use restore::executions_on_disk;
-pub use run::{End, Options, RunningStage, STOP_WAIT, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle, start};
+pub use run::{
+    End, Options, RunningStage, STOP_WAIT, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle, start,
+};
 pub use shared_keys::fetch_keys;
 pub use signatures::sign;

@@ -212,7 +212,7 @@ pub fn install(daemon: &Daemon, what: &std::path::Path) {
     std::fs::rename(beside, program(daemon)).unwrap();
 }
 
-fn install_script(daemon: &Daemon, script: &str) {
+pub fn install_script(daemon: &Daemon, script: &str) {
     let file = daemon.directory().join("script");
     std::fs::write(&file, format!("#!/bin/sh\n{script}\n")).unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o755)).unwrap();

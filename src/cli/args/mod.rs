@@ -68,7 +68,9 @@ pub struct Common {
 
 fn parse_upgrade_wait(text: &str) -> Result<Duration, String> {
     match parse_span(text).map_err(|why| why.to_string())? {
-        wait if wait > UPGRADE_WAIT_MAX => Err(format!("an upgrade waits at most {}", show_span(UPGRADE_WAIT_MAX))),
+        wait if wait > UPGRADE_WAIT_MAX => {
+            Err(format!("an upgrade waits at most {}", show_span(UPGRADE_WAIT_MAX)))
+        }
         wait => Ok(wait),
     }
 }

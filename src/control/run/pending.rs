@@ -34,13 +34,16 @@ pub struct RunningStage {
 impl RunningStage {
     /// The stage of a call; `None` if the call changes nothing, so that the next process simply repeats it.
     pub(in crate::control) fn of_call(call: &Call) -> Option<Self> {
-        let is_resumable = call.act == Act::Observe || matches!(call.op.itself(), Op::Wait(_) | Op::Approval(_));
+        let is_resumable =
+            call.act == Act::Observe || matches!(call.op.itself(), Op::Wait(_) | Op::Approval(_));
         (!is_resumable).then(|| Self { execution: call.execution.clone(), stage: call.stage.clone() })
     }
 
     /// The same for a daemon that does not report its calls: the stages that `site` is running.
     pub fn of_executions(executions: &[ExecutionView], site: &str) -> Vec<Self> {
-        let own = executions.iter().filter(|it| !it.state.is_over() && it.owner.as_ref().is_none_or(|it| it == site));
+        let own = executions
+            .iter()
+            .filter(|it| !it.state.is_over() && it.owner.as_ref().is_none_or(|it| it == site));
         let stages = own.flat_map(|execution| execution.stages.iter().map(move |stage| (execution, stage)));
         stages
             .filter(|(_, stage)| stage.state == StageState::Running)
@@ -83,7 +86,8 @@ impl fmt::Display for UpgradeObstacle {
         let Self::Stages(stages) = self else {
             return f.write_str("the store to record the progress of open executions");
         };
-        let named: Vec<_> = stages.iter().take(NAMED_MAX).map(|it| format!("{}/{}", it.execution, it.stage)).collect();
+        let named: Vec<_> =
+            stages.iter().take(NAMED_MAX).map(|it| format!("{}/{}", it.execution, it.stage)).collect();
         let plural = if stages.len() == 1 { "" } else { "s" };
         write!(f, "the running stage{plural} {}", named.join(", "))?;
         match stages.len() - named.len() {
@@ -133,7 +137,8 @@ mod tests {
     use super::*;
 
     fn stages(count: usize) -> Option<UpgradeObstacle> {
-        let stage = |nth| RunningStage { execution: ExecutionId::new("move", 7, "abcd"), stage: format!("s{nth}") };
+        let stage =
+            |nth| RunningStage { execution: ExecutionId::new("move", 7, "abcd"), stage: format!("s{nth}") };
         UpgradeObstacle::of_stages((0..count).rev().map(stage).collect())
     }
 
@@ -156,7 +161,11 @@ mod tests {
         ];
         for (obstacle, deadline, outdated, now, action) in table {
             let waiting = Waiting { deadline: at(deadline), prepared_at: at(10), outdated };
-            assert_eq!(waiting.action(obstacle.as_ref(), at(now)), action, "{obstacle:?} {waiting:?} at {now}");
+            assert_eq!(
+                waiting.action(obstacle.as_ref(), at(now)),
+                action,
+                "{obstacle:?} {waiting:?} at {now}"
+            );
         }
     }
 

@@ -61,7 +61,8 @@ impl Control {
             Some(_) => {
                 let (now, wait) = (Clock.mono(), wait.min(UPGRADE_WAIT_MAX));
                 let waiting = Waiting { deadline: now + wait, prepared_at: now, outdated: false };
-                self.upgrade = Some(PendingUpgrade { reply, wait, waiting, successor: None, has_waited: false });
+                self.upgrade =
+                    Some(PendingUpgrade { reply, wait, waiting, successor: None, has_waited: false });
                 return self.start_successor();
             }
         };
@@ -112,7 +113,9 @@ impl Control {
                 self.successor = Some((successor, upgrade.reply));
                 return self.begin_to_stop();
             }
-            (Action::Refuse, Some(obstacle)) => return not_succeeded(&obstacle.refusal(upgrade.wait), upgrade.reply),
+            (Action::Refuse, Some(obstacle)) => {
+                return not_succeeded(&obstacle.refusal(upgrade.wait), upgrade.reply);
+            }
             (Action::Replace, _) => {
                 // Dropping a successor waits for the end of its process.
                 let replaced = upgrade.successor.take();
