@@ -3,12 +3,24 @@
 use super::{Agents, bus, database, remote};
 use crate::config::Reached;
 use crate::io::Deadline;
-use crate::workflow::{Call, DatabaseNode, DatabaseOp, Finding, Op, Outcome, OwedFence, RemoteOp};
+use crate::workflow::{
+    Act, Call, DatabaseNode, DatabaseOp, DatabaseRole, Finding, Op, Outcome, OwedFence, RemoteOp,
+};
 
 impl Agents {
     pub(super) async fn dispatch(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
         let net = &self.net;
-        let outcome = match (self.with_guards(op).await, &op.reached) {
+        let guarded = async {
+            let own = self.with_guards(op).await?;
+            let promotion =
+                op.op.database().filter(|it| it.role == DatabaseRole::Writer && call.act == Act::Apply);
+            if let (None, Some(promotion)) = (own, promotion) {
+                // A rebuilt bar would stop the new writer once it has a guard, and the agent knows nothing of bars.
+                self.guards.lift(&promotion.cluster, &promotion.region).await?;
+            }
+            Ok(own)
+        };
+        let outcome = match (guarded.await, &op.reached) {
             (Err(reason), _) => return Outcome::Unreachable { reason, shut: None },
             (Ok(Some(own)), _) => return database::perform(self, call, own, deadline).await,
             (Ok(None), Reached::Http { url, token }) => {
@@ -78,7 +90,6 @@ mod tests {
     use serde_json::{from_value, json};
 
     use super::*;
-    use crate::workflow::DatabaseRole;
 
     #[test]
     fn an_agent_cannot_make_the_daemon_run_a_program() {

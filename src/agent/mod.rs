@@ -20,12 +20,13 @@ mod wait;
 mod web;
 
 pub use bus::{Restart, Taker, Tried, try_agents};
-pub use guard::{Guard, GuardedServer, Guards, forget};
+pub use guard::{Bars, Guard, GuardedServer, Guards, forget};
 pub use remote::{Order, Worker};
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::decide::oversight::ObservedServer;
 use crate::io::{Clock, Net};
 use crate::workflow::{Call, DatabaseOp, Memory, Op, Outcome, Provider, Retry};
 
@@ -51,6 +52,16 @@ impl Agents {
     /// What the nodes of a database remember of the last move of their writer. Changes nothing.
     pub async fn remembered(&self, op: &DatabaseOp, patience: Duration) -> Vec<Memory> {
         database::remembered(self, op, patience).await
+    }
+
+    /// The current roles of the servers of a database. Changes nothing.
+    pub async fn observed(&self, op: &DatabaseOp, patience: Duration) -> Vec<ObservedServer> {
+        database::observed(self, op, patience).await
+    }
+
+    /// The guards that these agents ask.
+    pub fn guards(&self) -> &Guards {
+        &self.guards
     }
 
     /// Performs a call. Ends by the call's timeout, plus a short time for cleanup. Dropping the

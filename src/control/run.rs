@@ -282,7 +282,7 @@ impl Control {
             probes: Some(probes),
             durations,
             notices: Notices::new(Agents::new(net.clone())),
-            fences: Fences::new(Agents::new(net.clone())),
+            fences: Fences::new(Agents::new(net.clone()).guarded(guards.clone())),
             calls: Calls::new(Agents::new(net).guarded(guards)),
             signatures,
             unmeasured: Unmeasured::default(),
@@ -424,6 +424,7 @@ impl Control {
         if decided && !self.daemon.decides() {
             // Another site goes on with what is under way, and looks whether it was done.
             self.calls.break_off();
+            self.fences.lead_lost();
         }
     }
 
@@ -521,7 +522,7 @@ impl Control {
 
     fn order(&mut self, order: Order, reply: oneshot::Sender<Result<String, String>>) {
         if order.what == What::Adopt && self.daemon.decides() {
-            return self.fences.look(self.daemon.setup(), Some((order, reply)));
+            return self.fences.look(&self.daemon, Some((order, reply)));
         }
         match self.daemon.order(order, Clock.now()) {
             Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
@@ -615,7 +616,7 @@ impl Control {
         );
         self.daemon.keep_writers(false, now);
         if self.daemon.wants_fences() {
-            self.fences.look_again(&setup);
+            self.fences.look_again(&self.daemon);
         }
         if now.mono >= self.alive_at {
             self.daemon.keep(ALIVE, &now.wall);

@@ -96,14 +96,27 @@ impl Etcd {
     /// Starts a single member with the keys and revisions of a file that `etcdctl snapshot save` wrote.
     pub fn restore(snapshot: &Path) -> Option<Self> {
         let etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[])?, None, &[])?;
-        let (peer, data) = (etcd.members[0].peer_url(), etcd.directory(0).join("data"));
-        let mut restore = etcd.etcdctl(0);
+        etcd.restore_data(snapshot);
+        Some(etcd.start_all())
+    }
+
+    /// Restarts a single member at the same address, with the data of a snapshot or with none.
+    pub fn replace_data(&mut self, snapshot: Option<&Path>) {
+        self.kill(0);
+        std::fs::remove_dir_all(self.directory(0).join("data")).unwrap();
+        snapshot.inspect(|snapshot| self.restore_data(snapshot));
+        self.start_member(0);
+        self.wait_for_leader();
+    }
+
+    fn restore_data(&self, snapshot: &Path) {
+        let (peer, data) = (self.members[0].peer_url(), self.directory(0).join("data"));
+        let mut restore = self.etcdctl(0);
         restore.args(["snapshot", "restore"]).arg(snapshot).arg("--data-dir").arg(data);
         restore.args(["--name", "m0", "--initial-cluster", &format!("m0={peer}")]);
-        restore.args(["--initial-advertise-peer-urls", &peer, "--initial-cluster-token", &etcd.token()]);
+        restore.args(["--initial-advertise-peer-urls", &peer, "--initial-cluster-token", &self.token()]);
         let output = restore.output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        Some(etcd.start_all())
     }
 
     fn start_with(size: usize, tls: Option<Tls>) -> Option<Self> {

@@ -129,6 +129,8 @@ impl<'a> Cluster<'a> {
     fn start_guard(&mut self, region: usize) {
         if self.layout.guards {
             let log = self.story.log(&format!("guard-{}", REGIONS[region]));
+            // The servers start before the sites, which could vouch for the store.
+            Guard::allow_start(region, &self.sites.configuration());
             self.guards.push(Guard::start(&self.servers[region], &self.sites.configuration(), log));
         }
     }

@@ -65,6 +65,16 @@ impl Guard {
         Self { stops, _supervisor: supervisor }
     }
 
+    /// Lets a region's guard take its lease although no site is running.
+    pub fn allow_start(region: usize, configuration: &Path) {
+        let mut forget = binary();
+        forget
+            .args(["guard", "db", REGIONS[region], "--forget", "--site=site0", "--config"])
+            .arg(configuration);
+        let said = forget.output().unwrap();
+        assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
+    }
+
     /// How often the guard has had its server stopped.
     pub fn stops(&self) -> usize {
         self.stops.load(Ordering::Relaxed)

@@ -199,6 +199,9 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     daemon.write("pointsman.yaml", &(std::fs::read_to_string(daemon.config()).unwrap() + agent));
     eu.shut_down();
     let units = units(&daemon, &net, &format!("{:?}", eu.command()), "");
+    // No site runs yet that could vouch for the store.
+    let allowed = net.host(SITE).run(|| daemon.cli(&["guard", "shop-db", "eu", "--forget"]));
+    assert!(allowed.succeeded(), "{allowed}");
     let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
     let (begun, said) = systemd.ctl(&["start", SERVER]);
     assert!(begun, "{said}");
@@ -253,7 +256,7 @@ async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
 }
 
 /// The guards' part of the sites' etcd.
-fn store(etcd: &Etcd) -> EtcdStore {
+pub(crate) fn store(etcd: &Etcd) -> EtcdStore {
     let store = format!("{{embedded: {{path: state}}, etcd: {{endpoints: ['{}']}}}}", etcd.url(0));
     config(&complete(&format!("store: {store}\nregions: {{east: {{}}}}\n"))).store.etcd.clone().unwrap()
 }
@@ -307,7 +310,7 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
         etcd.ctl(0, &["get", &key("guard/server")]).1.contains("16")
     });
     assert!(!*runs.borrow());
-    assert!(etcd.ctl(0, &["del", &key("barred")]).0);
+    forget(&store, "db", "east").await.unwrap();
     runs.wait_for(|runs| *runs).await.unwrap();
     etcd.kill(0);
     let ended = tokio::time::timeout(lease - stops_within + Duration::from_secs(1), &mut guard).await;

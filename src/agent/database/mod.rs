@@ -28,6 +28,7 @@ use self::server::{Depth, Server};
 use self::survey::Survey;
 use self::task::Task;
 use super::Agents;
+use crate::decide::oversight::ObservedServer;
 use crate::io::{Clock, Deadline};
 use crate::promotion::{self, Role};
 use crate::workflow::{Call, DatabaseOp, Fence, Finding, Memory, Outcome};
@@ -61,6 +62,21 @@ async fn readiness<S: Server>(task: Task<'_>) -> Vec<Finding> {
         findings.extend(trouble.map(Finding::stops));
     }
     findings
+}
+
+/// Asks all servers for their role. One that cannot be the writer because of Patroni is left out.
+pub(super) async fn observed(agents: &Agents, op: &DatabaseOp, patience: Duration) -> Vec<ObservedServer> {
+    // A survey gives each server a quarter of the time. A server that misses it may get a bar, so the limit is generous.
+    let deadline = Clock.deadline(patience * 4);
+    let call = task::inspection("roles", op, deadline);
+    let task = Task { agents, call: &call, op, deadline };
+    let snapshot = match op.mysql {
+        Some(_) => Box::pin(Survey::<mysql::Node>::open(task, |_| false)).await.snapshot().clone(),
+        None => Box::pin(Survey::<postgres::Node>::open(task, |_| false)).await.snapshot().clone(),
+    };
+    let answering = snapshot.reachable().map(|(id, state)| (id, Some(state.role)));
+    let roles = answering.chain(snapshot.absent().map(|(id, _)| (id, None)));
+    roles.map(|(id, role)| ObservedServer { region: op.nodes[id].region.clone(), role }).collect()
 }
 
 /// Reads the fence records of all servers, for a daemon whose own state may be older.

@@ -8,9 +8,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::server::{GuardedServer, Role};
-use super::{BARRED, Record, Stored, all, below, delete, now, put};
+use super::trust::{Doubt, Permission, Trust};
+use super::{ALLOWED, BARRED, Record, Stored, all, below, delete, key, now, put, reading};
 use crate::config::EtcdStore;
-use crate::io::etcd::messages::{Operation, Range, Result as StepResult};
+use crate::io::etcd::messages::{Operation, Result as StepResult};
 use crate::io::etcd::{Client, below as beginning_with};
 use crate::io::web::{Request, send};
 use crate::io::{Clock, Net};
@@ -21,6 +22,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// Time limit for asking etcd or the sites once.
 const ASK_MAX: Duration = Duration::from_secs(3);
+
+/// How often etcd is read while a writer waits for the sites to vouch for it.
+const DOUBT_EVERY: Duration = Duration::from_secs(1);
+/// How long `--forget` lets a writer start although the sites do not vouch for etcd. The permission must end soon, because
+/// a snapshot could bring it back.
+const ALLOWED_FOR: Duration = Duration::from_secs(30);
 
 /// What a guard needs to know.
 #[derive(Clone, Debug)]
@@ -52,6 +59,8 @@ struct Held {
     latest: Duration,
     /// What has given the role away.
     barred: Option<String>,
+    /// Why etcd cannot be believed that nothing has.
+    doubt: Option<Doubt>,
     /// Why the last try to renew it has failed.
     trouble: Option<String>,
 }
@@ -61,6 +70,15 @@ impl Held {
     fn extended(&self, until: Duration) -> Self {
         Self { until: self.until.max(Some(until)), latest: self.latest.max(until), ..self.clone() }
     }
+}
+
+/// The situation in which a lease is renewed.
+#[derive(Clone, Copy, Debug)]
+struct Renewal {
+    /// The server may accept writes.
+    writes: bool,
+    /// The guard's permission to write has not run out.
+    permitted: bool,
 }
 
 /// What to do about the server.
@@ -110,7 +128,7 @@ impl Guard {
         // The guard may be about to be removed: without its record a promotion asks an operator again. The lease ends by
         // itself, since the server may still be stopping.
         let below = below(&self.store.prefix, &self.cluster, &self.region);
-        let record = Range { key: format!("{below}guard/{}", self.name).into(), end: Vec::new() };
+        let record = key(format!("{below}guard/{}", self.name));
         let client = Client::connect(&self.store).await;
         let removed = async { client?.transact(all([delete(record)])).await };
         if let Err::<_, String>(why) = removed.await {
@@ -126,18 +144,33 @@ impl Guard {
 
     /// Renews the lease for ever. Each result is reported.
     async fn renew(&self, report: &watch::Sender<Held>, role: &watch::Receiver<Role>) {
-        let mut lease = None;
+        let (mut lease, mut trust) = (None, Trust::new(self.store.lease));
         loop {
             let sent = now();
             let writes = role.borrow().writes(report.borrow().latest);
-            let renewed = tokio::time::timeout(ASK_MAX, self.renew_once(&mut lease, writes)).await;
+            let permitted = report.borrow().until.is_some_and(|until| sent < until);
+            let renewal = self.renew_once(&mut lease, &mut trust, Renewal { writes, permitted });
+            let renewed = tokio::time::timeout(ASK_MAX, renewal).await;
             let renewed = renewed.unwrap_or_else(|_| Err("etcd does not answer in time".to_owned()));
-            report.send_modify(|held| match renewed {
-                Ok(None) => *held = Held { trouble: None, barred: None, ..held.extended(sent + self.lease) },
-                Ok(barred) => *held = Held { until: None, latest: held.latest, barred, trouble: None },
-                Err(why) => held.trouble = Some(why),
+            let pause = match renewed {
+                Ok(Permission::Withheld(_)) => DOUBT_EVERY.min(self.beat()),
+                _ => self.beat(),
+            };
+            report.send_modify(|held| {
+                let nothing = Held { latest: held.latest, ..Held::default() };
+                match renewed {
+                    Ok(Permission::Granted) => {
+                        *held = Held { until: held.until, ..nothing }.extended(sent + self.lease)
+                    }
+                    Ok(Permission::Barred(by)) => *held = Held { barred: Some(by), ..nothing },
+                    Ok(Permission::Withheld(doubt)) => *held = Held { doubt: Some(doubt), ..nothing },
+                    Err(why) => {
+                        trust.interrupt();
+                        (held.doubt, held.trouble) = (None, Some(why));
+                    }
+                }
             });
-            tokio::time::sleep(self.beat().saturating_sub(now() - sent)).await;
+            tokio::time::sleep(pause.saturating_sub(now() - sent)).await;
         }
     }
 
@@ -160,25 +193,39 @@ impl Guard {
         }
     }
 
-    /// Renews the lease, or takes a new one. Returns what bars the server; then it is not renewed, since whoever gives the
-    /// role away waits for its end.
-    async fn renew_once(&self, lease: &mut Option<i64>, writes: bool) -> Result<Option<String>, String> {
+    /// Renews the lease, or takes a new one, if a writer may run. The lease of a barred server is not renewed, since
+    /// whoever gives the role away waits for its end.
+    async fn renew_once(
+        &self,
+        lease: &mut Option<i64>,
+        trust: &mut Trust,
+        Renewal { writes, permitted }: Renewal,
+    ) -> Result<Permission, String> {
         let client = Client::connect(&self.store).await?;
         let below = below(&self.store.prefix, &self.cluster, &self.region);
-        let (guard, key) = (format!("{below}guard/{}", self.name), format!("{below}lease/{}", self.name));
-        let stored = Stored::read(&client.all(beginning_with(&below)).await?, &below);
+        let (guard, own) = (format!("{below}guard/{}", self.name), format!("{below}lease/{}", self.name));
+        let (stored, reading) = reading::read(&client, &self.store.prefix, &below, !permitted).await?;
         let is_own = |id: i64| stored.leases.get(&self.name).is_some_and(|lease| *lease == id.to_string());
         let record = serde_json::json!(Record { lease: self.lease.as_secs() }).to_string();
-        if stored.barred.is_some() {
+        let permission = trust.judge(&reading, permitted, now());
+        if permission != Permission::Granted {
+            let mut changes = Vec::new();
             // A promotion of this server has to wait until this guard knows that it is allowed.
             if !stored.guards.contains_key(&self.name) {
-                client.transact(all([put(guard, record, 0)])).await?;
+                changes.push(put(guard, record, 0));
             }
-            // A standby needs none. That of an earlier process stays: its server may still be stopping.
-            if lease.is_some_and(is_own) && !writes {
-                client.transact(all([delete(Range { key: key.into(), end: Vec::new() })])).await?;
+            if writes && permitted && !stored.leases.contains_key(&self.name) {
+                // etcd has lost the lease, and a promotion must not take the server for stopped while it is stopping.
+                let id = client.grant(self.lease).await?;
+                changes.push(put(own, id.to_string(), id));
+            } else if lease.is_some_and(is_own) && !writes {
+                // A standby needs none. That of an earlier process stays: its server may still be stopping.
+                changes.push(delete(key(own)));
             }
-            return Ok(stored.barred);
+            if !changes.is_empty() {
+                client.transact(all(changes)).await?;
+            }
+            return Ok(permission);
         }
         if let Some(id) = *lease {
             let (_keep, mut kept) = client.renew(id).await?;
@@ -193,20 +240,21 @@ impl Guard {
         };
         // The keys are written again only if they are not as they should be: all sites read each write.
         if is_own(id) && stored.guards.contains_key(&self.name) {
-            return Ok(None);
+            return Ok(Permission::Granted);
         }
         let done = client.transact(all([
             put(guard, record, 0),
-            put(key, id.to_string(), id),
+            put(own, id.to_string(), id),
             // Who bars this region reads the leases after that, so one of the two sees the other.
-            Operation::Get(Range { key: format!("{below}{BARRED}").into(), end: Vec::new() }),
+            Operation::Get(key(format!("{below}{BARRED}"))),
         ]));
         let done = done.await?;
         let found = done.steps.iter().find_map(|step| match &step.result {
             Some(StepResult::Found(found)) => Some(Stored::read(found, &below)),
             _ => None,
         });
-        Ok(found.unwrap_or_default().barred)
+        let new_bar = found.and_then(|found| found.barred).filter(|bar| Some(bar) != stored.barred.as_ref());
+        Ok(new_bar.map_or(Permission::Granted, |bar| Permission::Barred(bar.by)))
     }
 
     /// Whether every site says that it cannot reach etcd, so that it promotes nobody.
@@ -241,6 +289,9 @@ fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
             "the writer is in another region since {by}: make this server a standby, or run `pointsman guard --forget`"
         ));
     }
+    if let Some(doubt) = held.doubt {
+        return not(doubt.to_string());
+    }
     match held.until {
         Some(until) if by < until => Verdict::Runs,
         _ => {
@@ -251,7 +302,7 @@ fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
 }
 
 /// Removes what is stored about the guards of a cluster in a region. Returns what it was. Leases stay until they end: a
-/// promotion may be waiting for that.
+/// promotion may be waiting for that. For a short time the region's writer may start even if etcd went backwards.
 ///
 /// # Errors
 /// etcd does not answer.
@@ -259,13 +310,14 @@ pub async fn forget(store: &EtcdStore, cluster: &str, region: &str) -> Result<St
     let below = below(&store.prefix, cluster, region);
     let client = Client::connect(store).await?;
     let stored = Stored::read(&client.all(beginning_with(&below)).await?, &below);
-    let barred = Range { key: format!("{below}{BARRED}").into(), end: Vec::new() };
-    client.transact(all([delete(beginning_with(&format!("{below}guard/"))), delete(barred)])).await?;
+    let allowed = put(format!("{below}{ALLOWED}"), String::new(), client.grant(ALLOWED_FOR).await?);
+    let (records, barred) = (beginning_with(&format!("{below}guard/")), key(format!("{below}{BARRED}")));
+    client.transact(all([delete(records), delete(barred), allowed])).await?;
     let guards: Vec<&str> = stored.guards.keys().map(String::as_str).collect();
     let were =
         if guards.is_empty() { String::new() } else { format!(" (there was `{}`)", guards.join("`, `")) };
-    let barred = stored.barred.map_or_else(String::new, |by| {
-        format!("; its server may be the writer again, which {by} had forbidden")
+    let barred = stored.barred.map_or_else(String::new, |bar| {
+        format!("; its server may be the writer again, which {} had forbidden", bar.by)
     });
     Ok(format!("etcd knows of no guard of {cluster} in {region} any more{were}{barred}"))
 }

@@ -12,10 +12,16 @@
 //! If etcd is lost as a whole nobody can renew anything. Then a writer goes on while every site tells its guard that it
 //! cannot reach etcd either: without that, no site promotes anybody. A site that is back waits for as long as such an
 //! answer counts before it promotes past a guard.
+//!
+//! If etcd goes backwards, leases and bars are lost. The leading site writes the bars again (`rebuild`). Until then no
+//! guard lets a stopped writer start (`trust`), and a promotion waits for a full lease.
 
 mod keeper;
 mod passage;
+mod reading;
+mod rebuild;
 mod server;
+mod trust;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,6 +33,7 @@ use crate::io::etcd::messages::{Found, Operation, Put, Range, Transaction};
 
 pub use keeper::{Guard, forget};
 pub use passage::Guards;
+pub use rebuild::Bars;
 pub use server::GuardedServer;
 
 /// How much slower than etcd's clock a guard's clock may run: one part in so many.
@@ -48,14 +55,41 @@ struct Stored {
     guards: BTreeMap<String, Record>,
     /// The guards whose lease has not ended, each with the number of the lease.
     leases: BTreeMap<String, String>,
-    /// What has given the role away, if no server there may be the writer.
-    barred: Option<String>,
+    /// Set if no server there may be the writer.
+    barred: Option<Bar>,
+    /// An operator has just allowed a writer there, whatever has happened to the store.
+    allowed: bool,
+}
+
+/// Forbids a region to have the writer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Bar {
+    /// The execution and the stage that have given the role away.
+    by: String,
+    /// It was written after a rollback, when nobody could tell whether the cluster has guards.
+    rebuilt: bool,
+    /// The revision at which it was written.
+    revision: i64,
+}
+
+impl Bar {
+    /// Ends the value of a rebuilt bar. The value is plain text, because guards of earlier releases print it.
+    const REBUILT: &str = " (rebuilt)";
+
+    fn read(text: &str, revision: i64) -> Self {
+        let by = text.strip_suffix(Self::REBUILT);
+        Self { by: by.unwrap_or(text).to_owned(), rebuilt: by.is_some(), revision }
+    }
+
+    fn rebuilt_text(by: &str) -> String {
+        format!("{by}{}", Self::REBUILT)
+    }
 }
 
 impl Stored {
     fn read(found: &Found, below: &str) -> Self {
         let mut stored = Self::default();
-        for (key, text) in found.pairs.iter().filter_map(|pair| pair.texts()) {
+        for (pair, (key, text)) in found.pairs.iter().filter_map(|pair| Some((pair, pair.texts()?))) {
             match key.strip_prefix(below).and_then(|key| key.split_once('/')) {
                 Some(("guard", name)) => {
                     stored
@@ -63,7 +97,10 @@ impl Stored {
                         .extend(serde_json::from_str(text).ok().map(|record| (name.to_owned(), record)));
                 }
                 Some(("lease", name)) => drop(stored.leases.insert(name.to_owned(), text.to_owned())),
-                _ if key.strip_prefix(below) == Some(BARRED) => stored.barred = Some(text.to_owned()),
+                _ if key.strip_prefix(below) == Some(BARRED) => {
+                    stored.barred = Some(Bar::read(text, pair.revision))
+                }
+                _ if key.strip_prefix(below) == Some(ALLOWED) => stored.allowed = true,
                 _ => {}
             }
         }
@@ -83,6 +120,7 @@ impl Stored {
 }
 
 const BARRED: &str = "barred";
+const ALLOWED: &str = "allowed";
 
 /// What all keys about the guards of a cluster in a region begin with.
 fn below(prefix: &str, cluster: &str, region: &str) -> String {
@@ -98,6 +136,11 @@ fn of_cluster(prefix: &str, cluster: &str) -> String {
 fn now() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
+}
+
+/// The range of a single key.
+fn key(key: String) -> Range {
+    Range { key: key.into(), end: Vec::new() }
 }
 
 fn put(key: String, value: String, lease: i64) -> Operation {
@@ -122,7 +165,7 @@ mod tests {
         let name = || "server".to_owned();
         let installed = Stored { guards: [(name(), Record { lease: 20 })].into(), ..Stored::default() };
         let held = Stored { leases: [(name(), "7".to_owned())].into(), ..installed.clone() };
-        let barred = Stored { barred: Some("move-7/promote".to_owned()), ..installed.clone() };
+        let barred = Stored { barred: Some(Bar::read("move-7/promote", 9)), ..installed.clone() };
         // What is stored → whether a writer, and a standby, lacks its lease.
         let table = [
             (&Stored::default(), [false, false]),

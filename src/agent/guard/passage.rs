@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::{BARRED, CLOCK_RATE, MARGIN, Stored, all, below, delete, of_cluster, put};
+use super::{ALLOWED, BARRED, Bar, CLOCK_RATE, MARGIN, Stored, all, below, delete, key, of_cluster, put};
 use crate::agent::{Step, not_applied};
 use crate::base::show_span;
 use crate::config::EtcdStore;
-use crate::io::etcd::messages::Range;
 use crate::io::etcd::{Client, below as beginning_with};
 use crate::io::{Clock, Deadline};
 use crate::workflow::Retry;
@@ -21,23 +20,36 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub struct Guards(Option<Arc<Shared>>);
 
 #[derive(Debug)]
-struct Shared {
-    store: EtcdStore,
+pub(super) struct Shared {
+    pub(super) store: EtcdStore,
     /// Since when this site has been connected to it, in milliseconds of the monotonic clock; 0: it is not.
     joined: Arc<AtomicU64>,
+    /// When this site last had reason to think that the store has lost leases, by the same clock; 0: never.
+    doubted: AtomicU64,
 }
 
 impl Guards {
     /// Guards that use the store of the sites.
     pub fn at(store: EtcdStore, joined: Arc<AtomicU64>) -> Self {
-        Self(Some(Arc::new(Shared { store, joined })))
+        Self(Some(Arc::new(Shared { store, joined, doubted: AtomicU64::new(0) })))
+    }
+
+    pub(super) fn shared(&self) -> Option<&Shared> {
+        self.0.as_deref()
     }
 
     /// Whether etcd has anything about guards of a cluster.
     pub(in crate::agent) async fn exist(&self, cluster: &str) -> Result<bool, String> {
         let Some(shared) = &self.0 else { return Ok(false) };
         let keys = beginning_with(&of_cluster(&shared.store.prefix, cluster));
-        Ok(!Client::connect(&shared.store).await?.all(keys).await?.pairs.is_empty())
+        let found = Client::connect(&shared.store).await?.all(keys).await?;
+        // Clusters without guards get rebuilt bars too.
+        let proves_guards = |(key, text): (&str, &str)| match key.rsplit('/').next() {
+            Some(BARRED) => !Bar::read(text, 0).rebuilt,
+            Some(ALLOWED) => false,
+            _ => true,
+        };
+        Ok(found.pairs.iter().filter_map(|pair| pair.texts()).any(proves_guards))
     }
 
     /// Whether each server of a region has a guard. `servers`: how many there are.
@@ -62,7 +74,7 @@ impl Guards {
                 Retry::Backoff,
             )
         };
-        shared.bar(cluster, region, by).await.map_err(lost)?;
+        let revision = shared.bar(cluster, region, by).await.map_err(lost)?;
         let mut lease = Duration::ZERO;
         loop {
             let stored = shared.read(cluster, region).await.map_err(lost)?;
@@ -76,6 +88,9 @@ impl Guards {
                 return Err(not_applied(why, Retry::After(lease)));
             }
         }
+        if lease.is_zero() {
+            return Err(lost("etcd no longer knows its guard".to_owned()));
+        }
         let wait = shared.rests_for(lease).ok_or_else(|| lost("etcd was lost meanwhile".to_owned()))?;
         if wait > until.left() {
             let why =
@@ -83,11 +98,18 @@ impl Guards {
             return Err(not_applied(why, Retry::After(wait)));
         }
         tokio::time::sleep(wait).await;
-        if shared.read(cluster, region).await.map_err(lost)?.barred.is_none() {
+        let stored = shared.read(cluster, region).await.map_err(lost)?;
+        if stored.barred.is_none_or(|bar| bar.revision != revision) {
             let why = format!(
-                "somebody has allowed {region} to have the writer meanwhile (`pointsman guard --forget`)"
+                "somebody has allowed {region} to have the writer meanwhile (`pointsman guard --forget`), or etcd went \
+                 backwards"
             );
             return Err(not_applied(why, Retry::Backoff));
+        }
+        if !stored.leases.is_empty() {
+            return Err(lost(
+                "its guard has a lease again, because etcd had lost the previous one".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -98,7 +120,7 @@ impl Guards {
             |why: String| not_applied(format!("cannot tell the guards in {region}: {why}"), Retry::Backoff);
         match &self.0 {
             Some(shared) if self.exist(cluster).await.map_err(lost)? => {
-                shared.bar(cluster, region, by).await.map(|()| true).map_err(lost)
+                shared.bar(cluster, region, by).await.map(|_| true).map_err(lost)
             }
             _ => Ok(false),
         }
@@ -111,9 +133,7 @@ impl Guards {
             |why: String| not_applied(format!("cannot ask for the guard in {region}: {why}"), Retry::Backoff);
         let mut stored = shared.read(cluster, region).await.map_err(lost)?;
         if stored.barred.is_some() {
-            let key = format!("{}{BARRED}", below(&shared.store.prefix, cluster, region)).into();
-            let client = Client::connect(&shared.store).await.map_err(lost)?;
-            client.transact(all([delete(Range { key, end: Vec::new() })])).await.map_err(lost)?;
+            self.lift(cluster, region).await.map_err(lost)?;
         }
         // Any of several guards may be the new writer's. One that has no lease after two of its renewals does not run.
         let renewed = Clock.deadline(stored.longest() / 2);
@@ -126,6 +146,13 @@ impl Guards {
             stored = shared.read(cluster, region).await.map_err(lost)?;
         }
         Ok(())
+    }
+
+    /// Removes the bar of a region.
+    pub(in crate::agent) async fn lift(&self, cluster: &str, region: &str) -> Result<(), String> {
+        let Some(shared) = &self.0 else { return Ok(()) };
+        let bar = key(format!("{}{BARRED}", below(&shared.store.prefix, cluster, region)));
+        Client::connect(&shared.store).await?.transact(all([delete(bar)])).await.map(drop)
     }
 
     /// What is wrong with the guards of a region whose server answers. `writes`: it is the writer.
@@ -149,19 +176,28 @@ impl Guards {
 }
 
 impl Shared {
+    /// Notes that the store may have lost leases that guards still rely on.
+    pub(super) fn doubt_leases(&self) {
+        let now = u64::try_from(Clock.mono().0.as_millis()).unwrap_or(u64::MAX);
+        self.doubted.store(now, Ordering::Release);
+    }
+
     /// How long a promotion waits after the end of a guard's lease: for what the guard's clock may be slower, and until
-    /// nothing counts any more that this site has told a guard while it was cut off from etcd. `None`: it is cut off.
+    /// nothing counts any more that this site has told a guard while it was cut off from etcd, and no lease that a
+    /// rollback may have removed. `None`: the site is cut off.
     fn rests_for(&self, lease: Duration) -> Option<Duration> {
         let joined = Duration::from_millis(self.joined.load(Ordering::Acquire));
-        let (margin, connected) = (lease / CLOCK_RATE + MARGIN, Clock.mono().0.saturating_sub(joined));
+        let since = joined.max(Duration::from_millis(self.doubted.load(Ordering::Acquire)));
+        let (margin, connected) = (lease / CLOCK_RATE + MARGIN, Clock.mono().0.saturating_sub(since));
         (!joined.is_zero()).then(|| margin.max((lease + margin).saturating_sub(connected)))
     }
 
-    async fn bar(&self, cluster: &str, region: &str, by: &str) -> Result<(), String> {
+    /// Returns the revision of the bar.
+    async fn bar(&self, cluster: &str, region: &str, by: &str) -> Result<i64, String> {
         let key = format!("{}{BARRED}", below(&self.store.prefix, cluster, region));
-        Client::connect(&self.store).await?.transact(all([put(key, by.to_owned(), 0)])).await?;
+        let done = Client::connect(&self.store).await?.transact(all([put(key, by.to_owned(), 0)])).await?;
         tracing::info!(region, cluster, "no server there may be the writer any more");
-        Ok(())
+        Ok(done.header.map_or(0, |header| header.revision))
     }
 
     async fn read(&self, cluster: &str, region: &str) -> Result<Stored, String> {

@@ -32,7 +32,8 @@ pub struct GuardArguments {
     /// confirm that they promote nobody.
     #[arg(long = "ask", value_name = "URL")]
     pub sites: Vec<Url>,
-    /// Removes what etcd has about the guards of this region, also that its server may not be the writer.
+    /// Removes what etcd has about the guards of this region, also that its server may not be the writer. For 30 s the
+    /// server may then start as the writer even if etcd went backwards or no site is running.
     #[arg(long)]
     pub forget: bool,
     /// Where log lines go; `auto`: journald under systemd, text on a terminal, else JSON.

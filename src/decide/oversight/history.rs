@@ -37,6 +37,11 @@ impl History {
         self.unstored(engine, cluster).or_else(stored)
     }
 
+    /// The stored promotion of a cluster, even if it is superseded.
+    pub(super) fn stored(&self, cluster: &str) -> Option<&Promotion> {
+        self.0.get(cluster).map(|entry| &entry.promotion)
+    }
+
     fn unstored<'a>(&self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
         let is_new =
             |last: &&Promotion| self.0.get(cluster).is_none_or(|entry| last.follows(&entry.promotion));

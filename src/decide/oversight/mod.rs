@@ -8,6 +8,7 @@
 //! Every site assesses what it sees. Only the leading site notifies, opens obligations and writes the state.
 
 mod alerts;
+mod bars;
 mod database;
 mod describe;
 mod history;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use alerts::{AlertKind, AlertView};
+pub use bars::{BarPlan, ObservedServer, OpenPromotion, WriterHistory};
 pub(super) use history::KEY as PROMOTION_KEY;
 pub(super) use losses::KEY as LOSS_KEY;
 pub use losses::add_stored_losses;
