@@ -4,6 +4,7 @@
 //! table and starts agent calls, and only then logs and journals what happened. Nothing here waits for a
 //! disk, a target or a client: slow work runs in other tasks, which send back its result.
 
+mod pending;
 mod upgrade;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 use tracing::{error, info, warn};
 
+pub use self::pending::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle};
+use self::upgrade::PendingUpgrade;
 pub(super) use self::upgrade::no_upgrade;
 use super::calls::Calls;
 use super::catch_up::{self, CatchUp};
@@ -190,8 +193,10 @@ struct Control {
     /// When a stopping daemon ends at the latest; `None` while it is not stopping.
     stop_at: Option<Mono>,
     succession: Option<Arc<Succession>>,
-    /// A successor that is still preparing, and where the answer to the upgrade order goes.
-    preparing: JoinSet<(Result<Successor, String>, Reply)>,
+    /// An upgrade that was requested and has not begun to hand over.
+    upgrade: Option<PendingUpgrade>,
+    /// Its successor, while that is preparing.
+    preparing: JoinSet<Result<Successor, String>>,
     /// A successor that is prepared and waits for the store.
     successor: Option<(Successor, Reply)>,
 }
@@ -280,7 +285,7 @@ impl Control {
             probes: Some(probes),
             durations,
             notices: Notices::new(Agents::new(net.clone())),
-            fences: Fences::new(Agents::new(net.clone())),
+            fences: Fences::new(Agents::new(net.clone()).guarded(guards.clone())),
             calls: Calls::new(Agents::new(net).guarded(guards)),
             signatures,
             unmeasured: Unmeasured::default(),
@@ -300,6 +305,7 @@ impl Control {
             wake: None,
             stop_at: None,
             succession,
+            upgrade: None,
             preparing: JoinSet::new(),
             successor: None,
         };
@@ -322,7 +328,7 @@ impl Control {
             let wake = self.wake.map(|at| at.since(Clock.mono()));
             let setup = Arc::clone(self.daemon.setup());
             tokio::select! {
-                count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if !self.is_stopping() => {
+                count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if self.is_probing() => {
                     if count == 0 {
                         self.give_up("probing has ended by itself");
                     }
@@ -338,20 +344,20 @@ impl Control {
                 Some(event) = next(&mut self.shared) => self.shared(event),
                 Some(ended) = self.calls.ended() => {
                     ended.into_iter().for_each(|(call, outcome)| self.call_ended(&call, outcome));
+                    // Before the next decision, which may start the next stage.
+                    self.upgrade_if_due();
                 }
                 Some(ended) = self.notices.ended() => {
                     ended.iter().for_each(|(call, outcome)| self.daemon.notice_ended(call, outcome, Clock.now()));
                 }
                 Some((found, asked)) = self.fences.found() => self.fences_found(&found, asked),
-                Some(prepared) = self.preparing.join_next() => self.prepared(prepared).await,
+                Some(prepared) = self.preparing.join_next() => self.prepared(prepared),
                 Some(written) = self.catch_up.ended() => {
                     // Go on from the store only if no order was given since this write began; else the next
                     // write includes it.
                     if written.is_some_and(|written| written == *self.daemon.owed_state()) && !self.is_stopping() {
                         info!(event = "store.opened", "the store can be written to: the daemon goes on from it");
-                        if let Some(probes) = self.probes.take() {
-                            probes.stop().await;
-                        }
+                        self.stop_probes().await;
                         self.leave(false).await;
                         return self.again();
                     }
@@ -366,15 +372,17 @@ impl Control {
             self.amend_if_due();
             self.open_if_due();
             self.notify_if_due();
+            self.upgrade_if_due();
             if let Some(stop_at) = self.stop_at {
-                let settled = self.calls.is_empty() && self.daemon.is_settled();
+                // A handover begins only when the successor can resume all calls that are left.
+                let settled = (self.calls.is_empty() || self.successor.is_some()) && self.daemon.is_settled();
                 if settled || Clock.mono() >= stop_at {
                     break;
                 }
             }
         }
         match self.successor.take() {
-            Some((successor, reply)) => self.hand_over(successor, reply, messages).await,
+            Some((successor, reply)) => self.hand_over(successor, reply, messages, &mut inputs.reports).await,
             None => {
                 self.end().await;
                 Ended::For(End::Stopped)
@@ -419,6 +427,7 @@ impl Control {
         if decided && !self.daemon.decides() {
             // Another site goes on with what is under way, and looks whether it was done.
             self.calls.break_off();
+            self.fences.lead_lost();
         }
     }
 
@@ -460,6 +469,9 @@ impl Control {
             ControlMessage::Ready(readiness) => self.daemon.note_readiness(readiness),
             ControlMessage::Reconfigure(setup, signed, reply) => {
                 let said = self.reconfigure(setup, signed, inputs).await;
+                if let (Ok(_), Some(upgrade)) = (&said, &mut self.upgrade) {
+                    upgrade.note_reload();
+                }
                 // Publish first: a client that hears of the reload must find it served.
                 self.decide();
                 // An error means that the client has gone.
@@ -483,7 +495,8 @@ impl Control {
                 }
                 self.daemon.geo_in_trouble(why);
             }
-            ControlMessage::Upgrade(reply) => self.upgrade(reply),
+            ControlMessage::Upgrade(wait, reply) => self.upgrade(wait, reply),
+            ControlMessage::UpgradeObstacle(reply) => drop(reply.send(self.shown_obstacle())),
             ControlMessage::Established => self.daemon.established(),
             ControlMessage::Stop => {
                 if !self.is_stopping() {
@@ -493,7 +506,8 @@ impl Control {
                 // Dropping the successor kills it and its answer channel, which tells the client that the
                 // upgrade failed.
                 self.successor = None;
-                self.begin_to_stop().await;
+                self.begin_to_stop();
+                self.stop_probes().await;
             }
         }
     }
@@ -511,7 +525,7 @@ impl Control {
 
     fn order(&mut self, order: Order, reply: oneshot::Sender<Result<String, String>>) {
         if order.what == What::Adopt && self.daemon.decides() {
-            return self.fences.look(self.daemon.setup(), Some((order, reply)));
+            return self.fences.look(&self.daemon, Some((order, reply)));
         }
         match self.daemon.order(order, Clock.now()) {
             Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
@@ -605,7 +619,7 @@ impl Control {
         );
         self.daemon.keep_writers(false, now);
         if self.daemon.wants_fences() {
-            self.fences.look_again(&setup);
+            self.fences.look_again(&self.daemon);
         }
         if now.mono >= self.alive_at {
             self.daemon.keep(ALIVE, &now.wall);
@@ -790,14 +804,22 @@ impl Control {
         Running { now: Clock.now(), serving, counts, notified, certificate_ends, journal }
     }
 
-    async fn begin_to_stop(&mut self) {
+    fn begin_to_stop(&mut self) {
         self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
         self.daemon.stop();
         self.daemon.keep_writers(true, Clock.now());
         self.daemon.keep(ALIVE, &Clock.now().wall);
+    }
+
+    async fn stop_probes(&mut self) {
         if let Some(probes) = self.probes.take() {
             probes.stop().await;
         }
+    }
+
+    /// Checks continue during a handover, because this process still answers queries.
+    fn is_probing(&self) -> bool {
+        !self.is_stopping() || self.successor.is_some()
     }
 
     fn is_stopping(&self) -> bool {

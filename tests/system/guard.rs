@@ -98,7 +98,9 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         ["eu", "us"].iter().all(|at| daemon.health(at) == "healthy")
     });
 
-    // A guard that dies takes the server with it, and both come back; so does one that hangs.
+    // A guard that dies takes the server with it, and both come back; so does one that hangs. That takes longer
+    // than the trigger's hold-down.
+    assert!(daemon.cli(&["automation", "off", "--expires", "10m", "--reason", "restarts"]).succeeded());
     for signal in ["KILL", "STOP"] {
         let server = systemd.ctl(&["show", "--property=MainPID", "--value", SERVER]).1;
         assert!(systemd.ctl(&["kill", "--kill-whom=main", &format!("--signal={signal}"), GUARD]).0);
@@ -107,6 +109,8 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         });
         until("both to run again", PATIENCE, runs);
     }
+    until("the writer to be healthy again", PATIENCE, || daemon.health("eu") == "healthy");
+    assert!(daemon.cli(&["automation", "on", "--reason", "restarted"]).succeeded());
 
     // etcd is lost as a whole: the writer goes on while the site confirms that it promotes nobody, far beyond the lease.
     let server = systemd.ctl(&["show", "--property=MainPID", "--value", SERVER]).1;
@@ -199,6 +203,9 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     daemon.write("pointsman.yaml", &(std::fs::read_to_string(daemon.config()).unwrap() + agent));
     eu.shut_down();
     let units = units(&daemon, &net, &format!("{:?}", eu.command()), "");
+    // No site runs yet that could vouch for the store.
+    let allowed = net.host(SITE).run(|| daemon.cli(&["guard", "shop-db", "eu", "--forget"]));
+    assert!(allowed.succeeded(), "{allowed}");
     let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
     let (begun, said) = systemd.ctl(&["start", SERVER]);
     assert!(begun, "{said}");
@@ -253,7 +260,7 @@ async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
 }
 
 /// The guards' part of the sites' etcd.
-fn store(etcd: &Etcd) -> EtcdStore {
+pub(crate) fn store(etcd: &Etcd) -> EtcdStore {
     let store = format!("{{embedded: {{path: state}}, etcd: {{endpoints: ['{}']}}}}", etcd.url(0));
     config(&complete(&format!("store: {store}\nregions: {{east: {{}}}}\n"))).store.etcd.clone().unwrap()
 }
@@ -307,7 +314,7 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
         etcd.ctl(0, &["get", &key("guard/server")]).1.contains("16")
     });
     assert!(!*runs.borrow());
-    assert!(etcd.ctl(0, &["del", &key("barred")]).0);
+    forget(&store, "db", "east").await.unwrap();
     runs.wait_for(|runs| *runs).await.unwrap();
     etcd.kill(0);
     let ended = tokio::time::timeout(lease - stops_within + Duration::from_secs(1), &mut guard).await;

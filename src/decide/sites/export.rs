@@ -283,6 +283,8 @@ mod tests {
 
     type State = BTreeMap<String, Value>;
 
+    const DISARMED: &str = "store/disarmed";
+
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(1_795_000_000 + second).unwrap()
     }
