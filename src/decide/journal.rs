@@ -25,6 +25,9 @@ fn is_bound(key: &str) -> bool {
     key == CEILING || key.starts_with(zones::KEY)
 }
 
+/// State keys and their new values; `None` removes a key.
+type Values = Vec<(String, Option<Value>)>;
+
 /// One write: all or nothing.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Write {
@@ -157,7 +160,7 @@ impl Outbox {
     }
 
     /// Takes the values of the next write, and the engine's records if they belong to it.
-    fn take_batch(&mut self) -> (Vec<(String, Option<Value>)>, Option<Vec<Entry>>) {
+    fn take_batch(&mut self) -> (Values, Option<Vec<Entry>>) {
         let Some(limit) = self.limit else {
             return (std::mem::take(&mut self.state).into_iter().collect(), self.engine.take());
         };

@@ -159,7 +159,7 @@ impl Daemon {
             self.notices.tell(incident, state, message, settled);
             self.notices.announced.insert(incident.to_owned());
             let announcement = Announcement { state: state.to_owned(), message: message.to_owned(), settled };
-            self.remember(&format!("{ANNOUNCED}{incident}"), Some(&announcement));
+            self.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
         }
     }
 
@@ -194,7 +194,7 @@ impl Daemon {
                     );
                 }
                 let told = told.clone();
-                self.remember(&format!("{KEY}{id}"), Some(&told));
+                self.remember(format!("{KEY}{id}"), Some(&told));
             }
         }
     }
@@ -263,7 +263,7 @@ impl Daemon {
                 self.notices.said.remove(&said);
                 self.notices.told.remove(execution);
                 if self.notices.announced.remove(execution) {
-                    self.remember(&format!("{ANNOUNCED}{execution}"), None::<&()>);
+                    self.remember(format!("{ANNOUNCED}{execution}"), None::<&()>);
                 }
             }
             return;

@@ -125,8 +125,8 @@ impl Daemon {
         self.withdraw_unanswered(now);
         self.tend_recovery(now);
         let Some(sites) = &self.sites else { return };
-        match sites.cut_off() {
-            Some(why) if sites.leads() => self.cease_to_lead(&why.to_owned(), now),
+        match sites.cut_off().map(str::to_owned) {
+            Some(why) if sites.leads() => self.cease_to_lead(&why, now),
             // It has taken the key `leader` in order to write its copy.
             None if sites.term.is_some() && !sites.leads() && self.is_eligible() => {
                 self.begin_to_lead(false, now)

@@ -15,13 +15,16 @@ const REQUEST_OCTETS_MAX: usize = 3 << 19;
 /// The error of a store that has reached its quota.
 pub const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
+/// A key, and what it was at some revision.
+type Witness = (String, Option<KeyChange>);
+
 /// What a site asks of the store.
 #[derive(Clone, Debug)]
 pub enum Ask {
     /// Reads the content unless the store had these keys at this revision, uses this lease or gets a new one, and
     /// claims the site's name. `replaces`: also from another lease of the same instance.
     Begin {
-        witnesses: Option<(u64, Vec<(String, Option<KeyChange>)>)>,
+        witnesses: Option<(u64, Vec<Witness>)>,
         lease: Option<i64>,
         site: String,
         instance: String,
