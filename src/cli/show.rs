@@ -174,6 +174,7 @@ fn sites(status: &Status) -> String {
         .map(|site| {
             let (state, colour) = match (site.connected, site.serving) {
                 (false, _) if site.here => ("alone", Paint::Bad),
+                (false, _) if site.away_since.is_none() => ("unknown", Paint::Warn),
                 (false, _) => ("away", Paint::Bad),
                 (true, false) => ("not serving", Paint::Warn),
                 (true, true) if site.leads => ("leads", Paint::Good),

@@ -188,10 +188,13 @@ impl Daemon {
         };
         let mut regions = view::regions(config, &self.senses, &self.traffic, obligations, now);
         for (id, region) in config.regions.ids().zip(&mut regions) {
-            region.together = self.sites.as_ref().filter(|_| config.sites.len() > 1).map(|_| {
-                let together = self.view().turned(id);
-                format!("{}: {}", together.known_health().unwrap_or(Health::Unknown), together.why())
-            });
+            region.together =
+                self.sites.as_ref().filter(|sites| config.sites.len() > 1 && sites.cut_off().is_none()).map(
+                    |_| {
+                        let together = self.view().turned(id);
+                        format!("{}: {}", together.known_health().unwrap_or(Health::Unknown), together.why())
+                    },
+                );
             let stays = self.view().stays_in(id);
             if region.duty == Duty::Drained && !stays.is_empty() {
                 let word = region.duty_why.take().unwrap_or_default();

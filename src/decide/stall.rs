@@ -201,7 +201,13 @@ impl Daemon {
         let (workflow, region) = watch.names(&self.setup);
         let (order, is_possible) = self.stall_override(watch, now);
         let command = command(&order, &format!("{region} is lost"), now.wall);
-        let remark = if is_possible { "" } else { "; the command is refused until that is repaired" };
+        let remark = match order {
+            _ if !is_possible => "; the command is refused until that is repaired",
+            What::Dial { .. } if self.sites.as_ref().is_some_and(|sites| sites.cut_off().is_some()) => {
+                "; give the command at every site, because it holds only where it is given"
+            }
+            _ => "",
+        };
         let why = self.stall_cause(watch, now.mono) + remark;
         StallView { workflow: workflow.to_owned(), region: region.to_owned(), since, why, command }
     }

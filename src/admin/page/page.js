@@ -157,7 +157,7 @@ const stall = (stall) =>
 
 function site(site) {
   const kind = site.away_since || site.blind || site.copy || !site.connected ? "bad" : site.differs?.length ? "odd" : "good";
-  const words = site.away_since ? "away" : site.blind ? "blind" : !site.connected ? "without the store" : "connected";
+  const words = site.away_since ? "away" : site.blind ? "blind" : !site.connected ? (site.here ? "without the store" : "unknown") : "connected";
   return make("article", { class: kind },
     make("h3", {}, site.name, make("span", { class: "quiet" }, site.here ? " (this one)" : "")),
     state(kind, words), site.leads ? " leads" : "",

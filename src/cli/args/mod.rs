@@ -250,7 +250,7 @@ pub enum ZoneCommand {
 #[derive(Subcommand, Debug)]
 pub enum StoreCommand {
     /// After the state directory was lost or restored: takes over what the databases remember of earlier
-    /// moves, so that workflows can change database roles again.
+    /// moves, so that workflows can change database roles again. With `--from`: after etcd has lost data.
     Adopt {
         /// Instead, after etcd was restored or wiped: writes this site's copy of the shared state back to etcd.
         /// Changes that only other copies have are lost. `status` shows what each copy has.

@@ -30,7 +30,11 @@ impl Daemon {
             SharedEvent::Usage(usage) => sites.usage = Some(usage),
             SharedEvent::Away(why) => {
                 self.deposed(&why, now);
-                self.sites.iter_mut().for_each(|sites| sites.link = Link::Alone { why: why.clone() });
+                if let Some(sites) = &mut self.sites {
+                    // Old reports would be shown as the present state of the other sites.
+                    sites.peers.reports.clear();
+                    (sites.link, sites.usage) = (Link::Alone { why }, None);
+                }
                 self.withdraw_orders(|_| true, now);
             }
         }

@@ -37,7 +37,12 @@ impl Daemon {
         };
         // What was ordered here alone counts only if it is admitted again.
         let owed = sites.orders.take_owed(&mut sites.own);
+        let logged = self.events.len();
         self.resync(now);
+        if !owed.is_empty() {
+            // Nobody has ended those orders. They are carried out or reported below, before any answer changes.
+            self.events.truncate(logged);
+        }
         let Some(sites) = &mut self.sites else { return };
         let state = sites.state();
         // A store that was restored or replaced has lower revisions, and tokens must stay above all earlier ones.

@@ -535,10 +535,8 @@ impl Sites {
         if self.peers.reports.len() + away.len() < 2 {
             return Some(words.to_owned());
         }
-        for (sites, why) in
-            [(late, "has not applied it yet"), (away, "is away, and applies it when it is back")]
-        {
-            remarks.extend((!sites.is_empty()).then(|| format!("{} {why}", sites.join(", "))));
+        for (sites, why) in [(late, "has not applied it yet"), (away, "is away")] {
+            remarks.extend(sites.into_iter().map(|site| format!("{site} {why}")));
         }
         remarks.insert(0, format!("{words}\nin force at {}", have.join(", ")));
         Some(remarks.join("; "))

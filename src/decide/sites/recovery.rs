@@ -162,6 +162,18 @@ impl Sites {
         })
     }
 
+    /// A site's copy for `status`: what it has, and whose changes it lacks. A higher epoch alone does not mean newer.
+    pub(super) fn describe_copy(&self, config: &Config, site: &str) -> Option<String> {
+        let copies = self.copies(config);
+        let copy = copies.get(site)?;
+        let includes = |other: &Version| copy.version.as_ref().is_some_and(|own| own.includes(other));
+        let newer = copies.iter().filter(|(_, other)| other.version.as_ref().is_some_and(|it| !includes(it)));
+        Some(match newer.map(|(site, _)| *site).collect::<Vec<_>>() {
+            newer if newer.is_empty() => format!("includes all reported copies; {}", copy.summary),
+            newer => format!("lacks changes of {}; {}", listed(&newer), copy.summary),
+        })
+    }
+
     fn describe_recovery(&self, config: &Config) -> String {
         let (copies, store) = (self.copies(config), self.recovery.as_ref().and_then(|it| it.store.version()));
         let choose = "compare the copies in `pointsman status`, then run `pointsman store adopt --from SITE --reason \"…\"`";
@@ -306,7 +318,7 @@ impl Daemon {
                 Some(leader) if *leader != site => {
                     format!("{leader} does not give up the lead: stop or upgrade it")
                 }
-                _ => format!("see `pointsman status` at {site}"),
+                _ => format!("its `sites` may not list {}, so give the order at {site}", sites.name),
             };
             sites
                 .orders

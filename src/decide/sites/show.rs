@@ -162,7 +162,7 @@ impl Sites {
                     .clocks
                     .offset(name)
                     .and_then(|offset| offset.as_millis().try_into().ok()),
-                copy: report.and_then(|report| Some(report.copy.as_ref()?.summary.clone())),
+                copy: self.describe_copy(config, name),
                 differs,
             }
         };

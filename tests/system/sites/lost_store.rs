@@ -134,6 +134,11 @@ async fn diverged_copies_wait_for_an_operator() {
         trio.live().all(|site| site.cli(&["status"]).out.contains("diverged"))
     });
     assert_eq!([answer(&trio.sites[0], "new"), answer(&trio.sites[2], "fork")], [ADDED; 2]);
+    let copies: Vec<_> = trio.sites[0].status().sites.into_iter().map(|site| site.copy.unwrap()).collect();
+    assert!(
+        copies[0].contains(NAMES[2]) && copies[2].contains(NAMES[0]),
+        "each lacks the other's: {copies:?}"
+    );
     let highest = trio.live().map(serial).max().unwrap();
 
     trio.order(0, &format!("store adopt --from {}", NAMES[2]));

@@ -77,6 +77,7 @@ async fn without_the_store_each_site_answers_and_none_starts_anything() {
     until("the sites to know that they are alone", PATIENCE, || {
         world.sites.iter().all(|site| site.status().sites.iter().all(|site| !site.leads))
     });
+    assert!(world.sites[1].status().sites.iter().all(|site| !site.connected), "old reports are not shown");
     let drain = ["region", "drain", "us", "--expires", "1h", "--reason", "alone", "--even-if-empty"];
     let said = world.sites[1].cli(&drain);
     assert!(said.out.contains("it holds at fra1 alone"), "{said}");
