@@ -83,7 +83,8 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     until("the remaining member to know that it is alone", common::scene::PATIENCE, || {
         match founding(&scene, "") {
             Outcome::Ask { question: asked, .. } => question = asked,
-            Outcome::NotApplied { .. } => {}
+            // The probes can see the loss before the member does.
+            Outcome::NotApplied { .. } | Outcome::Applied { .. } => {}
             other => panic!("{other:?}"),
         }
         !question.is_empty()
