@@ -91,6 +91,8 @@ async fn moves_there_and_back(kind: &Kind) {
     has_all(west, &[old.clone(), new.clone()].concat());
     assert!(!east.accepts_writes() && west.accepts_writes());
 
+    // START REPLICA returns before the replica has connected.
+    west.wait_for(east);
     // As after a crash: it is reported as done, and not done twice. The token of the first attempt is outdated by then.
     applied(observe(PROMOTE, writer(&servers, "west")).await, "west was promoted, by move 1");
     applied(apply(PROMOTE, writer(&servers, "west")).await, "was promoted by an earlier attempt, by move 1");
