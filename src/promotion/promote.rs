@@ -68,7 +68,8 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
     unseen.listen(case)?;
     let mut hazards = unseen.hazards.clone();
     hazards.extend(lineup.ahead.iter().map(|((id, state), surplus)| {
-        let is_final = state.role != Role::Writer && !unseen.writer_is_alive();
+        // An approval for an amount that is still growing would never cover the next observation.
+        let is_final = !case.snapshot.gains_commits((*id, state)) && !unseen.writer_is_alive();
         let by = if let (Surplus::Known(by), true) = (surplus, is_final) { Some(*by) } else { None };
         Hazard::Ahead { server: case.address(*id), by }
     }));

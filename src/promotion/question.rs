@@ -158,6 +158,11 @@ pub(super) fn more(case: Case<'_>, (id, state): Seen<'_>, surplus: Surplus, new:
              commit more"
         ),
         Role::Writer => format!("{has}, and accepts writes: all that it commits until it is fenced is lost"),
+        _ if case.snapshot.gains_commits((id, state)) => {
+            format!(
+                "{has}: the commits in that part are lost, as are all that it still receives from its writer"
+            )
+        }
         Role::Fenced | Role::Standby => format!("{has}: the commits in that part are lost"),
     }
 }

@@ -229,6 +229,11 @@ impl Snapshot {
         self.reachable().find(|(_, state)| state.names.contains(from))
     }
 
+    /// Whether a server accepts writes, or replicates from one that does.
+    pub fn gains_commits(&self, server: (ServerId, &State)) -> bool {
+        self.chain(server).any(|(_, state)| state.role == Role::Writer)
+    }
+
     /// A server, and those through which it gets the log, as far as they are known. A circle is cut short.
     pub fn chain<'a>(&'a self, server: (ServerId, &'a State)) -> impl Iterator<Item = (ServerId, &'a State)> {
         std::iter::successors(Some(server), |(_, standby)| self.upstream(standby))

@@ -236,6 +236,22 @@ fn a_standby_that_was_promoted_by_hand_does_not_win_unasked() {
     }
 }
 
+#[test]
+fn an_approval_covers_a_standby_that_still_follows_the_rival_writer() {
+    let servers = |position: u64| {
+        let rival = State { names: vec!["a".to_owned()], ..wal(Role::Writer, 1, position) };
+        let log = Log::Wal { system: 7, timeline: 2, received: 60, replayed: 60, forked_at: Some(40) };
+        let (from, timeout) = (Some("a".to_owned()), Duration::from_secs(60));
+        let stream = Stream { from, position: None, silent_for: None, active: true, timeout, setting: "" };
+        let standby = State { stream: Some(stream), ..wal(Role::Standby, 1, position) };
+        snapshot([Some(rival), Some(State::new(Role::Writer, log)), Some(standby)])
+    };
+    let op = op("abc");
+    let asked = hazards(assess(&servers(90), &request(&op)));
+    let approved = Request { approval: Approval::Hazards(&asked), ..request(&op) };
+    assert_eq!(fences(&plan(assess(&servers(120), &approved))), [0]);
+}
+
 #[track_caller]
 fn question(verdict: Verdict) -> String {
     let Verdict::Ask { question, .. } = verdict else { panic!("{verdict:?}") };
