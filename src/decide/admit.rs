@@ -33,7 +33,7 @@ pub(super) enum Obstacle {
     Owed(ObligationId),
     /// A trigger must not start the workflow in this state. An operator may.
     Unattended,
-    /// The same, in a state that will not pass by itself: an operator is asked at once.
+    /// The same, in a state that only an operator can resolve, so the request for one is not delayed.
     NeedsOperator,
     /// The target region was left recently, and a trigger may move back to it at this time.
     Cooldown(Timestamp),
@@ -119,7 +119,7 @@ impl StateView<'_> {
         ends.map_err(|why| why.to_string())
     }
 
-    /// The objections that bind only a trigger and can pass by themselves.
+    /// The objections that apply only to a trigger and can clear without an operator.
     fn against_unattended(&self, trigger: &Trigger, ends: Ends) -> impl Iterator<Item = Objection> {
         let config = &self.setup.config;
         let forced =

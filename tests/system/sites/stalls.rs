@@ -43,6 +43,7 @@ async fn a_leader_without_the_workflow_yields_to_a_site_that_has_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trigger_with_too_few_sites_is_blocked_and_reported() {
+    const STALLED: &str = "pointsman_failover_stalled{workflow=\"move\",region=\"eu\"}";
     const BLOCKED: &str = "pointsman_trigger{workflow=\"move\",state=\"blocked\"}";
     let Some(mut trio) = Trio::prepare() else { return };
     let channel = format!("channels: {{chat: {{webhook: {{url: \"{}\"}}}}}}\n", trio.us.url("/told"));
@@ -55,6 +56,13 @@ async fn a_trigger_with_too_few_sites_is_blocked_and_reported() {
     trio.sites[2].stop();
     trio.until_connected();
     assert_eq!(trio.sites[0].metric(BLOCKED), Some(0.0));
+    assert_eq!(trio.sites[0].metric(STALLED), Some(0.0));
+    let check = trio.sites[0].cli(&["check"]);
+    assert!(check.out.contains("it can lose no site outside that region"), "{check}");
+    until("`workflow ready` to fail", Duration::from_secs(20), || {
+        let ready = trio.sites[0].cli(&["workflow", "ready"]);
+        !ready.succeeded() && ready.out.contains("the loss of eu would start nothing")
+    });
 
     trio.eu.set_healthy(false);
     trio.until_health("eu", "unreachable");
@@ -62,6 +70,7 @@ async fn a_trigger_with_too_few_sites_is_blocked_and_reported() {
     until("the trigger to be blocked", Duration::from_secs(20), || {
         trio.sites[0].metric(BLOCKED) == Some(1.0)
     });
+    until("the stall to be reported", Duration::from_secs(20), || trio.sites[0].metric(STALLED) == Some(1.0));
     let list = trio.sites[0].cli(&["workflow", "list"]);
     assert!(list.out.lines().any(|line| line.contains("move") && line.contains("blocked")), "{list}");
     until("the channel to be notified", Duration::from_secs(40), || {
