@@ -43,6 +43,10 @@ SEEDS ?= 1000
 simulate: simulate-promotions
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- simulate::whatever --nocapture
 
+# Runs the model of databases through the rules that move their writer. A seed takes about 1 ms.
+simulate-promotions:
+	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- promotions::no_commit --nocapture
+
 # Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays three.
 ROUNDS ?= 500
 PARALLEL ?= 10
