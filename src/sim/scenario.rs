@@ -13,7 +13,8 @@
 //! `b` follows and has not caught up, `n` knows of no leader, `x` refuses connections, `-` is silent, `?` denies
 //! access. Nodes of Cassandra: `n` hears no other node, `p` (parted) hears only those of its own region, any other
 //! letter hears all. Servers of a database: `w` writes, `s` streams from the writer, `b` streams and is 288 MiB behind,
-//! `t` is a standby that does not stream, `f` was a writer and is fenced, `x`, `-` and `?` as above.
+//! `t` is a standby that does not stream, `f` was a writer and is fenced, `F` is fenced on a timeline that no
+//! standby has followed, `x`, `-` and `?` as above.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

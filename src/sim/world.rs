@@ -326,17 +326,21 @@ fn postgres_view(letter: char) -> NodeView {
         started: 0,
         standby: matches!(letter, 's' | 't' | 'b'),
         read_only: false,
-        fenced: letter == 'f',
+        fenced: matches!(letter, 'f' | 'F'),
         commits_wait: false,
         // A fenced writer was left behind on the older timeline.
-        timeline: if letter == 'f' { 1 } else { 2 },
+        timeline: match letter {
+            'f' => 1,
+            'F' => 3,
+            _ => 2,
+        },
         received: END,
         replayed: if letter == 'b' { END - (288 << 20) } else { END },
         streaming: matches!(letter, 's' | 'w' | 'b'),
         ..DatabaseFacts::default()
     };
     match letter {
-        'w' | 's' | 'b' | 't' | 'f' => NodeView::Answered(Facts::Database(facts)),
+        'w' | 's' | 'b' | 't' | 'f' | 'F' => NodeView::Answered(Facts::Database(facts)),
         _ => NodeView::Silent("no answer".to_owned()),
     }
 }

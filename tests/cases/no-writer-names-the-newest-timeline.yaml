@@ -1,0 +1,12 @@
+about: The writer is fenced on a timeline that no standby has followed. The alert names that server, because a move to a standby would be refused.
+config: watched/pointsman.yaml
+database_events: true
+script:
+  - {at: 11s, voters: {db: Fss}}
+until: 40s
+expect: |
+  0s         answers  table 1: shop = fra for 5s (not dialled yet: the policy's first choice)
+  11s        world    db is Fss
+  30s        database Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby. To make fra the writer:
+                      pointsman workflow run move --from ams --to fra --reason no_writer
+  30s        tell     on-call: Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby. To make fra the writer:
