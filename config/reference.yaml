@@ -136,7 +136,8 @@ zones:                          # zone files (RFC 1035) for all that health does
     file: zones/example.net.zone
     follow: true                # a changed file, or one that it includes, is taken over by itself, as
                                 # `pointsman reload --zone` does; default: false
-    serial: increment           # keep: the one in the file (default; the only one for a signed zone) ·
+    serial: increment           # keep: the one in the file, until the zone accepts a dynamic update (default;
+                                # the only one for a signed zone) ·
                                 # increment: counted in the store, one more for each change · unixtime: the
                                 # time of the change. A file's serial that is ahead is taken; the first is
                                 # one above the file's, which others may have already
@@ -144,8 +145,9 @@ zones:                          # zone files (RFC 1035) for all that health does
                                 # unless the serial is the file's, or the sites share a store: then all hand
                                 # the zone out, each serial with the same records everywhere
     updates:                    # dynamic updates (RFC 2136) over UDP, TCP and TLS; default: from nobody
-      allow:                    # who may change what; each update is signed
-        - key: acme.example.org              # required; one of `keys`
+      allow:                    # who may change what; an entry names a key, a prefix, or both
+        - key: acme.example.org              # signed with this key, one of `keys`
+          prefix: 192.0.2.0/24  # from this network; without a key only over TCP and TLS
           names: ["_acme-challenge.*"]       # in full or relative to the zone; `@` is its apex, `*` stands
                                 # for any letters and dots; default: all names
           types: [TXT]          # default: all but SOA, NS and DS
@@ -167,7 +169,8 @@ zones:                          # zone files (RFC 1035) for all that health does
 
 keys:                           # secrets shared with other servers (TSIG, RFC 8945); default: none. The name
   secondary.example.org:        # is the same on both sides. Read at start and on reload
-    algorithm: hmac-sha256      # required; hmac-sha256, hmac-sha384 or hmac-sha512
+    algorithm: hmac-sha256      # required; hmac-sha256, hmac-sha384 or hmac-sha512; for older clients
+                                # hmac-sha1 or hmac-md5
     secret: {credential: secondary}          # required; in base 64, as `tsig-keygen` prints it
   acme.example.org: {algorithm: hmac-sha256, secret: {credential: acme}}
 

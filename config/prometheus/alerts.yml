@@ -239,6 +239,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} serves {{ $labels.zone }} as it was before: its file has mistakes"
           description: "`pointsman check` shows them; `pointsman reload` takes the file over once it is sound."
+      - alert: PointsmanUpdatesInConflict
+        expr: max by (instance, zone) (pointsman_zone_update_conflicts) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not serve some dynamic updates of {{ $labels.zone }} as they are stored"
+          description: "They conflict with the zone file or the configuration. `pointsman status` names them."
       - alert: PointsmanZoneNotServed
         expr: max by (instance, zone) (pointsman_zone_records) == 0
         labels: {severity: critical}

@@ -21,6 +21,7 @@ use super::api::{Problem, problem, routes, within};
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
 use crate::control::{Handle, Reloader, UPGRADE_WAIT_DEFAULT};
+use crate::decide;
 use crate::decide::Order;
 
 /// Most concurrent connections on the control socket.
@@ -100,6 +101,7 @@ pub fn serve(
         .route("/v1/upgrade", post(upgrade).get(upgrade_obstacle))
         .route("/v1/readiness", post(test_readiness))
         .route("/v1/zone", get(zone))
+        .route("/v1/updates", get(updates))
         .with_state(handle.clone())
         .route("/v1/reload", post(reload))
         .layer(Extension(reloader));
@@ -122,9 +124,17 @@ async fn zone(
     State(handle): State<Handle>,
     Query(AskedZone { name }): Query<AskedZone>,
 ) -> Result<impl IntoResponse, Problem> {
-    let setup = within(handle.look(|daemon, _| Arc::clone(daemon.setup()))).await?;
-    let text = tokio::task::spawn_blocking(move || setup.zone_text(&name)).await;
+    let table = within(handle.look(|daemon, _| daemon.table().cloned())).await?.ok_or(Problem::Stuck)?;
+    let text = tokio::task::spawn_blocking(move || decide::zone_text(&table, &name)).await;
     text.map_err(|_| Problem::Stuck)?.map(Json).map_err(Problem::NotFound)
+}
+
+/// The stored updates of all zones, as keys and values of the state. `check` compares them with other files.
+async fn updates(State(handle): State<Handle>) -> Result<impl IntoResponse, Problem> {
+    let updates = within(handle.look(|daemon, _| daemon.stored_updates().clone())).await?;
+    tokio::task::spawn_blocking(move || Json(decide::write_updates(&updates)))
+        .await
+        .map_err(|_| Problem::Stuck)
 }
 
 /// The workflow to test, or all if there is none.

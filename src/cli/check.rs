@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use super::args::Output;
+use super::args::{Common, Output};
 use super::text::{Paint, colour, complain, paint, print, print_json};
-use super::{Done, Exit, promotion};
+use super::{Done, Exit, client, promotion};
 use crate::base::{listed, show_span};
 use crate::config::{Config, SwitchedBy};
 use crate::control;
-use crate::decide::{Lookup, Setup, spare_sites};
+use crate::decide::{self, Lookup, Setup, spare_sites};
 use crate::io::read_secret_now;
 use crate::region::{Guarantee, JITTER, together_max};
+use crate::store::Reader;
 use crate::sys;
 
-pub(super) fn run(file: &Path, secrets: bool, resolve: bool, output: Output) -> Done {
+pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) -> Done {
     let loaded = sys::load(file);
     let (setup, warnings) = match loaded {
         Ok(loaded) => loaded,
@@ -29,16 +30,43 @@ pub(super) fn run(file: &Path, secrets: bool, resolve: bool, output: Output) -> 
         }
     };
     complain(&warnings.render(colour(true)));
+    warn_of_updates(common, &setup);
     if secrets {
         read_secrets(&setup.config)?;
     }
     let resolved = if resolve { Some(resolve_aliases(&setup)?) } else { None };
     let guarantees = setup.guarantees();
-    match output {
+    match common.output {
         Output::Json => print_json(&promotion::with_waits(&setup, &guarantees)),
         Output::Text => print(&report(&file.display().to_string(), &setup, &guarantees, secrets, resolved)),
     }
     Ok(())
+}
+
+/// Names the stored updates that conflict with these files. They come from the running daemon, or else from its store.
+fn warn_of_updates(common: &Common, setup: &Setup) {
+    let config = &setup.config;
+    if config.zones.iter().all(|zone| zone.updates.is_empty()) {
+        return;
+    }
+    let control = common.control.clone().or_else(|| Some(config.listen.control.clone()));
+    let asked = client::get(&Common { control, ..common.clone() }, "/v1/updates", &[]).ok();
+    let state = asked.or_else(|| Reader::open(config.state_directory()).and_then(|store| store.state()).ok());
+    let updates = match state.as_deref().map(decide::read_updates) {
+        Some(Ok(updates)) => updates,
+        // This is no site, or the daemon has never run here.
+        None if !config.state_directory().exists() => return,
+        None => {
+            return complain(
+                "stored updates were not checked: neither the daemon nor its store can be read\n",
+            );
+        }
+        Some(Err(why)) => return complain(&format!("stored updates were not checked: {why}\n")),
+    };
+    let image = setup.image.with_updates(&updates);
+    for line in (0..config.zones.len() as u16).flat_map(|zone| decide::conflicts(&image, zone)) {
+        complain(&format!("warning: {line}\n"));
+    }
 }
 
 /// Checks that every secret can be read, and keeps none.

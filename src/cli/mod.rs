@@ -67,7 +67,7 @@ pub fn run() -> ExitCode {
     let done = match command {
         Command::Serve { log } => serve::run(&common, log),
         Command::Check { file, secrets, resolve } => {
-            check::run(file.as_ref().unwrap_or(&common.config), secrets, resolve, common.output)
+            check::run(&common, file.as_ref().unwrap_or(&common.config), secrets, resolve)
         }
         Command::Convert(command) => convert::run(&common, &command),
         Command::Query(query) => query::run(&common, &query),

@@ -276,6 +276,9 @@ fn zones(status: &Status) -> String {
         ));
     }
     for zone in &status.zones {
+        for problem in &zone.update_problems {
+            out.push_str(&format!("{}\n", paint(problem, Paint::Bad, text::colour(false))));
+        }
         if let Some(why) = &zone.refused {
             let words = format!("{} {}: {why}", zone.name, in_place_of_refused(zone.vacant));
             out.push_str(&format!("{}\n", paint(&words, Paint::Bad, text::colour(false))));

@@ -8,13 +8,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::ready::TestRequest;
 use super::run::UpgradeObstacle;
 use crate::base::{Now, Timestamp};
-use crate::decide::{Daemon, Event, Lookup, Order, Setup};
+use crate::decide::{Compiled, Daemon, Event, Lookup, Order, Setup};
 use crate::dns::Counts;
 use crate::health::Finding;
 use crate::probe::Inbox;
 use crate::sign::{ZoneKeys, ZoneView};
 use crate::store::Reader;
-use crate::table::Signed;
 use crate::wire::Name;
 use crate::workflow::Readiness;
 
@@ -35,8 +34,8 @@ pub(super) enum ControlMessage {
     Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
     /// Why newer geo databases cannot be taken over; `None` clears the error.
     GeoTrouble(Option<String>),
-    /// Another configuration, read and validated, with the signatures of its zones.
-    Reconfigure(Arc<Setup>, Option<Arc<Signed>>, oneshot::Sender<Result<String, String>>),
+    /// Another configuration, read and validated, with its zones updated and signed.
+    Reconfigure(Arc<Setup>, Compiled, oneshot::Sender<Result<String, String>>),
     /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
     /// only for this setup.
     Keys(Arc<Setup>, Vec<ZoneView>, Option<Vec<Arc<ZoneKeys>>>),
@@ -159,15 +158,15 @@ impl Handle {
         said.await.map_err(|_| DaemonStopped)
     }
 
-    /// Takes over another configuration, with the signatures that were made for it.
+    /// Takes over another configuration, with its zones updated and signed.
     pub(super) async fn reconfigure(
         &self,
         setup: Arc<Setup>,
-        signed: Option<Arc<Signed>>,
+        compiled: Compiled,
     ) -> Result<Result<String, String>, DaemonStopped> {
         let (reply, said) = oneshot::channel();
         self.messages
-            .send(ControlMessage::Reconfigure(setup, signed, reply))
+            .send(ControlMessage::Reconfigure(setup, compiled, reply))
             .await
             .map_err(|_| DaemonStopped)?;
         said.await.map_err(|_| DaemonStopped)

@@ -15,13 +15,15 @@ use super::shared_keys::fetch_keys;
 use super::{aliases, signatures};
 use crate::base::Mistakes;
 use crate::config::ZoneFile;
-use crate::decide::Setup;
+use crate::decide::{self, Compiled, INLINE_NAMES_MAX, Setup};
 use crate::io::Clock;
 use crate::sys;
 use crate::wire::Name;
 
 /// For how long a reload waits for the addresses of new alias targets.
 const ALIASES_WAIT: Duration = Duration::from_secs(10);
+/// How often a reload compiles the updates that have arrived since it last did.
+const CATCH_UPS_MAX: usize = 8;
 
 /// Reloads the configuration that the daemon was started with. A bad configuration never replaces a good one.
 ///
@@ -70,7 +72,7 @@ impl Reloader {
     /// # Errors
     /// The daemon has ended.
     pub async fn settle(&self) -> Result<Option<String>, String> {
-        let (setup, _) = self.keep_zones().await.map_err(|gone| gone.to_string())?;
+        let (setup, _) = self.keep_zones(None).await.map_err(|gone| gone.to_string())?;
         for (zone, mistakes) in &setup.refused {
             let why = mistakes.brief();
             error!(event = "zone.refused", %zone, "{zone} {}: {why}", setup.in_place_of(zone));
@@ -86,18 +88,36 @@ impl Reloader {
     /// # Errors
     /// The daemon has ended.
     pub async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
-        match self.keep_zones().await? {
+        self.keep_signatures().await?;
+        match self.keep_zones(None).await? {
             (_, Ok(())) => self.handle.upgrade(wait).await,
             (_, Err(why)) => Ok(Err(no_upgrade(&why))),
         }
     }
 
-    /// Saves the served version of each zone. Returns the setup that is served, and whether saving worked.
-    async fn keep_zones(&self) -> Result<(Arc<Setup>, Result<(), String>), DaemonStopped> {
+    /// Saves the signatures of updated names. A successor has little time to sign them, because it reads them from the
+    /// store.
+    async fn keep_signatures(&self) -> Result<(), DaemonStopped> {
+        let look = self.handle.look(|daemon, _| {
+            (Arc::clone(daemon.setup()), Arc::clone(daemon.image()), daemon.keys_in_force())
+        });
+        let (setup, image, keys) = look.await?;
+        if setup.image.lags_by_more_than(INLINE_NAMES_MAX, image.updates()) {
+            // After a failure the successor signs them.
+            let _ = spawn_blocking(move || signatures::sign_image(&setup, &image, &keys, None)).await;
+        }
+        Ok(())
+    }
+
+    /// Saves the file of one zone as it is served, or of all. Returns the setup that is served, and whether saving worked.
+    async fn keep_zones(
+        &self,
+        only: Option<Name>,
+    ) -> Result<(Arc<Setup>, Result<(), String>), DaemonStopped> {
         let _turn = self.turn.lock().await;
         let setup = self.handle.look(|daemon, _| Arc::clone(daemon.setup())).await?;
         let served = Arc::clone(&setup);
-        let kept = tokio::task::spawn_blocking(move || sys::keep_zones(&served)).await;
+        let kept = tokio::task::spawn_blocking(move || sys::keep_zones(&served, only.as_ref())).await;
         let kept = kept.unwrap_or_else(|why| Err(why.to_string()));
         if let Err(why) = &kept {
             warn!(
@@ -128,7 +148,7 @@ impl Reloader {
         };
         let said = self.take_over(Some(name.clone()), read, "the zone that is served stays").await?;
         // Mistakes in other zones were reported when those were read.
-        let (setup, _) = self.keep_zones().await.map_err(|gone| gone.to_string())?;
+        let (setup, _) = self.keep_zones(Some(name.clone())).await.map_err(|gone| gone.to_string())?;
         match setup.refused.contains_key(&name) {
             true => Err(refused(&setup, &name)),
             false => Ok(said),
@@ -178,9 +198,7 @@ impl Reloader {
             true => setup.with_keys(in_force),
             false => aside(move || sys::make_keys(&setup, Some(&before)), consolation).await?,
         };
-        let to_sign = Arc::clone(&setup);
-        let signed = spawn_blocking(move || signatures::sign(&to_sign, &to_sign.keys)).await;
-        let signed = signed.map_err(|why| why.to_string())?;
+        let (compiled, notes) = self.compile(&setup).await?;
         // New alias targets need addresses before the first client asks.
         let next = Arc::clone(&setup);
         let unknown = self.handle.look(move |daemon, _| daemon.unknown_aliases(&next)).await.map_err(gone)?;
@@ -189,7 +207,53 @@ impl Reloader {
         // Whatever was not found by then is looked up while the new configuration is served.
         let _ = Clock.deadline(ALIASES_WAIT).bound(looked_up).await;
         self.handle.resolved(found).await.map_err(gone)?;
-        Ok(self.handle.reconfigure(setup, signed).await.map_err(gone)??)
+        let compiled = self.catch_up(compiled, &setup).await?;
+        let said = self.handle.reconfigure(setup, compiled).await.map_err(gone)??;
+        Ok(std::iter::once(said).chain(notes).collect::<Vec<_>>().join("\n"))
+    }
+
+    /// Puts the stored updates into the zones of a new setup, and signs them. Also returns what the operator must know
+    /// about updates in the zones that were read.
+    async fn compile(&self, setup: &Arc<Setup>) -> Result<(Compiled, Vec<String>), String> {
+        let look = self.handle.look(|daemon, _| {
+            (
+                Arc::clone(daemon.image()),
+                daemon.signed().cloned(),
+                daemon.stored_updates().clone(),
+                Arc::clone(daemon.setup()),
+            )
+        });
+        let (served, signed, updates, before) = look.await.map_err(|gone| gone.to_string())?;
+        let setup = Arc::clone(setup);
+        let compiled = spawn_blocking(move || {
+            let image = setup.image.reusing(&served).with_updates(&updates);
+            let earlier = signed.as_deref().filter(|_| Arc::ptr_eq(&setup.config, &before.config));
+            let signed = signatures::sign_image(&setup, &image, &setup.keys, earlier);
+            let read = (0..setup.config.zones.len() as u16)
+                .filter(|zone| !setup.image.shares_zone(*zone, &before.image));
+            let notes = read.flat_map(|zone| {
+                let overridden = decide::overridden(&image, zone);
+                overridden.iter().for_each(|line| warn!("{line}"));
+                decide::conflicts(&image, zone).into_iter().chain(overridden)
+            });
+            let notes = notes.collect();
+            (Compiled { image, signed }, notes)
+        });
+        compiled.await.map_err(|why| why.to_string())
+    }
+
+    /// Adds the updates that were stored during a reload, so that few are left for the control loop.
+    async fn catch_up(&self, mut compiled: Compiled, setup: &Setup) -> Result<Compiled, String> {
+        for _ in 0..CATCH_UPS_MAX {
+            let updates = self.handle.look(|daemon, _| daemon.stored_updates().clone()).await;
+            let (updates, config) = (updates.map_err(|gone| gone.to_string())?, Arc::clone(&setup.config));
+            if !compiled.image.lags_by_more_than(INLINE_NAMES_MAX, &updates) {
+                break;
+            }
+            let newer = spawn_blocking(move || compiled.with_updates(&updates, &config)).await;
+            compiled = newer.map_err(|why| why.to_string())?;
+        }
+        Ok(compiled)
     }
 }
 

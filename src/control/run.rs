@@ -31,20 +31,20 @@ use super::restore::{self, ALIVE, INSTANCE, Opened};
 use super::signatures::Signatures;
 use super::telemetry::Durations;
 use super::unmeasured::Unmeasured;
-use super::updates::{self, Amended, Amender};
-use super::{aliases, keys, ready, schedules, telemetry, tell};
+use super::{aliases, keys, ready, schedules, signatures, telemetry, tell, updates};
 use crate::agent::{Agents, Guards};
 use crate::base::{Mono, Now, show_span};
 use crate::cluster::NodeView;
 use crate::config::Mode;
 use crate::decide::{
-    Daemon, Order, OrderResult, Setup, SharedEvent, SharedWork, StoreMode, Ticket, What, Write,
+    Amended, Compiled, Daemon, Order, OrderResult, Setup, SharedEvent, SharedWork, StoreMode, Ticket, What,
+    Write,
 };
 use crate::dns::Counts;
 use crate::io::{Certificate, Clock, Net, PemFiles};
 use crate::notify::Notifier;
 use crate::probe::{Inbox, Probes, Report};
-use crate::serve::{Server, Sockets, UpdateRequest, renew};
+use crate::serve::{Server, Sockets, UpdateQueue, UpdateSender, renew};
 use crate::sign::{ZoneKeys, ZoneView};
 use crate::store::{self, Batch, Identity, SharedStore, Store, StoreError};
 use crate::sys::{Succession, Successor, Systemd};
@@ -89,8 +89,6 @@ const FRESH: Duration = Duration::from_secs(300);
 /// How often the store is told that the daemon is alive.
 const ALIVE_EVERY: Duration = Duration::from_secs(30);
 const TICK: Duration = Duration::from_secs(1);
-/// Most dynamic updates that wait for their turn.
-const UPDATES_MAX: usize = 64;
 /// Most probe reports taken in before the next decisions.
 const REPORTS_MAX: usize = 1024;
 
@@ -108,7 +106,7 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
     tokio::spawn(keys::look_after(handle.clone()));
     tokio::spawn(ready::look_after(handle.clone(), test_requests));
     tokio::spawn(schedules::look_after(handle.clone()));
-    let (updates, requests) = mpsc::channel(UPDATES_MAX);
+    let (updates, requests) = UpdateQueue::open();
     tokio::spawn(updates::look_after(handle.clone(), requests));
     let task = tokio::spawn(async move {
         let mut next = (options, None);
@@ -170,9 +168,10 @@ struct Control {
     fences: Fences,
     signatures: Signatures,
     unmeasured: Unmeasured,
-    amender: Amender,
+    /// Compiles many updates at once, outside the loop.
+    amending: JoinSet<Amended>,
     /// Where the DNS server hands over dynamic updates.
-    updates: mpsc::Sender<UpdateRequest>,
+    updates: UpdateSender,
     store: Option<Store>,
     /// The store that the sites share; `None` if this one decides alone.
     shared: Option<SharedStore>,
@@ -206,7 +205,7 @@ impl Control {
         options: Options,
         inbox: &Inbox,
         serving: watch::Sender<bool>,
-        updates: mpsc::Sender<UpdateRequest>,
+        updates: UpdateSender,
         service: Option<Service>,
     ) -> Result<(Self, Inputs), StoreError> {
         telemetry::describe();
@@ -257,6 +256,7 @@ impl Control {
         }
         daemon.reads_fences(new, now);
         let fresh = daemon.knows_every_region() && is_fresh(alive, now);
+        let signed = signatures::with_updates(signed, &setup, daemon.image()).await;
         let signatures = Signatures::of(signed.as_ref());
         daemon.sign(signed);
         let effects = daemon.conclude(now);
@@ -289,7 +289,7 @@ impl Control {
             calls: Calls::new(Agents::new(net).guarded(guards)),
             signatures,
             unmeasured: Unmeasured::default(),
-            amender: Amender::default(),
+            amending: JoinSet::new(),
             updates,
             store,
             shared,
@@ -326,7 +326,7 @@ impl Control {
         self.notify_if_due();
         loop {
             let wake = self.wake.map(|at| at.since(Clock.mono()));
-            let setup = Arc::clone(self.daemon.setup());
+            let (setup, image) = (Arc::clone(self.daemon.setup()), Arc::clone(self.daemon.image()));
             tokio::select! {
                 count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if self.is_probing() => {
                     if count == 0 {
@@ -363,8 +363,9 @@ impl Control {
                     }
                 }
                 message = messages.recv() => self.message(message.unwrap_or(ControlMessage::Stop), &mut inputs).await,
-                signed = self.signatures.made(&setup) => self.daemon.sign(signed),
-                Some(amended) = self.amender.ended() => self.amended(amended),
+                signed = self.signatures.made(&setup, &image) => self.daemon.sign(signed),
+                // A panic is reported by the panic handler, and the next turn tries again.
+                Some(amended) = self.amending.join_next() => amended.into_iter().for_each(|it| self.daemon.amend(it)),
                 _ = tick.tick() => self.tick(),
                 () = after(wake) => {}
             }
@@ -467,8 +468,8 @@ impl Control {
             ControlMessage::Keys(setup, zones, keys) => self.keys(&setup, zones, keys),
             ControlMessage::Resolved(lookups) => self.daemon.resolved(lookups, Clock.now()),
             ControlMessage::Ready(readiness) => self.daemon.note_readiness(readiness),
-            ControlMessage::Reconfigure(setup, signed, reply) => {
-                let said = self.reconfigure(setup, signed, inputs).await;
+            ControlMessage::Reconfigure(setup, compiled, reply) => {
+                let said = self.reconfigure(setup, compiled, inputs).await;
                 if let (Ok(_), Some(upgrade)) = (&said, &mut self.upgrade) {
                     upgrade.note_reload();
                 }
@@ -538,7 +539,7 @@ impl Control {
     async fn reconfigure(
         &mut self,
         setup: Arc<Setup>,
-        signed: Option<Arc<Signed>>,
+        Compiled { image, signed }: Compiled,
         inputs: &mut Inputs,
     ) -> Result<String, String> {
         let old = Arc::clone(&self.daemon.setup().config);
@@ -568,7 +569,7 @@ impl Control {
         if !same_config {
             self.durations = Durations::of(&setup.config);
         }
-        self.daemon.reconfigure(setup, words.clone());
+        self.daemon.reconfigure_with(setup, &image, words.clone());
         self.daemon.sign(signed);
         self.systemd.ready();
         let aliases = self.daemon.alias_views().into_iter().filter(|view| view.addresses.is_empty());
@@ -576,19 +577,10 @@ impl Control {
         Ok(std::iter::once(words).chain(doubts).chain(unresolved).collect::<Vec<_>>().join("\n"))
     }
 
-    /// Has the zones compiled anew if updates have changed their records.
+    /// Compiles the stored updates that the last conclusion has left, because there are too many.
     fn amend_if_due(&mut self) {
-        if let Some(updates) = self.daemon.outdated().filter(|_| !self.is_stopping()) {
-            let keys = self.daemon.signed().into_iter().flat_map(|signed| signed.keys()).cloned().collect();
-            self.amender.begin(self.daemon.setup(), updates, keys);
-        }
-    }
-
-    fn amended(&mut self, amended: Amended) {
-        if let Some((setup, signed)) = self.amender.take(amended, self.daemon.setup()) {
-            self.signatures = Signatures::of(signed.as_ref());
-            self.daemon.amend(setup);
-            self.daemon.sign(signed);
+        if let Some(amendment) = self.daemon.amendment().filter(|_| self.amending.is_empty()) {
+            self.amending.spawn_blocking(|| amendment.compile());
         }
     }
 
@@ -599,7 +591,7 @@ impl Control {
         }
         self.daemon.show_keys(zones);
         if let Some(keys) = keys {
-            self.signatures.set_keys(keys, setup);
+            self.signatures.set_keys(keys, setup, self.daemon.image());
         }
     }
 
@@ -610,7 +602,7 @@ impl Control {
         self.systemd.alive();
         let now = Clock.now();
         let setup = Arc::clone(self.daemon.setup());
-        self.signatures.renew(&setup, now.wall);
+        self.signatures.renew(&setup, self.daemon.image(), now.wall);
         self.unmeasured.look(&self.daemon, now.mono);
         self.catch_up.try_if_due(
             setup.config.state_directory(),
@@ -747,7 +739,7 @@ impl Control {
         let late = Clock.mono() >= self.open_at;
         // Orders that were given elsewhere meanwhile must count from the first answer on. Alias targets need their
         // addresses, and zones what updates have changed.
-        let has_updates = self.daemon.outdated().is_none() || self.amender.has_failed();
+        let has_updates = self.daemon.amendment().is_none();
         let is_prepared = self.daemon.has_joined() && self.daemon.has_asked_for_aliases() && has_updates;
         if !(late || ((first_round || self.fresh) && is_prepared)) {
             return;

@@ -15,7 +15,7 @@ use tracing::{error, info, warn};
 
 use super::telemetry;
 use crate::base::{Timestamp, show_span};
-use crate::decide::Setup;
+use crate::decide::{INLINE_NAMES_MAX, Setup};
 use crate::io::Clock;
 use crate::sign::{Account, Kept, ZoneKeys};
 use crate::table::{Image, Signed, Signing};
@@ -31,10 +31,41 @@ const CLOCK_STEP: Duration = Duration::from_secs(5);
 /// Signs all record sets that are known ahead, in the zones that have keys; `None` if no zone is signed.
 /// Takes about 20 µs per signature and processor, so it must not run in the control loop.
 pub fn sign(setup: &Setup, keys: &[Arc<ZoneKeys>]) -> Option<Arc<Signed>> {
+    sign_image(setup, &setup.image, keys, None)
+}
+
+/// Signatures for the zones of a setup with their stored updates, given those for its files.
+pub(super) async fn with_updates(
+    signed: Option<Arc<Signed>>,
+    setup: &Arc<Setup>,
+    image: &Arc<Image>,
+) -> Option<Arc<Signed>> {
+    let Some(old) = signed.as_ref().filter(|signed| signed.lags_by_more_than(INLINE_NAMES_MAX, image)) else {
+        return signed;
+    };
+    let (setup, image, keys) = (Arc::clone(setup), Arc::clone(image), Vec::from_iter(old.keys().cloned()));
+    spawn_blocking(move || sign_image(&setup, &image, &keys, None)).await.unwrap_or(signed)
+}
+
+/// [`sign`] for the zones of a setup with updates. Zones that `earlier` has signed from the very same file keep their
+/// signatures.
+pub(super) fn sign_image(
+    setup: &Setup,
+    image: &Image,
+    keys: &[Arc<ZoneKeys>],
+    earlier: Option<&Signed>,
+) -> Option<Arc<Signed>> {
     let began = Clock.mono();
-    let signing = Signing::new(&setup.image, &setup.config.services, keys, Clock.now().wall)?;
+    let mut signing = Signing::new(image, &setup.config.services, keys, Clock.now().wall)?;
+    if let Some(earlier) = earlier {
+        signing = signing.reusing(earlier);
+    }
+    if !signing.has_work() {
+        return Some(Arc::new(signing.finish(Vec::new())));
+    }
     let file = setup.config.store.kept_signatures();
-    let signing = signing.knowing(Arc::new(Kept::read(&std::fs::read(&file).unwrap_or_default())));
+    let kept = Arc::new(Kept::read(&std::fs::read(&file).unwrap_or_default()));
+    let signing = signing.knowing(Arc::clone(&kept));
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let parts = std::thread::scope(|scope| {
         let work = |nth| {
@@ -49,7 +80,11 @@ pub fn sign(setup: &Setup, keys: &[Arc<ZoneKeys>]) -> Option<Arc<Signed>> {
         let parts = threads.into_iter().map(|thread| thread.join());
         parts.collect::<Result<Vec<_>, _>>().unwrap_or_else(|broken| std::panic::resume_unwind(broken))
     });
-    let (signed, Account { made, anew, .. }) = signing.accounted(parts);
+    let (signed, Account { mut made, anew, .. }) = signing.accounted(parts);
+    // The file keeps the signatures of the zones that were not looked at, until all zones are signed again.
+    if earlier.is_some_and(|earlier| earlier.keys().count() > 1) {
+        made = kept.with(made);
+    }
     let signed = Arc::new(signed);
     // Before the first start there is no state directory to keep signatures in, which is no problem to report.
     if anew > 0
@@ -87,7 +122,7 @@ fn is_due(due: Option<Timestamp>, made: Option<Timestamp>, now: Timestamp) -> bo
     due.is_some_and(|due| due <= now) || made.is_some_and(ahead)
 }
 
-/// The zone image that was signed, and its signatures.
+/// The zones' files that were signed, and the signatures.
 type Made = (Arc<Image>, Option<Arc<Signed>>);
 
 /// When to renew signatures, and the signing in progress.
@@ -112,45 +147,57 @@ impl Signatures {
 
     /// Starts signing if signatures are due for renewal or lie in the future: once a clock that was ahead is
     /// set right, the signatures made by it are not valid yet.
-    pub(super) fn renew(&mut self, setup: &Arc<Setup>, now: Timestamp) {
+    pub(super) fn renew(&mut self, setup: &Arc<Setup>, image: &Arc<Image>, now: Timestamp) {
         if self.work.is_none() && is_due(self.due, self.made, now) {
-            self.begin(Arc::clone(setup));
+            self.begin(Arc::clone(setup), Arc::clone(image));
         }
     }
 
     /// Signs everything anew if the keys have changed.
-    pub(super) fn set_keys(&mut self, keys: Vec<Arc<ZoneKeys>>, setup: &Arc<Setup>) {
+    pub(super) fn set_keys(&mut self, keys: Vec<Arc<ZoneKeys>>, setup: &Arc<Setup>, image: &Arc<Image>) {
         // The same keys may be reported again while signing is in progress; it need not start again.
         if self.keys == keys {
             return;
         }
         self.keys = keys;
         match self.work {
-            None => self.begin(Arc::clone(setup)),
+            None => self.begin(Arc::clone(setup), Arc::clone(image)),
             Some(_) => self.outdated = true,
         }
     }
 
-    fn begin(&mut self, setup: Arc<Setup>) {
+    fn begin(&mut self, setup: Arc<Setup>, image: Arc<Image>) {
         let keys = self.keys.clone();
         self.outdated = false;
-        self.work = Some(spawn_blocking(move || (Arc::clone(&setup.image), sign(&setup, &keys))));
+        self.work =
+            Some(spawn_blocking(move || (Arc::clone(&setup.image), sign_image(&setup, &image, &keys, None))));
     }
 
     /// Waits for new signatures that belong to this setup; forever if none are being made. Cancel-safe.
-    pub(super) async fn made(&mut self, setup: &Arc<Setup>) -> Option<Arc<Signed>> {
+    pub(super) async fn made(&mut self, setup: &Arc<Setup>, image: &Arc<Image>) -> Option<Arc<Signed>> {
         loop {
             let Some(work) = &mut self.work else { return std::future::pending().await };
             let ended = work.await;
             self.work = None;
             match ended {
-                Ok((image, signed)) if Arc::ptr_eq(&image, &setup.image) && !self.outdated => {
+                Ok((files, signed)) if Arc::ptr_eq(&files, &setup.image) && !self.outdated => {
+                    // The control loop must not have to sign all updates that have arrived meanwhile.
+                    if let Some(mut signed) =
+                        signed.clone().filter(|it| it.lags_by_more_than(INLINE_NAMES_MAX, image))
+                    {
+                        let (config, image) = (Arc::clone(&setup.config), Arc::clone(image));
+                        self.work = Some(spawn_blocking(move || {
+                            Arc::make_mut(&mut signed).follow(&image, &config.services);
+                            (files, Some(signed))
+                        }));
+                        continue;
+                    }
                     self.due = signed.as_ref().map(|signed| signed.renew_at());
                     self.made = signed.as_ref().map(|signed| signed.made_at());
                     return signed;
                 }
                 // The zones or the keys have changed while signing was in progress.
-                Ok(_) => self.begin(Arc::clone(setup)),
+                Ok(_) => self.begin(Arc::clone(setup), Arc::clone(image)),
                 Err(broken) => {
                     error!(event = "dnssec.broken", "signatures could not be made: {broken}");
                     self.due = Clock.now().wall.checked_add(RETRY).ok();

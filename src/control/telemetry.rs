@@ -98,7 +98,15 @@ pub(super) fn describe() {
     describe_gauge!("pointsman_alias_addresses", "Last known addresses of an alias target.");
     describe_gauge!("pointsman_table_generation", "Number of the table that is served.");
     describe_gauge!("pointsman_zone_serial", "Serial of a zone, as it is told.");
-    describe_gauge!("pointsman_zone_records", "Records of a zone's file.");
+    describe_gauge!("pointsman_zone_records", "Records of a zone, without those of services.");
+    describe_gauge!(
+        "pointsman_zone_updated_sets",
+        "Record sets of a zone that dynamic updates have changed."
+    );
+    describe_gauge!(
+        "pointsman_zone_update_conflicts",
+        "Names of a zone whose updated record sets conflict with its file or the configuration."
+    );
     describe_gauge!(
         "pointsman_zone_refused",
         "1 while a zone's file has mistakes and the version before it is served, or, without any records, none."
@@ -560,6 +568,8 @@ fn zones(daemon: &Daemon) {
         gauge!("pointsman_zone_serial", "zone" => name.clone()).set(f64::from(zone.serial));
         gauge!("pointsman_zone_records", "zone" => name.clone()).set(zone.records as f64);
         gauge!("pointsman_zone_refused", "zone" => name.clone()).set(bit(zone.refused.is_some()));
+        gauge!("pointsman_zone_updated_sets", "zone" => name.clone()).set(zone.updated as f64);
+        gauge!("pointsman_zone_update_conflicts", "zone" => name.clone()).set(zone.conflicts as f64);
         gauge!("pointsman_zone_history_steps", "zone" => name).set(zone.steps as f64);
     }
 }

@@ -81,7 +81,7 @@ pub(super) fn log(event: &Event) {
         Event::Zone { zone, serial, problem: Some(problem), .. } => {
             warn!(event = kind, %zone, serial, "{zone} has changed, and {problem}");
         }
-        Event::Zone { zone, from, serial, records, problem: None } => {
+        Event::Zone { zone, from, serial, records, problem: None, .. } => {
             let change = match (from, records) {
                 (None, _) => String::new(),
                 (Some(from), None) => format!(", it was {from}"),
@@ -91,6 +91,14 @@ pub(super) fn log(event: &Event) {
             };
             info!(event = kind, %zone, serial, "{zone} is version {serial}{change}");
         }
+        Event::UpdateConflicts { conflicts } => {
+            conflicts.iter().for_each(|line| error!(event = kind, "{line}"))
+        }
+        Event::WildcardHidden { name, parent, wildcard } => warn!(
+            event = kind, %name,
+            "{parent} has no address while {name} exists, because {wildcard} matches only names that do not exist; \
+             add {parent} to the `names` of that service"
+        ),
         Event::ZoneUpdated { zone, by, serial, sets } if sets.is_empty() => {
             info!(event = kind, %zone, %by, serial, "{zone} has records of its file again: {by}");
         }

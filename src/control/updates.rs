@@ -1,194 +1,273 @@
-//! Dynamic updates (RFC 2136): checks who sends them, has them carried out, and compiles the zones that they change.
+//! Dynamic updates (RFC 2136): checks who sends them, has them carried out, and answers them.
 //!
-//! ```text
-//!   serve ─► UpdateRequest ─► signature ─► order ─► the store of all sites ─► compiled and served ─► answer
-//! ```
+//! Updates are handed to the control loop in the order of their arrival, without waiting for the ones before. So those
+//! that arrive during one write are stored together with the next.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
-use tracing::{error, warn};
+use tokio::time::{Instant, timeout};
+use tracing::warn;
 
-use super::handle::{DaemonStopped, Handle};
+use super::handle::{ControlMessage, DaemonStopped, Handle};
 use super::keys::Way;
-use super::signatures;
-use crate::base::{Mono, show_span};
+use crate::base::show_span;
 use crate::decide::{Order, Setup, What};
 use crate::dns::{update_reply, update_zone};
 use crate::io::Clock;
-use crate::serve::UpdateRequest;
-use crate::sys;
-use crate::table::Signed;
-use crate::transfer::{Checked, Signer, check};
-use crate::update::Updates;
-use crate::wire::{Rcode, ShowName, write_base64};
+use crate::serve::{UpdateQueue, UpdateRequest};
+use crate::transfer::{Checked, FUDGE, Signer, TsigError, TsigKeys, check};
+use crate::update::Sender;
+use crate::wire::{Name, Rcode, ShowName, Tsig, write_base64};
 
-/// How long an update may take. Clients ask again after a few seconds.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// How long the answer waits for the records to be served here. They are stored by then.
-const SERVED_WITHIN: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// Shortest time between two lines of the log about updates that were refused.
+/// How long an update may take, in addition to twice the sites' lease.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Most updates that wait for their answer.
+const PENDING_MAX: usize = 512;
+/// Shortest time between two lines of the log with the same cause. Anybody can cause them.
 const TELL_EVERY: Duration = Duration::from_secs(1);
-/// How long after a failure the zones are compiled again.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// Answers updates until the daemon ends.
-pub(super) async fn look_after(handle: Handle, mut requests: mpsc::Receiver<UpdateRequest>) {
-    let way = Way::of(handle);
-    let mut told: Option<Instant> = None;
-    // One after the other: each is decided on what the one before has left.
-    while let Some(request) = requests.recv().await {
-        let Some(handle) = way.handle() else { return };
-        let (reply, refused) = match timeout(PATIENCE, answer(&handle, &request)).await {
-            Ok(Ok(answered)) => answered,
-            Ok(Err(DaemonStopped)) => return,
-            Err(_) => {
-                let why = format!("it took longer than {}", show_span(PATIENCE));
-                (update_reply(&request.message, Rcode::SERVFAIL), Some(why))
-            }
-        };
-        // Anybody can cause these lines.
-        if let Some(why) = refused.filter(|_| told.is_none_or(|told| told.elapsed() >= TELL_EVERY)) {
-            let (zone, client) = (update_zone(&request.message).unwrap_or_default(), request.client);
-            let zone = ShowName(zone);
-            warn!(event = "update.refused", %zone, %client, "an update of {zone} by {client} was refused: {why}");
-            told = Some(Instant::now());
+/// The kind of reason for which an update was refused.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Cause {
+    Unsigned,
+    Malformed,
+    UnknownKey,
+    WrongAlgorithm,
+    WrongSecret,
+    ClockSkew,
+    UnknownZone,
+    Overload,
+    Timeout,
+    /// The rules or the content of the zone, with the response code.
+    Decided(u16),
+}
+
+impl Cause {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Unsigned => "unsigned",
+            Self::Malformed => "malformed",
+            Self::UnknownKey => "unknown_key",
+            Self::WrongAlgorithm => "wrong_algorithm",
+            Self::WrongSecret => "wrong_secret",
+            Self::ClockSkew => "clock_skew",
+            Self::UnknownZone => "unknown_zone",
+            Self::Overload => "overload",
+            Self::Timeout => "timeout",
+            Self::Decided(code) if code == Rcode::SERVFAIL.0 => "failed",
+            Self::Decided(_) => "rejected",
         }
-        request.answer(&reply);
     }
 }
 
-/// Carries out an update. Returns the answer, and why it was refused.
-async fn answer(
-    handle: &Handle,
-    request: &UpdateRequest,
-) -> Result<(Vec<u8>, Option<String>), DaemonStopped> {
-    let (keys, site) = handle
-        .look(|daemon, _| (Arc::clone(&daemon.setup().tsig), daemon.setup().config.site.name.clone()))
-        .await?;
-    let now = u64::from(Clock.seconds());
-    let refuse = |rcode: Rcode, why: &str| (update_reply(&request.message, rcode), Some(why.to_owned()));
-    let signature = match check(&request.message, &keys, now) {
-        Checked::Good(signature) => signature,
-        Checked::Unsigned => return Ok(refuse(Rcode::REFUSED, "it is not signed")),
-        Checked::Malformed => return Ok(refuse(Rcode::FORMERR, "its signature cannot be read")),
-        bad @ Checked::Bad { .. } => {
-            let (mut reply, why) = refuse(Rcode::NOTAUTH, "its signature is not valid");
-            bad.refusal(&mut reply, now);
-            return Ok((reply, why));
+/// An update that was refused.
+struct Refused {
+    cause: Cause,
+    /// The line for the log.
+    text: String,
+    zone: String,
+    client: String,
+}
+
+/// An update whose sender was checked.
+struct Admitted {
+    request: UpdateRequest,
+    signer: Option<Signer>,
+}
+
+impl Admitted {
+    /// Sends the answer. `why`: the reason for any code but NOERROR.
+    fn answer(self, rcode: Rcode, why: Option<(Cause, String)>) -> Option<Refused> {
+        let mut reply = update_reply(&self.request.message, rcode);
+        if let Some(mut signer) = self.signer {
+            signer.sign(&mut reply, Clock.seconds().into());
+        }
+        send(self.request, &reply, why)
+    }
+}
+
+fn send(request: UpdateRequest, reply: &[u8], why: Option<(Cause, String)>) -> Option<Refused> {
+    let refused = why.map(|(cause, why)| {
+        let zone = ShowName(update_zone(&request.message).unwrap_or(&[0])).to_string();
+        let client = request.client.to_string();
+        Refused { cause, text: format!("an update of {zone} by {client} was refused: {why}"), zone, client }
+    });
+    request.answer(reply);
+    refused
+}
+
+/// Answers updates until the daemon ends.
+pub(super) async fn look_after(handle: Handle, mut queue: UpdateQueue) {
+    let way = Way::of(handle);
+    let (mut pending, mut requests) = (JoinSet::new(), Vec::new());
+    let mut told: HashMap<Cause, Instant> = HashMap::new();
+    let mut tell = |refused: Option<Refused>| {
+        let Some(Refused { cause, text, zone, client }) = refused else { return };
+        if told.get(&cause).is_none_or(|told| told.elapsed() >= TELL_EVERY) {
+            warn!(event = "update.refused", %zone, %client, cause = cause.word(), "{text}");
+            told.insert(cause, Instant::now());
         }
     };
-    let zone = ShowName(update_zone(&request.message).unwrap_or_default()).to_string();
-    let key = ShowName(signature.signer.key().name()).to_string();
-    let mut message = String::new();
-    write_base64(&signature.request, &mut message).expect("a string takes everything");
-    let reason = format!("a dynamic update from {} at {site}", request.client);
-    let order = Order { owner: key, reason, what: What::Update { zone, message } };
-    let said = handle.order(order).await?;
-    let (rcode, refused) = match &said {
-        // Other sites may be named below the result.
-        Ok(words) => result(words.lines().next().unwrap_or_default()),
-        Err(why) => (Rcode::SERVFAIL, Some(why.clone())),
-    };
-    if refused.is_none() {
-        let began = Instant::now();
-        while began.elapsed() < SERVED_WITHIN && handle.look(|daemon, _| daemon.outdated().is_some()).await? {
-            sleep(LOOK_EVERY).await;
+    loop {
+        tokio::select! {
+            Some(answered) = pending.join_next() => tell(answered.ok().flatten()),
+            is_open = queue.take(&mut requests) => {
+                let Some(handle) = way.handle().filter(|_| is_open) else { return };
+                let Ok(setup) = handle.look(|daemon, _| Arc::clone(daemon.setup())).await else { return };
+                if let dropped @ 1.. = queue.take_dropped() {
+                    let text = format!("overload: {dropped} updates were dropped without an answer");
+                    tell(Some(Refused { cause: Cause::Overload, text, zone: String::new(), client: String::new() }));
+                }
+                for request in requests.drain(..) {
+                    match admit(request, &setup, pending.len()) {
+                        Err(refused) => tell(refused),
+                        Ok((admitted, order)) => match submit(&handle, order).await {
+                            Ok(result) => drop(pending.spawn(finish(admitted, result, patience(&setup)))),
+                            Err(DaemonStopped) => return,
+                        },
+                    }
+                }
+            }
         }
     }
-    let mut reply = update_reply(&request.message, rcode);
-    let mut signer: Signer = signature.signer;
-    signer.sign(&mut reply, now);
-    Ok((reply, refused))
+}
+
+fn patience(setup: &Setup) -> Duration {
+    PATIENCE + setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease * 2)
+}
+
+/// Checks who has sent an update, and makes an order of it. Otherwise the update is answered here.
+fn admit(
+    request: UpdateRequest,
+    setup: &Setup,
+    pending: usize,
+) -> Result<(Admitted, Order), Option<Refused>> {
+    let now = u64::from(Clock.seconds());
+    let (message, signer) = match check(&request.message, &setup.tsig, now) {
+        Checked::Good(signature) => (signature.request, Some(signature.signer)),
+        Checked::Unsigned => (request.message.clone(), None),
+        Checked::Malformed => {
+            let reply = update_reply(&request.message, Rcode::FORMERR);
+            return Err(send(
+                request,
+                &reply,
+                Some((Cause::Malformed, "its signature cannot be read".to_owned())),
+            ));
+        }
+        ref bad @ Checked::Bad { error, ref tsig, .. } => {
+            let mut reply = update_reply(&request.message, Rcode::NOTAUTH);
+            bad.refusal(&mut reply, now);
+            return Err(send(request, &reply, Some(bad_signature(error, tsig, &setup.tsig, now))));
+        }
+    };
+    let key = signer.as_ref().and_then(|signer| Name::from_wire(signer.key().name()).ok());
+    // The source address of a datagram can be forged, unless the datagram is signed.
+    let address = Some(request.client).filter(|_| key.is_some() || request.is_over_connection());
+    let sender = Sender { key, address };
+    let apex = update_zone(&message).and_then(|zone| Name::from_wire(zone).ok()).unwrap_or_else(Name::root);
+    let zone = setup.image.zone(apex.as_wire()).and_then(|zone| setup.config.zones.get(usize::from(zone)));
+    let reason = format!("a dynamic update from {} at {}", request.client, setup.config.site.name);
+    let admitted = Admitted { request, signer };
+    let Some(zone) = zone else {
+        let above = setup.config.zones.iter().map(|zone| &zone.name).filter(|zone| apex.is_at_or_under(zone));
+        let hint = above
+            .max_by_key(|zone| zone.as_wire().len())
+            .map(|zone| format!("; the name lies in the zone {zone}"));
+        let why = format!("there is no such zone here{}", hint.unwrap_or_default());
+        return Err(admitted.answer(Rcode::NOTAUTH, Some((Cause::UnknownZone, why))));
+    };
+    if zone.updates.is_empty() {
+        let why = "the zone has no `updates: {allow: …}`".to_owned();
+        return Err(admitted.answer(Rcode::REFUSED, Some((Cause::Decided(Rcode::REFUSED.0), why))));
+    }
+    // An order may be written to etcd, which strangers must not be able to cause.
+    if sender.key.is_none() && !zone.updates.iter().any(|rule| sender.is_subject_of(rule)) {
+        let why = match zone.updates.iter().any(|rule| rule.key.is_none()) {
+            true if sender.address.is_none() => "it is not signed, and permission by address needs TCP",
+            true => "it is not signed, and no `prefix` allows this client",
+            false => "it is not signed",
+        };
+        return Err(admitted.answer(Rcode::REFUSED, Some((Cause::Unsigned, why.to_owned()))));
+    }
+    if pending >= PENDING_MAX {
+        let why = format!("overload: {PENDING_MAX} updates are waiting for their answers");
+        return Err(admitted.answer(Rcode::SERVFAIL, Some((Cause::Overload, why))));
+    }
+    let mut text = String::new();
+    write_base64(&message, &mut text).expect("a string takes everything");
+    let what = What::Update {
+        zone: apex.to_string(),
+        message: text,
+        client: address,
+        unsigned: sender.key.is_none(),
+    };
+    Ok((admitted, Order { owner: sender.to_string(), reason, what }))
+}
+
+/// What is wrong with a signature.
+fn bad_signature(error: TsigError, tsig: &Tsig, keys: &TsigKeys, now: u64) -> (Cause, String) {
+    let key = ShowName(&tsig.key);
+    match (error, keys.find(&tsig.key)) {
+        (TsigError::BadKey, None) => (Cause::UnknownKey, format!("the key {key} is not listed under `keys`")),
+        (TsigError::BadKey, Some(ours)) => {
+            let (theirs, ours) = (ShowName(&tsig.algorithm), ShowName(ours.algorithm()));
+            (
+                Cause::WrongAlgorithm,
+                format!("it is signed with the algorithm {theirs} but the key {key} has {ours}"),
+            )
+        }
+        (TsigError::BadSig, _) => {
+            (Cause::WrongSecret, format!("the client has another secret for the key {key}"))
+        }
+        (TsigError::BadTrunc, _) => {
+            (Cause::Malformed, format!("its signature with the key {key} is truncated"))
+        }
+        (TsigError::BadTime, _) => {
+            let skew = show_span(Duration::from_secs(now.abs_diff(tsig.time)));
+            let side = if tsig.time > now { "ahead of" } else { "behind" };
+            let why = format!(
+                "the client's clock is {skew} {side} this server's; {FUDGE} s is the usual limit (key {key})"
+            );
+            (Cause::ClockSkew, why)
+        }
+    }
+}
+
+type OrderResult = oneshot::Receiver<Result<String, String>>;
+
+async fn submit(handle: &Handle, order: Order) -> Result<OrderResult, DaemonStopped> {
+    let (reply, result) = oneshot::channel();
+    handle.messages.send(ControlMessage::Order(order, reply)).await.map_err(|_| DaemonStopped)?;
+    Ok(result)
+}
+
+/// Waits for the result of an update's order, and answers the client.
+async fn finish(admitted: Admitted, result: OrderResult, patience: Duration) -> Option<Refused> {
+    let (rcode, why) = match timeout(patience, result).await {
+        // Other sites may be named below the result.
+        Ok(Ok(Ok(words))) => read_result(words.lines().next().unwrap_or_default()),
+        Ok(Ok(Err(why))) => (Rcode::SERVFAIL, Some(why)),
+        Ok(Err(_)) => (Rcode::SERVFAIL, Some(DaemonStopped.to_string())),
+        Err(_) => {
+            let why =
+                format!("it was not stored and served within {}, and may still be", show_span(patience));
+            return admitted.answer(Rcode::SERVFAIL, Some((Cause::Timeout, why)));
+        }
+    };
+    admitted.answer(rcode, why.map(|why| (Cause::Decided(rcode.0), why)))
 }
 
 /// Reads the result of the order: a response code, and the reason for any but NOERROR.
-fn result(line: &str) -> (Rcode, Option<String>) {
+fn read_result(line: &str) -> (Rcode, Option<String>) {
     let (code, why) = line.split_once(' ').unwrap_or((line, ""));
     match (Rcode::parse(code.as_bytes()), why) {
         (Some(Rcode::NOERROR), "") => (Rcode::NOERROR, None),
         (Some(rcode), why) if rcode != Rcode::NOERROR => (rcode, Some(why.to_owned())),
         // The order was carried out and is not written down.
         _ => (Rcode::SERVFAIL, Some(line.to_owned())),
-    }
-}
-
-/// Compiles zones with the records of updates, outside the control loop.
-#[derive(Default)]
-pub(super) struct Amender {
-    running: JoinSet<Amended>,
-    /// What could not be compiled, and when it is tried again.
-    failed: Option<(Arc<Updates>, Mono)>,
-}
-
-/// Zones with newer records.
-pub(super) struct Amended {
-    /// The setup that they replace.
-    pub base: Arc<Setup>,
-    updates: Arc<Updates>,
-    done: Result<(Arc<Setup>, Option<Arc<Signed>>), String>,
-}
-
-impl Amender {
-    /// Begins to compile these updates, unless that is under way or has just failed.
-    pub fn begin(
-        &mut self,
-        setup: &Arc<Setup>,
-        updates: Arc<Updates>,
-        keys: Vec<Arc<crate::sign::ZoneKeys>>,
-    ) {
-        let waits =
-            self.failed.as_ref().is_some_and(|(failed, until)| *failed == updates && Clock.mono() < *until);
-        if !self.running.is_empty() || waits {
-            return;
-        }
-        let base = Arc::clone(setup);
-        self.running.spawn_blocking(move || {
-            let done =
-                sys::amend_zones(&base, Arc::clone(&updates)).map_err(|mistakes| mistakes.render(false));
-            let done = done.map(|setup| {
-                let setup = setup.with_keys(keys);
-                let signed = signatures::sign(&setup, &setup.keys);
-                (setup, signed)
-            });
-            Amended { base, updates, done }
-        });
-    }
-
-    /// Whether zones are served without newer updates because those cannot be compiled.
-    pub fn has_failed(&self) -> bool {
-        self.failed.is_some()
-    }
-
-    /// The next result. Cancel-safe.
-    pub async fn ended(&mut self) -> Option<Amended> {
-        // A panic is reported by the panic handler; the next conclusion tries again.
-        self.running.join_next().await?.ok()
-    }
-
-    /// Takes in a result. Returns the new setup, unless another one was taken over meanwhile.
-    pub fn take(
-        &mut self,
-        amended: Amended,
-        current: &Arc<Setup>,
-    ) -> Option<(Arc<Setup>, Option<Arc<Signed>>)> {
-        match amended.done {
-            Ok(done) => {
-                self.failed = None;
-                Some(done).filter(|_| Arc::ptr_eq(&amended.base, current))
-            }
-            Err(why) => {
-                error!(
-                    event = "update.stuck",
-                    "records from updates are not served, because they do not fit: {why}"
-                );
-                self.failed = Some((amended.updates, Clock.mono() + RETRY_AFTER));
-                None
-            }
-        }
     }
 }

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::file_change::{FileChange, Looks, Step};
 use super::handle::DaemonStopped;
 use super::reload::Reloader;
-use crate::base::FileStamp;
+use crate::base::{FileStamp, Mono, show_span};
 use crate::config::{Config, ZoneFile};
 use crate::io::Clock;
-use crate::sys;
+use crate::sys::{self, OpenFiles};
 use crate::wire::Name;
 
 /// Time between two looks at the files.
@@ -25,6 +25,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// them before that.
 const RECENTLY: Duration = Duration::from_secs(60);
 
+/// How long a writer may keep a file open before the log says so.
+const OPEN_MAX: Duration = Duration::from_secs(30);
+
 /// The files of one zone.
 struct Followed {
     /// Those that the configuration names.
@@ -33,6 +36,8 @@ struct Followed {
     /// Their stamps when they were read last; empty if they may have changed since then.
     loaded: Looks,
     change: FileChange,
+    /// When to warn next that a writer has one of them open; `None` while none has.
+    warn_at: Option<Mono>,
 }
 
 impl Followed {
@@ -47,6 +52,7 @@ impl Followed {
             files,
             loaded: loaded.into_iter().filter(|_| is_loaded).collect(),
             change: FileChange::default(),
+            warn_at: None,
         }
     }
 }
@@ -58,17 +64,41 @@ fn named(zone: &ZoneFile) -> Vec<PathBuf> {
 
 /// The zones that are followed.
 #[derive(Default)]
-struct ZoneFiles(BTreeMap<Name, Followed>);
+struct ZoneFiles {
+    zones: BTreeMap<Name, Followed>,
+    /// `None` until a zone is followed, or if the kernel's limit on inotify instances is reached.
+    open: Option<OpenFiles>,
+}
 
 impl ZoneFiles {
     /// Looks at all files. Returns the zones to read, with the stamps of their files.
     fn look(&mut self, config: &Config) -> Vec<(Name, Looks)> {
         let zones = || config.zones.iter().filter(|zone| zone.follow);
-        self.0
+        self.zones
             .retain(|name, followed| zones().any(|zone| zone.name == *name && followed.named == named(zone)));
-        let mut due = Vec::new();
         for zone in zones() {
-            let followed = self.0.entry(zone.name.clone()).or_insert_with(|| Followed::new(zone));
+            self.zones.entry(zone.name.clone()).or_insert_with(|| Followed::new(zone));
+        }
+        let files: Vec<PathBuf> = self.zones.values().flat_map(|followed| followed.files.clone()).collect();
+        self.open = self.open.take().or_else(|| OpenFiles::new().ok());
+        let open = self.open.as_mut().map(|open| open.among(files.iter())).unwrap_or_default();
+        let (mut due, now) = (Vec::new(), Clock.mono());
+        for zone in zones() {
+            let Some(followed) = self.zones.get_mut(&zone.name) else { continue };
+            // Half of a zone file can be a valid zone.
+            if let Some(file) = followed.files.iter().find(|file| open.contains(file.as_path())) {
+                if now >= *followed.warn_at.get_or_insert(now + OPEN_MAX) {
+                    let (zone, file, span) = (&zone.name, file.display(), show_span(OPEN_MAX));
+                    warn!(
+                        event = "zone.still_open", %zone,
+                        "{zone} is not reloaded, because a writer has had {file} open for more than {span}; \
+                         `pointsman reload --zone {zone}` loads it as it is"
+                    );
+                    followed.warn_at = Some(now + OPEN_MAX * 10);
+                }
+                continue;
+            }
+            followed.warn_at = None;
             if followed.change.look(&sys::stamps(&followed.files), &followed.loaded) != Step::Wait {
                 // It may include other files now. Their stamps are taken before they are read, so that no later change
                 // is missed.
@@ -81,7 +111,7 @@ impl ZoneFiles {
 
     /// Notes that the files of a zone were read.
     fn read(&mut self, name: &Name, seen: Looks, is_valid: bool) {
-        let Some(followed) = self.0.get_mut(name) else { return };
+        let Some(followed) = self.zones.get_mut(name) else { return };
         match is_valid {
             true => (followed.loaded, followed.change) = (seen, FileChange::Loaded),
             false => followed.change = FileChange::Refused(seen),
@@ -93,11 +123,12 @@ impl Reloader {
     /// Follows the files of zones until the daemon ends.
     pub async fn watch_zones(&self) {
         let mut files = ZoneFiles::default();
-        while self.look_at_zones(&mut files).await.is_ok() {}
+        while self.look_at_zones(&mut files).await.is_ok() {
+            sleep(LOOK_EVERY).await;
+        }
     }
 
     async fn look_at_zones(&self, files: &mut ZoneFiles) -> Result<(), DaemonStopped> {
-        sleep(LOOK_EVERY).await;
         let config = self.handle.look(|daemon, _| Arc::clone(&daemon.setup().config)).await?;
         if !config.zones.iter().any(|zone| zone.follow) {
             return Ok(());

@@ -30,6 +30,7 @@ use super::{Setup, Traffic};
 use crate::base::{IdSet, Index, Mono, Now, RegionId, ServiceId, Timestamp};
 use crate::config::{Service, TtlBounds};
 use crate::region::{Audience, Choice, Pick};
+use crate::table::Image;
 use crate::wire::{Name, RecordType};
 
 /// Prefix of the state keys; the target's name follows.
@@ -277,26 +278,26 @@ pub(super) struct Aliases {
 
 impl Aliases {
     /// Starts from the addresses that an earlier process has stored.
-    pub fn new(setup: &Setup, state: &BTreeMap<String, Value>) -> Self {
+    pub fn new(setup: &Setup, image: &Image, state: &BTreeMap<String, Value>) -> Self {
         let stored =
             state.range(KEY.to_owned()..).map_while(|(key, value)| Some((key.strip_prefix(KEY)?, value)));
         let stored = stored.filter_map(|(name, value)| Some((Name::parse(name).ok()?, value)));
         let stored: BTreeMap<Name, &Value> = stored.collect();
         let mut aliases = Self::default();
-        aliases.take_over(setup, |target| Vec::deserialize(*stored.get(target)?).ok());
+        aliases.take_over(setup, image, |target| Vec::deserialize(*stored.get(target)?).ok());
         let targets = &aliases.targets;
         aliases.unkept = stored.into_keys().filter(|name| !targets.contains_key(name)).collect();
         aliases
     }
 
     /// Takes over another configuration. Targets that were there before keep their addresses.
-    pub fn reconfigured(&mut self, setup: &Setup) {
+    pub fn reconfigured(&mut self, setup: &Setup, image: &Image) {
         let before: Vec<Name> = self.targets.keys().cloned().collect();
-        self.take_over(setup, |_| None);
+        self.take_over(setup, image, |_| None);
         self.unkept.extend(before.into_iter().filter(|target| !self.targets.contains_key(target)));
         for (lookup, at) in std::mem::take(&mut self.ahead) {
             if self.targets.contains_key(&lookup.target) {
-                self.take(setup, lookup, at);
+                self.take(image, lookup, at);
             }
         }
     }
@@ -312,11 +313,11 @@ impl Aliases {
         }
     }
 
-    fn take_over(&mut self, setup: &Setup, kept: impl Fn(&Name) -> Option<Vec<IpAddr>>) {
+    fn take_over(&mut self, setup: &Setup, image: &Image, kept: impl Fn(&Name) -> Option<Vec<IpAddr>>) {
         let services = &setup.config.services;
         let given = services.iter().filter(|(_, service)| !service.aliases.is_empty());
         let given = given.map(|(id, service)| (id, service.clone()));
-        let records = setup.image.aliases().iter().enumerate().map(|(nth, alias)| {
+        let records = image.aliases().iter().enumerate().map(|(nth, alias)| {
             let seconds = |ttl: u32| Duration::from_secs(ttl.into());
             let ttl = TtlBounds { min: seconds(alias.ttl.min(TTL_MIN)), max: seconds(alias.ttl) };
             let service = Service::of_alias(alias.name.clone(), alias.target.clone(), ttl);
@@ -334,7 +335,7 @@ impl Aliases {
             if self.targets.contains_key(target) {
                 continue;
             }
-            let known = match setup.image.addresses(target) {
+            let known = match image.addresses(target) {
                 Some((addresses, ttl)) => {
                     let state = AliasState::Current;
                     Target { addresses: by_family(addresses), ttl, state, asked: true, ..Target::default() }
@@ -375,15 +376,18 @@ impl Aliases {
     }
 
     /// Takes in a lookup. Returns what it has changed for operators; `None` if nothing.
-    pub fn take(&mut self, setup: &Setup, lookup: Lookup, now: Now) -> Option<Changed> {
+    pub fn take(&mut self, image: &Image, lookup: Lookup, now: Now) -> Option<Changed> {
         let Lookup { target: name, mut families, via } = lookup;
         // An alias that leads back to an alias of ours would keep its own addresses alive for ever.
-        let leads_back = |name: &&Name| {
-            setup.image.service(name).is_some_and(|service| self.followers.contains_key(&service))
-        };
+        let leads_back =
+            |name: &&Name| image.service(name).is_some_and(|service| self.followers.contains_key(&service));
         if let Some(back) = via.iter().find(leads_back) {
             let why = format!("it leads back to {back}, which is answered here by an alias");
             families = [Resolved::Unknown(why.clone()), Resolved::Unknown(why)];
+        }
+        if image.addresses(&name).is_some() && self.targets.contains_key(&name) {
+            // An update has given it addresses while the resolver was asked.
+            return None;
         }
         if !self.targets.contains_key(&name) {
             self.ahead.retain(|(known, _)| known.target != name);

@@ -28,6 +28,7 @@ impl Daemon {
         self.note_promotions(now);
         self.flips(now);
         self.tend_sites(now);
+        self.amend_if_quick();
         self.expire(now);
         self.follow_forgotten(now);
         let mut moved = Moved::default();
@@ -75,7 +76,11 @@ impl Daemon {
             for record in events.iter().flat_map(Event::records) {
                 self.outbox.fact(now.wall, record);
             }
-            write = self.outbox.next(now.mono);
+            let has_updates = self.sites.is_none() && self.updates.waiting() > 0;
+            write = self.outbox.next(now.mono, has_updates);
+            if let Some(write) = write.as_mut().filter(|_| self.sites.is_none()) {
+                write.state.extend(self.updates.next_write(self.outbox.writes_until(), None));
+            }
         }
         let (replies, wake) = (std::mem::take(&mut self.replies), self.wake(now));
         let settled = std::mem::take(&mut self.settled);

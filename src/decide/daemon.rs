@@ -51,7 +51,7 @@ use super::seen::Nodes;
 use super::sense::{Change, place_name};
 use super::sites::{SharedWork, Sites, Ticket};
 use super::traffic::Moved;
-use super::updates;
+use super::updates::Ledger;
 use super::watch::Triggers;
 use super::writer::Writers;
 use super::{Event, HealthTracker, Outside, ServiceMemory, Setup, Traffic};
@@ -61,8 +61,7 @@ use crate::config::Config;
 use crate::health::{Look, Sample};
 use crate::region::{Duty, Known, Override};
 use crate::sign::{SharedKeys, ZoneKeys};
-use crate::table::{Signed, Table};
-use crate::update::Updates;
+use crate::table::{Image, Signed, Table};
 use crate::wire::Name;
 use crate::workflow::{
     Call, DatabaseRole, Engine, ExecutionView, Heard, Op, Outcome, Receipt, Refusal, Replayed,
@@ -169,7 +168,7 @@ pub struct Daemon {
     pub(super) outbox: Outbox,
     pub(super) publisher: Publisher,
     /// What dynamic updates have changed, by zone.
-    pub(super) updates: Arc<Updates>,
+    pub(super) updates: Ledger,
     pub(super) bulletin: Bulletin,
     pub(super) duties: Named<RegionId, Duty>,
     /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
@@ -199,10 +198,19 @@ impl Daemon {
     /// goes on, but dials, drains and obligations stay in force.
     pub fn new(setup: Arc<Setup>, restored: Restored, storeless: Option<String>, rng: fastrand::Rng) -> Self {
         let config = &setup.config;
-        let Restored { epoch, head, state, engine, replayed } = restored;
+        let Restored { epoch, head, mut state, engine, replayed } = restored;
         let shares = config.store.etcd.is_some();
         let sites = shares.then(|| Sites::new(&setup, &state, &replayed, head, epoch));
-        let storeless = storeless.or_else(|| unreadable(&state));
+        let (updates, unreadable_update) = match &sites {
+            Some(sites) => (sites.updates(), None),
+            None => {
+                let updates = state.iter().filter(|(key, _)| StateKey::parse(key).is_update());
+                Ledger::restore(updates.map(|(key, value)| (key.as_str(), value.to_string().into())))
+            }
+        };
+        state.retain(|key, _| !StateKey::parse(key).is_update() && !Sites::is_copy_key(key));
+        let storeless =
+            storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_remedy));
         let senses = HealthTracker::new(
             config,
             |region| value(&state, StateKey::Region(region)),
@@ -222,13 +230,14 @@ impl Daemon {
         let positions = Positions::restored(&state);
         let writers = Writers::new(&setup, &state);
         let dials = local_dials(&state);
-        let mut publisher = Publisher::new(&state, epoch, &setup, storeless.is_some());
+        let (image, mut events) = (setup.image.with_updates(updates.stored()), Vec::new());
+        let mut publisher = Publisher::new(&state, epoch, &setup, image, storeless.is_some(), &mut events);
         for (key, version) in sites.iter().flat_map(Sites::versions) {
             publisher.zones.share(key, version);
         }
         let shared = sites.as_ref().map_or_else(|| state.clone(), Sites::state);
-        let (updates, oversight) = (updates::restored(&shared), Oversight::new(&setup, &shared));
-        let aliases = Aliases::new(&setup, &state);
+        let oversight = Oversight::new(&setup, &shared);
+        let aliases = Aliases::new(&setup, &publisher.image, &state);
         let parked =
             state.into_iter().filter(|(key, _)| is_unknown_to(config, StateKey::parse(key))).collect();
         let mut daemon = Self {
@@ -269,6 +278,7 @@ impl Daemon {
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let epoch = daemon.storeless.is_none().then_some(epoch);
         daemon.events.push(Event::Started { version, epoch });
+        daemon.events.extend(events);
         daemon.inherit_dials(&dials);
         // Orders that are given before the store is reached need tokens above those of the stored dials.
         if let Some(head) = daemon.sites.as_ref().and_then(Sites::head) {
@@ -357,6 +367,7 @@ impl Daemon {
     pub fn stored(&mut self, first: u64, now: Now) {
         let Some(written) = self.outbox.stored() else { return };
         if self.sites.is_none() {
+            self.updates.written();
             self.head = self.head.max((first + written.entries).saturating_sub(1));
         }
         if written.engine {
@@ -421,7 +432,7 @@ impl Daemon {
         for lookup in lookups {
             let target = self.setup.config.target_words(&lookup.target);
             if let Some(Changed { state, addresses, reason, only_addresses }) =
-                self.aliases.take(&self.setup, lookup, now)
+                self.aliases.take(&self.publisher.image, lookup, now)
             {
                 self.events.push(Event::Alias { target, state, addresses, reason, only_addresses });
             }
@@ -439,8 +450,12 @@ impl Daemon {
         self.positions.keep(all, now, &mut self.outbox);
     }
 
-    /// Takes over signatures for the zones of the present setup; the next table has them.
-    pub fn sign(&mut self, signed: Option<Arc<Signed>>) {
+    /// Takes over signatures for the zones of the present setup; the next table has them. Names that updates have changed
+    /// since they were made are signed here.
+    pub fn sign(&mut self, mut signed: Option<Arc<Signed>>) {
+        if let Some(signed) = signed.as_mut().filter(|signed| !signed.is_for(self.image())) {
+            Arc::make_mut(signed).follow(self.image(), &self.setup.config.services);
+        }
         self.publisher.sign(signed);
     }
 
@@ -503,6 +518,13 @@ impl Daemon {
 
     /// Takes over another configuration. Regions, services, checks and triggers of the same name keep their state.
     pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
+        let image = Arc::clone(&setup.image);
+        self.reconfigure_with(setup, &image, words);
+    }
+
+    /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones are compiled here.
+    pub fn reconfigure_with(&mut self, setup: Arc<Setup>, image: &Arc<Image>, words: String) {
+        let image = image.with_updates(self.updates.stored());
         let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
         self.park(&old, &new);
         let mut dials = local_dials(&self.parked);
@@ -531,8 +553,8 @@ impl Daemon {
         });
         self.kept = new.regions.map(|id, _| self.senses.regions[id].known().cloned());
         self.kept_places = kept_places(&self.senses);
-        self.publisher.reconfigured(&setup, self.storeless.is_some());
-        self.aliases.reconfigured(&setup);
+        self.aliases.reconfigured(&setup, &image);
+        self.publisher.reconfigured(&setup, image, self.storeless.is_some(), &mut self.events);
         self.outside.nameless = self.aliases.gone();
         self.oversight.reconfigure(&setup);
         if let Some(sites) = &mut self.sites {
@@ -615,8 +637,12 @@ fn value<T: serde::de::DeserializeOwned>(state: &BTreeMap<String, Value>, key: S
 fn unreadable(state: &BTreeMap<String, Value>) -> Option<String> {
     state.iter().find_map(|(key, value)| {
         let why = StateKey::parse(key).check(&value.to_string(), false).err()?;
-        Some(format!("the stored value `{key}` cannot be read ({why}): run the release that wrote it, or restore the state directory"))
+        Some(format!("the stored value `{key}` cannot be read ({why})"))
     })
+}
+
+fn with_remedy(unreadable: String) -> String {
+    format!("{unreadable}: run the release that wrote it, or restore the state directory")
 }
 
 /// The dials in this site's own state.

@@ -124,6 +124,23 @@ pub enum Event {
         records: Option<(usize, usize)>,
         /// What is wrong with the new version; `None` if nothing is.
         problem: Option<String>,
+        /// Only dynamic updates have made the version. The journal has those already.
+        #[serde(skip)]
+        by_update: bool,
+    },
+    /// Updated record sets conflict with a zone's file or with the configuration. This is not journaled.
+    UpdateConflicts {
+        /// A line for each of the first sets.
+        conflicts: Vec<String>,
+    },
+    /// An update has added a name below one that a wildcard service answered for. This is not journaled.
+    WildcardHidden {
+        /// The new name.
+        name: String,
+        /// The name above it, which the wildcard does not match any more.
+        parent: String,
+        /// The wildcard.
+        wildcard: String,
     },
     /// A dynamic update has changed records of a zone.
     ZoneUpdated {
@@ -309,7 +326,12 @@ impl Event {
     pub fn records(&self) -> Vec<Self> {
         if matches!(
             self,
-            Self::Alias { only_addresses: true, .. } | Self::Database { .. } | Self::Sites { .. }
+            Self::Alias { only_addresses: true, .. }
+                | Self::Database { .. }
+                | Self::Sites { .. }
+                | Self::Zone { by_update: true, .. }
+                | Self::UpdateConflicts { .. }
+                | Self::WildcardHidden { .. }
         ) {
             return Vec::new();
         }
@@ -344,6 +366,8 @@ impl Event {
             Self::Alias { .. } => "alias.target",
             Self::Zone { .. } => "zone.version",
             Self::ZoneUpdated { .. } => "zone.updated",
+            Self::UpdateConflicts { .. } => "update.stuck",
+            Self::WildcardHidden { .. } => "update.hides_wildcard",
             Self::Dialled { .. } => "service.dialled",
             Self::DialReleased { .. } => "service.dial_released",
             Self::Overridden { .. } => "region.overridden",

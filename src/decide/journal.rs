@@ -184,7 +184,8 @@ impl Outbox {
 
     /// The next write; `None` if there is nothing to write, one is under way, or the store has just failed. Later
     /// after a failure there is always a write, even an empty one, to find out whether the store works again.
-    pub fn next(&mut self, now: Mono) -> Option<Write> {
+    /// `has_more`: the caller has values to add, so it needs a write even if nothing waits here.
+    pub fn next(&mut self, now: Mono, has_more: bool) -> Option<Write> {
         self.end_round();
         if self.under_way.is_some() || self.failing.as_ref().is_some_and(|(_, until)| now < *until) {
             return None;
@@ -193,7 +194,7 @@ impl Outbox {
             return self.next_bounds();
         }
         let nothing = self.facts.is_empty() && self.state.is_empty() && self.engine.is_none();
-        if nothing && self.failing.is_none() {
+        if nothing && !has_more && self.failing.is_none() {
             return None;
         }
         let (state, engine) = self.take_batch();
@@ -290,6 +291,11 @@ impl Outbox {
         self.given_up
     }
 
+    /// The first round that the write under way does not complete.
+    pub fn writes_until(&self) -> u64 {
+        self.under_way.as_ref().map_or(0, |write| write.until)
+    }
+
     /// The round of what is queued now.
     pub fn ticket(&self) -> u64 {
         self.round
@@ -317,17 +323,17 @@ mod tests {
     fn a_ticket_is_written_with_its_own_write() {
         let mut outbox = Outbox::default();
         outbox.put("first".to_owned(), &1);
-        assert!(outbox.next(NOW).is_some());
+        assert!(outbox.next(NOW, false).is_some());
         let ticket = outbox.ticket();
         outbox.put("second".to_owned(), &2);
-        assert_eq!(outbox.next(NOW), None, "one at a time");
+        assert_eq!(outbox.next(NOW, false), None, "one at a time");
         outbox.stored();
         assert!(!outbox.has_written(ticket), "that was the one before");
-        assert!(outbox.next(NOW).is_some());
+        assert!(outbox.next(NOW, false).is_some());
         // The write fails, and its values go out with the next one.
         outbox.failed("disk full", NOW);
         assert!(!outbox.has_written(ticket));
-        assert!(outbox.next(NOW + RETRY_AFTER).is_some());
+        assert!(outbox.next(NOW + RETRY_AFTER, false).is_some());
         assert!(!outbox.has_written(ticket));
         outbox.stored();
         assert!(outbox.has_written(ticket));
@@ -339,15 +345,15 @@ mod tests {
         outbox.hold();
         outbox.put("override/eu".to_owned(), &1);
         let ticket = outbox.ticket();
-        assert_eq!(outbox.next(NOW), None);
+        assert_eq!(outbox.next(NOW, false), None);
         outbox.put(CEILING.to_owned(), &2);
-        let bounds = outbox.next(NOW).unwrap();
+        let bounds = outbox.next(NOW, false).unwrap();
         assert_eq!(bounds.state, [(CEILING.to_owned(), Some(2.into()))]);
         outbox.stored();
         assert!(!outbox.has_written(ticket), "an order is not written by that");
-        assert_eq!(outbox.next(NOW), None);
+        assert_eq!(outbox.next(NOW, false), None);
         outbox.release();
-        let rest = outbox.next(NOW).unwrap();
+        let rest = outbox.next(NOW, false).unwrap();
         assert_eq!(rest.state, [("override/eu".to_owned(), Some(1.into()))]);
         outbox.stored();
         assert!(outbox.has_written(ticket));
@@ -365,7 +371,7 @@ mod tests {
                     (0..rng.usize(..5)).map(|_| format!("{}-{round}", rng.u64(..))).collect();
                 keys.iter().for_each(|key| outbox.put(key, &"x".repeat(rng.usize(..120))));
                 tickets.push((outbox.ticket(), keys));
-                if let Some(Write { state, .. }) = outbox.next(NOW) {
+                if let Some(Write { state, .. }) = outbox.next(NOW, false) {
                     let octets =
                         state.iter().map(|(key, value)| key.len() + value.clone().unwrap().to_string().len());
                     assert!(
@@ -389,7 +395,7 @@ mod tests {
         outbox.engine(Vec::new());
         ["dial/a", "dial/b"].into_iter().for_each(|key| outbox.put(key, &1));
         let with_engine =
-            |outbox: &mut Outbox| outbox.next(NOW).and_then(|_| outbox.stored()).unwrap().engine;
+            |outbox: &mut Outbox| outbox.next(NOW, false).and_then(|_| outbox.stored()).unwrap().engine;
         assert!(!with_engine(&mut outbox));
         outbox.put("a later one", &1);
         assert!(with_engine(&mut outbox));

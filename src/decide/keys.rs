@@ -9,9 +9,9 @@ use super::arming::Ahead;
 use super::daemon::Off;
 use super::dial_book::StoredDial;
 use super::sites::{Lineage, Stamp};
+use super::updates::{SETS, ZoneHead, read_set};
 use super::zones::SharedVersion;
 use crate::region::{Known, Override};
-use crate::update::ZoneUpdates;
 
 /// A key of the stored state. The texts are names of regions, services, clusters or zones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,8 +38,10 @@ pub(super) enum StateKey<'a> {
     Ordered(&'a str),
     /// The region in which a cluster's writer was last seen.
     Writer(&'a str),
-    /// The records that dynamic updates have set.
+    /// The serial of a zone that has accepted dynamic updates.
     Update(&'a str),
+    /// A record set that updates have changed, as `ZONE/NAME/TYPE`.
+    Records(&'a str),
     /// The version of a zone that secondary servers get.
     Zone(&'a str),
     /// The encrypted keys of a signed zone.
@@ -72,6 +74,7 @@ impl<'a> StateKey<'a> {
             Some(("ordered", subject)) => Self::Ordered(subject),
             Some(("writer", name)) => Self::Writer(name),
             Some(("update", name)) => Self::Update(name),
+            Some(("records", set)) => Self::Records(set),
             Some(("zone", name)) => Self::Zone(name),
             Some(("keys", name)) => Self::Keys(name),
             Some(("store", "disarmed")) => Self::Disarmed,
@@ -82,6 +85,11 @@ impl<'a> StateKey<'a> {
             None if key == "automation" => Self::Automation,
             _ => Self::Other(key),
         }
+    }
+
+    /// Whether the value belongs to dynamic updates.
+    pub(super) fn is_update(self) -> bool {
+        matches!(self, Self::Update(_) | Self::Records(_))
     }
 
     /// The key in the shared store.
@@ -105,7 +113,8 @@ impl<'a> StateKey<'a> {
             Self::Dial(_) => is::<StoredDial>(text),
             Self::Automation => is::<Off>(text),
             Self::Ordered(_) => is::<Stamp>(text),
-            Self::Update(_) => is::<ZoneUpdates>(text),
+            Self::Update(_) => is::<ZoneHead>(text),
+            Self::Records(set) => read_set(set, Some(text)).map(drop).map_err(serde::de::Error::custom),
             Self::Zone(_) if is_shared => is::<SharedVersion>(text),
             Self::Ahead => is::<Ahead>(text),
             Self::Lineage => is::<Lineage>(text),
@@ -129,6 +138,7 @@ impl fmt::Display for StateKey<'_> {
             Self::Ordered(subject) => ("ordered/", subject),
             Self::Writer(name) => ("writer/", name),
             Self::Update(name) => ("update/", name),
+            Self::Records(set) => (SETS, set),
             Self::Zone(name) => ("zone/", name),
             Self::Keys(name) => ("keys/", name),
             Self::Disarmed => ("store/", "disarmed"),
@@ -151,7 +161,7 @@ mod tests {
     fn keys_are_written_as_they_are_read() {
         let keys = "region/eu place/shop/eu group/db health/eu override/eu release/eu service/shop dial/shop automation \
                     ordered/dial/shop writer/db update/example.com. zone/example.com. keys/example.com. store/disarmed \
-                    store/ahead store/lineage store/filling store/unverified";
+                    records/example.com./a.example.com./A store/ahead store/lineage store/filling store/unverified";
         for text in keys.split_whitespace() {
             let key = StateKey::parse(text);
             assert!(!matches!(key, StateKey::Other(_)), "{text}");

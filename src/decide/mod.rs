@@ -67,3 +67,7 @@ pub use sites::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
 pub use stall::StallView;
 pub use traffic::{Moved, Outside, ServiceMemory, Traffic};
 pub use trigger::{TriggerState, objection, target_objection};
+pub use updates::{
+    Amended, Amendment, Compiled, INLINE_NAMES_MAX, conflicts, overridden, read_updates, write_updates,
+    zone_text,
+};

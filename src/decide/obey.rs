@@ -12,6 +12,8 @@ use super::{Event, OVERRIDE_SPAN_MAX, Order, What};
 use crate::base::{Expiry, Now, ServiceId, Timestamp, Token, listed, show_span};
 use crate::config::SwitchedBy;
 use crate::region::{Dial, Override, OverrideKind};
+use crate::update::Sender;
+use crate::wire::{Name, Rcode};
 use crate::workflow::{By, Cause, DialOp, Plan, Wish, quoted};
 
 impl Daemon {
@@ -235,9 +237,17 @@ impl Daemon {
                 let plan = self.drill(&earnest, percent, lasts)?;
                 self.run(plan, order, "", now)
             }
-            What::Update { zone, message } => Ok(done(self.update(&zone, &message, &order.owner, now))),
+            // Sites of all releases read the response code from the text.
+            What::Update { zone, message, client, unsigned } => {
+                let key = Name::parse(&order.owner).ok().filter(|_| !unsigned);
+                Ok(match self.update(&zone, &message, &Sender { key, address: client }, now) {
+                    Ok(()) => self.once_served(Rcode::NOERROR.to_string(), ticket),
+                    Err(refusal) => done(format!("{} {}", refusal.rcode, refusal.why)),
+                })
+            }
             What::ResetUpdates { zone, name, rtype } => {
-                self.reset_updates(&zone, name.as_deref(), rtype.as_deref(), order.owner).map(done)
+                let words = self.reset_updates(&zone, name.as_deref(), rtype.as_deref(), order.owner, now)?;
+                Ok(self.once_served(words, ticket))
             }
             What::ShareKeys { zone, before, keys } => {
                 let sites = self.sites.as_mut().ok_or("the sites share no store")?;

@@ -124,6 +124,12 @@ pub enum What {
         zone: String,
         /// The message in base 64, without its signature. The order's owner is the key that signed it.
         message: String,
+        /// The client's address, if a signature or a connection proves it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        client: Option<std::net::IpAddr>,
+        /// No key has signed it, and the order's owner is no key.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        unsigned: bool,
     },
     /// Gives records that updates have set back to the zone's file.
     ResetUpdates {

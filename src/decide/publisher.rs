@@ -12,12 +12,13 @@ use serde_json::Value;
 use super::aliases::{Aliases, Given};
 use super::journal::Outbox;
 use super::traffic::Moved;
+use super::updates::{Compiled, conflicts};
 use super::zones::ZoneKeeper;
 use super::{Event, Setup, Traffic};
 use crate::base::{Generation, Index, Now, ServiceId};
 use crate::region::{Choice, Pick};
 use crate::sign::ZoneKeys;
-use crate::table::{Answers, Compiler, Part, Signed, Table, Unions};
+use crate::table::{Answers, Compiler, Image, Part, Signed, Table, Unions};
 
 /// Table generations are reserved in the store this many at a time: one write for many tables.
 const GENERATIONS_RESERVED: u64 = 1000;
@@ -66,12 +67,14 @@ pub(super) struct Publisher {
     ceiling: u64,
     /// The newest table; `None` before the first conclusion.
     pub table: Option<Arc<Table>>,
+    /// The zones with their updates.
+    pub image: Arc<Image>,
     /// The compiled answers of each service. Empty: everything must be compiled anew.
     answers: Vec<Answers>,
     compiler: Compiler,
     /// The versions of the zones as secondary servers see them.
     pub zones: ZoneKeeper,
-    /// The signatures of the zones, made ahead for the image of the present setup.
+    /// The signatures of the zones, made ahead for `image`.
     signed: Option<Arc<Signed>>,
     /// The signatures have changed and are not in the table yet.
     signed_anew: bool,
@@ -82,12 +85,21 @@ pub(super) struct Publisher {
 
 impl Publisher {
     /// Goes on from the state that an earlier process stored.
-    pub fn new(state: &BTreeMap<String, Value>, epoch: u64, setup: &Setup, storeless: bool) -> Self {
+    pub fn new(
+        state: &BTreeMap<String, Value>,
+        epoch: u64,
+        setup: &Setup,
+        image: Arc<Image>,
+        storeless: bool,
+        events: &mut Vec<Event>,
+    ) -> Self {
         let stored = state.get(CEILING).and_then(|value| Ceiling::deserialize(value).ok());
         let ceiling = stored.unwrap_or_default().seen_by(epoch);
         let mut zones = ZoneKeeper::new(state);
-        zones.take_over(setup, storeless);
+        zones.take_over(setup, &image, &image, storeless);
+        events.extend(zone_numbers(&image).filter_map(|zone| conflict_event(&image, zone)));
         Self {
+            image,
             epoch,
             generation: Generation(ceiling),
             ceiling,
@@ -104,10 +116,34 @@ impl Publisher {
 
     /// Takes over another configuration. Every answer is compiled anew, because addresses may have changed under the
     /// same choice, and the signatures were made for another image.
-    pub fn reconfigured(&mut self, setup: &Setup, storeless: bool) {
-        self.zones.take_over(setup, storeless);
-        self.signed = None;
+    pub fn reconfigured(
+        &mut self,
+        setup: &Setup,
+        image: Arc<Image>,
+        storeless: bool,
+        events: &mut Vec<Event>,
+    ) {
+        self.zones.take_over(setup, &image, &self.image, storeless);
+        events.extend(zone_numbers(&image).filter_map(|zone| conflict_event(&image, zone)));
+        (self.image, self.signed) = (image, None);
         self.answers.clear();
+    }
+
+    /// Takes over the same files with newer updates.
+    pub fn amended(
+        &mut self,
+        setup: &Setup,
+        Compiled { image, signed }: Compiled,
+        storeless: bool,
+        events: &mut Vec<Event>,
+    ) {
+        let changed = image.updates().changed_names(self.image.updates(), usize::MAX).into_iter();
+        for zone in changed.filter_map(|apex| image.zone(apex)) {
+            self.zones.amended(setup, zone, &image, &self.image, storeless);
+            let is_news = image.conflicts_digest(zone) != self.image.conflicts_digest(zone);
+            events.extend(is_news.then(|| conflict_event(&image, zone)).flatten());
+        }
+        (self.image, self.signed) = (image, signed);
     }
 
     /// Has every answer compiled anew.
@@ -144,14 +180,14 @@ impl Publisher {
         let changed = &moved.answers;
         let services = setup.config.services.len();
         // The services after those of the configuration answer for ALIAS records.
-        let all = services + setup.image.aliases().len();
-        // Each load of the zones makes an image of its own, which is served even if no service has changed.
+        let image = Arc::clone(&self.image);
+        let all = services + image.aliases().len();
         let viewers =
-            |table: &Table| table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr);
-        let loaded = |table: &Arc<Table>| Arc::ptr_eq(table.image(), &setup.image) && viewers(table);
-        let anew = self.answers.len() != all || !self.table.as_ref().is_some_and(loaded);
+            |table: &Arc<Table>| table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr);
+        let anew = self.answers.len() != all || !self.table.as_ref().is_some_and(viewers);
+        let is_served = self.table.as_ref().is_some_and(|table| Arc::ptr_eq(table.image(), &image));
         let signed_anew = std::mem::take(&mut self.signed_anew);
-        let is_same = changed.is_empty() && moved.notes.is_empty() && !anew && !signed_anew;
+        let is_same = changed.is_empty() && moved.notes.is_empty() && !anew && !signed_anew && is_served;
         if is_same && !self.zones.has_news() {
             return None;
         }
@@ -174,7 +210,7 @@ impl Publisher {
             outbox.put(CEILING.to_owned(), &ceiling);
         }
         self.generation = next;
-        let mut table = Table::new(next, Arc::clone(&setup.image), self.answers.clone())
+        let mut table = Table::new(next, Arc::clone(&image), self.answers.clone())
             .with_dns_runtime(Arc::clone(&setup.dns_runtime))
             .with_viewers(setup.viewers.clone())
             .with_notes(traffic.notes());
@@ -194,11 +230,12 @@ impl Publisher {
             };
             Some((answers, aliases.secondary_ttl(id, service)))
         };
-        let zones = self.zones.settle(&setup.image, &given, now, outbox, events);
-        table = table.with_zones(zones);
-        if let Some(signed) = &self.signed {
+        let zones = self.zones.settle(&image, &given, now, outbox, events);
+        if let Some(signed) = &mut self.signed {
+            signed.renumber(&image, |zone| zones.moved_serial(zone));
             table = table.with_signatures(Arc::clone(signed), self.united.clone());
         }
+        table = table.with_zones(zones);
         let table = Arc::new(table);
         self.table = Some(Arc::clone(&table));
         Some(table)
@@ -211,7 +248,7 @@ impl Publisher {
             self.united = Vec::new();
             return;
         };
-        let image = &decided.setup.image;
+        let image = &self.image;
         let (answers, unions) = (&self.answers, &mut self.unions);
         let mut united = |id: ServiceId| {
             let Given { service, audience, .. } = decided.given(id);
@@ -230,6 +267,14 @@ impl Publisher {
             }
         }
     }
+}
+
+fn zone_numbers(image: &Image) -> impl Iterator<Item = u16> + use<> {
+    0..image.apexes().len() as u16
+}
+
+fn conflict_event(image: &Image, zone: u16) -> Option<Event> {
+    (image.names_in_conflict(zone) > 0).then(|| Event::UpdateConflicts { conflicts: conflicts(image, zone) })
 }
 
 #[cfg(test)]

@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::zones::{digest, sum};
+use super::zones::digest;
 use crate::base::{Index as _, Mistakes, SecretRef, ServiceId, show_span};
 use crate::config::{Config, SerialPolicy, Service, ZoneFile};
 use crate::geo::World;
 use crate::region::{Audience, Guarantee, Waits, guarantee};
 use crate::sign::ZoneKeys;
 use crate::table::{Change, DnsRuntime, Image, Viewers};
-use crate::transfer::TsigKeys;
-use crate::update::Updates;
+use crate::transfer::{self, TsigKeys};
 use crate::wire::Name;
 use crate::workflow::Workflow;
 
@@ -21,7 +20,7 @@ use crate::workflow::Workflow;
 pub struct Setup {
     /// The configuration.
     pub config: Arc<Config>,
-    /// Its zones, compiled once.
+    /// Its zones as their files have them, without dynamic updates.
     pub image: Arc<Image>,
     /// For each service, which clients its policy treats alike.
     pub audiences: Vec<Arc<Audience>>,
@@ -34,8 +33,6 @@ pub struct Setup {
     /// How each zone's records have changed since the setup before, in the order of the configuration;
     /// [`Change::Whole`] for a zone that was not there.
     pub changes: Vec<Change>,
-    /// What dynamic updates have changed in the zones of the image.
-    pub updates: Arc<Updates>,
     /// See [`Setup::digest`].
     digests: Vec<u64>,
     /// Data on where clients are.
@@ -92,7 +89,6 @@ impl Setup {
             names,
             tsig: Arc::default(),
             changes: Vec::new(),
-            updates: Arc::default(),
             digests: Vec::new(),
         })
     }
@@ -106,17 +102,15 @@ impl Setup {
             let old = before.and_then(|before| Some((before, before.image.zone(zone.name.as_wire())?)));
             let change = old
                 .map_or(Change::Whole, |(before, old)| self.image.changed_since(number, &before.image, old));
-            if zone.serial == SerialPolicy::Keep && zone.transfer.allow.is_empty() {
+            if zone.serial == SerialPolicy::Keep && zone.transfer.allow.is_empty() && zone.updates.is_empty()
+            {
                 return (change, 0);
             }
-            let old = old.and_then(|(before, _)| {
-                let nth = before.config.zones.iter().position(|old| old.name == zone.name)?;
-                Some(before.digest(nth)).filter(|digest| *digest != 0)
-            });
+            let old = old.map(|(before, old)| before.digest(old.into())).filter(|digest| *digest != 0);
             let digest = match (&change, old) {
                 (Change::None, Some(old)) => old,
                 (Change::Records { deleted, added }, Some(old)) => {
-                    old.wrapping_add(sum(added)).wrapping_sub(sum(deleted))
+                    old.wrapping_add(transfer::digest(added)).wrapping_sub(transfer::digest(deleted))
                 }
                 _ => digest(&self.image, number),
             };
@@ -127,30 +121,9 @@ impl Setup {
     }
 
     /// The digest of the records in a zone's file, by the zone's position in the configuration: equal records have
-    /// equal digests. 0 if other servers may not fetch the zone.
+    /// equal digests. 0 if the zone has no use for one.
     pub(super) fn digest(&self, zone: usize) -> u64 {
         self.digests.get(zone).copied().unwrap_or_default()
-    }
-
-    /// A zone as a master file, with notes on what dynamic updates have changed.
-    ///
-    /// # Errors
-    /// There is no such zone.
-    pub fn zone_text(&self, name: &str) -> Result<String, String> {
-        let apex = Name::parse(name).ok();
-        let number = apex.as_ref().and_then(|apex| self.image.zone(apex.as_wire()));
-        let (Some(apex), Some(number)) = (apex, number) else {
-            return Err(format!("there is no zone `{name}`"));
-        };
-        let mut text: String = self.image.texts(number).collect();
-        for set in self.updates.get(&apex).into_iter().flat_map(|updates| &updates.sets) {
-            let what = if set.records.is_empty() { "was deleted" } else { "was set" };
-            text.push_str(&format!(
-                "; {} {} {what} by the key {} at {}\n",
-                set.name, set.rtype, set.by, set.at
-            ));
-        }
-        Ok(text)
     }
 
     /// The zones that have changed since the setup before.
@@ -174,12 +147,6 @@ impl Setup {
         let zones = self.config.zones.iter().zip(&self.changes);
         let changed = zones.filter(|(zone, change)| **change != Change::None || !same(&zone.name));
         changed.map(|(zone, _)| zone.name.to_string()).collect()
-    }
-
-    /// The same setup with another image of its zones, which has these updates.
-    #[must_use]
-    pub fn with_updates(&self, image: Arc<Image>, updates: Arc<Updates>) -> Self {
-        Self { image, updates, ..self.clone() }
     }
 
     /// The same setup with another image of its zones.
@@ -236,12 +203,17 @@ impl Setup {
         self.names.get(name).copied().or_else(matched)
     }
 
+    /// The service that has exactly this name.
+    pub(super) fn service_named(&self, name: &Name) -> Option<ServiceId> {
+        self.names.get(name).copied()
+    }
+
     /// The alias targets that a resolver has to be asked for: those in our own zones have their addresses there.
     pub fn alias_targets(&self) -> BTreeSet<Name> {
         let given = self.config.services.values().flat_map(|service| service.aliases.values());
         let targets = given.map(|(target, _)| target);
         let targets = targets.chain(self.image.aliases().iter().map(|alias| &alias.target));
-        targets.filter(|target| self.image.addresses(target).is_none()).cloned().collect()
+        targets.filter(|target| !self.image.is_authoritative(target)).cloned().collect()
     }
 
     /// See [`in_place_of_refused`].

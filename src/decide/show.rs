@@ -13,8 +13,9 @@ use super::{AliasView, HealthTracker, Setup, Traffic, view};
 use crate::base::{Generation, Health, Mistakes, Mono, Now, Prefix, ServiceId, Timestamp, listed, show_span};
 use crate::config::{Config, SwitchedBy};
 use crate::region::Duty;
-use crate::table::{Answers, Table};
-use crate::wire::Name;
+use crate::table::{Answers, Found, Image, Node, Table};
+use crate::update::Format;
+use crate::wire::{Name, ShowName};
 use crate::workflow::{Call, ExecutionView, ObligationView};
 
 impl Daemon {
@@ -81,7 +82,7 @@ impl Daemon {
     /// Whether everything is written, or there is no store to write to.
     pub fn is_settled(&self) -> bool {
         let shared = self.sites.as_ref().is_none_or(|sites| !sites.leads() || sites.outbox.is_settled());
-        shared && self.is_settled_here()
+        shared && self.is_settled_here() && self.updates.served.commits == self.updates.accepted()
     }
 
     fn is_settled_here(&self) -> bool {
@@ -301,7 +302,9 @@ impl Daemon {
             steps: zone.history.len(),
             transfers: !zone.rules.allow.is_empty(),
             withheld: zone.withheld.clone(),
-            updated: self.updates.get(&zone.name).map_or(0, |updates| updates.sets.len()),
+            updated: image.updates().get(zone.name.as_wire()).map_or(0, |updates| updates.size().sets),
+            conflicts: image.zone(zone.name.as_wire()).map_or(0, |number| image.names_in_conflict(number)),
+            update_problems: self.update_problems(image, &zone.name),
             refused: self.setup.refused.get(&zone.name).map(Mistakes::brief),
             vacant: image.is_vacant(zone.name.as_wire()),
         });
@@ -335,6 +338,11 @@ impl Daemon {
     /// an ALIAS record.
     pub fn explain(&self, name: &str, client: Option<&Prefix>, now: Now) -> Option<view::ServiceView> {
         let parsed = Name::parse(name).ok();
+        if let Some(view) =
+            parsed.as_ref().zip(client).and_then(|(name, client)| self.explain_view(name, client))
+        {
+            return Some(view);
+        }
         let by_name = parsed.as_ref().and_then(|name| self.setup.service_of(name));
         let Some(id) = by_name.or_else(|| self.setup.config.services.id(name)) else {
             return self.explain_alias(&parsed?);
@@ -349,25 +357,64 @@ impl Daemon {
 impl Daemon {
     /// What is answered for a name with an ALIAS record. There are no regions to tell of.
     fn explain_alias(&self, name: &Name) -> Option<view::ServiceView> {
-        let id = self.setup.image.service(name)?;
+        let id = self.image().service(name)?;
         let aliases = self.aliases.views(&self.setup, Some(id));
         let target = &aliases.first()?.target;
-        Some(view::ServiceView {
-            name: name.to_string(),
-            names: vec![name.to_string()],
-            switched_by: SwitchedBy::Health,
-            answers: Vec::new(),
-            rule: format!("its ALIAS record leads to {target}"),
-            ttl: self.table().and_then(|table| table.answers(id)).map_or(0, Answers::ttl),
-            regions: Vec::new(),
-            policy: String::new(),
-            client: None,
-            elsewhere: Vec::new(),
-            places: Vec::new(),
-            aliases,
-            blind: None,
-            decided_by: None,
-        })
+        let rule = format!("its ALIAS record leads to {target}");
+        let ttl = self.table().and_then(|table| table.answers(id)).map_or(0, Answers::ttl);
+        Some(view::ServiceView { aliases, ..without_regions(name, rule, ttl) })
+    }
+
+    /// What is answered to a client whose view has its own records for a name, or for the target of its ALIAS record.
+    fn explain_view(&self, name: &Name, client: &Prefix) -> Option<view::ServiceView> {
+        let (image, labels) = (self.image(), self.table()?.labels(client.first()));
+        let node = match image.locate_for(labels, name.as_wire(), false) {
+            Found::Node(node) => Some(node),
+            _ => None,
+        };
+        let ttl = |node: Node<'_>| node.sets().next().map_or(0, |set| u32::from_be_bytes(set.ttl()));
+        if let Some(view) = image.answering_view(labels, name.as_wire()) {
+            let rule = format!("the view `{view}` answers this client with its own records");
+            return Some(without_regions(name, rule, node.map_or(0, ttl)));
+        }
+        let target = image.alias_target_in_view(labels, &node?)?;
+        let rule =
+            format!("its ALIAS record leads to {}, as this client's view has it", ShowName(target.name()));
+        Some(without_regions(name, rule, ttl(target)))
+    }
+
+    /// Why updates of a zone are not served, or not at all sites.
+    fn update_problems(&self, image: &Image, apex: &Name) -> Vec<String> {
+        let zone = image.zone(apex.as_wire()).filter(|zone| image.names_in_conflict(*zone) > 0);
+        let mut problems = zone.map(|zone| super::updates::conflicts(image, zone)).unwrap_or_default();
+        let is_split =
+            image.updates().get(apex.as_wire()).is_some_and(|zone| zone.format == Format::KeyPerSet);
+        let outdated = self.sites.iter().filter(|_| is_split).flat_map(|sites| sites.outdated_sites());
+        problems.extend(
+            outdated
+                .map(|site| format!("the release at {site} cannot read the updates of {apex}: upgrade it")),
+        );
+        problems
+    }
+}
+
+/// The explanation of a name that no policy answers for.
+fn without_regions(name: &Name, rule: String, ttl: u32) -> view::ServiceView {
+    view::ServiceView {
+        name: name.to_string(),
+        names: vec![name.to_string()],
+        switched_by: SwitchedBy::Health,
+        answers: Vec::new(),
+        rule,
+        ttl,
+        regions: Vec::new(),
+        policy: String::new(),
+        client: None,
+        elsewhere: Vec::new(),
+        places: Vec::new(),
+        aliases: Vec::new(),
+        blind: None,
+        decided_by: None,
     }
 }
 

@@ -153,7 +153,7 @@ pub struct ServedZone {
     pub name: String,
     /// The serial that secondary servers see.
     pub serial: u32,
-    /// How many records its file has.
+    /// How many records it has, without those of services.
     pub records: usize,
     /// From how many older versions it can be transferred incrementally.
     pub steps: usize,
@@ -165,6 +165,12 @@ pub struct ServedZone {
     /// How many record sets dynamic updates have changed.
     #[serde(default)]
     pub updated: usize,
+    /// At how many names updated sets conflict with the zone's file or the configuration.
+    #[serde(default)]
+    pub conflicts: usize,
+    /// Why updates are not served, or not at all sites.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub update_problems: Vec<String>,
     /// What is wrong with its file or keys, if they were refused. The version before is served, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,

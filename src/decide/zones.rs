@@ -1,6 +1,6 @@
 //! Keeps the versions of zones for secondary servers: their serials, and the differences between them.
 //!
-//! If a zone counts its own versions (`serial: increment` or `unixtime`), the count is kept over restarts. A
+//! If a zone counts its own versions (`serial: increment` or `unixtime`, or once it has accepted a dynamic update), the count is kept over restarts. A
 //! secondary must never see two contents under one serial, nor newer contents under a lower serial. So each process
 //! reserves serials ahead in the store. The next one starts above the reserved ones, unless the process before it
 //! ended in order and nothing has changed.
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(super) use self::together::SharedVersion;
-use self::together::Together;
+use self::together::{Basis, Together};
 use super::Setup;
 use super::event::Event;
 use super::journal::Outbox;
@@ -29,8 +29,9 @@ use crate::base::{Now, ServiceId};
 use crate::config::{Config, DynamicNames, SerialPolicy, ZoneFile};
 use crate::table::{Answers, Change, Image};
 use crate::transfer::{
-    History, Records, Serial, Step, TsigKeys, ZoneState, Zones, difference, soa_with_serial,
+    History, Records, Serial, Step, TsigKeys, ZoneState, Zones, difference, digest as sum, soa_with_serial,
 };
+use crate::update::{Format, ZoneUpdates};
 use crate::wire::Name;
 
 /// How many serials are reserved with one write.
@@ -76,17 +77,26 @@ struct Life {
     together: Together,
     told: ToldVersions,
     policy: SerialPolicy,
-    /// A newer file, until the next conclusion makes a version of it.
+    /// The serial of the SOA record in the image.
+    image_serial: Serial,
+    /// Why no server may fetch the zone, whatever its version.
+    barred: Option<String>,
+    /// Newer records, until the next conclusion makes a version of them.
     pending: Option<Pending>,
 }
 
-/// The zone's file after a reload, of which no version was made yet.
+/// A zone after a reload or an update, of which no version was made yet.
 #[derive(Clone, Debug)]
 struct Pending {
     change: Change,
+    /// Its SOA record, with the newest serial of the file and the updates.
     soa: Vec<u8>,
-    /// See [`Setup::digest`].
+    /// The digest of its records, see [`digest`].
     digest: u64,
+    /// What the sites count versions of, see [`together`].
+    basis: Basis,
+    /// Only updates have changed it.
+    by_update: bool,
     /// This process has not published the zone before.
     new: bool,
 }
@@ -102,9 +112,23 @@ pub(super) struct ZoneKeeper {
     shared: BTreeMap<String, SharedVersion>,
     /// The state keys of those that have changed since the last conclusion.
     shared_anew: BTreeSet<String>,
+    /// The zones that are looked at in the next conclusion: their records have changed, or follow services.
+    due: BTreeSet<u16>,
+    /// The zones that the sites count together and whose shared version this site does not publish.
+    disagreeing: BTreeSet<u16>,
     /// The versions in the present table.
     published: Arc<Zones>,
     moved: bool,
+}
+
+/// A zone in an image with updates.
+#[derive(Clone, Copy)]
+struct Loaded<'l> {
+    setup: &'l Setup,
+    image: &'l Image,
+    number: u16,
+    /// Nothing can be stored.
+    storeless: bool,
 }
 
 impl ZoneKeeper {
@@ -116,48 +140,134 @@ impl ZoneKeeper {
         Self { kept, ..Self::default() }
     }
 
-    /// Takes over the zones of a setup; those that were there before keep their versions. `storeless`: nothing can be
-    /// stored.
-    pub(super) fn take_over(&mut self, setup: &Setup, storeless: bool) {
-        let (config, image) = (&setup.config, &setup.image);
-        let before = std::mem::take(&mut self.lives);
-        let lives = config.zones.iter().enumerate().map(|(nth, zone)| {
-            let soa = image.zone(zone.name.as_wire()).map(|number| image.soa(number)).unwrap_or_default();
-            let counter = counter(config, zone);
-            let is_vacant = image.is_vacant(zone.name.as_wire());
-            // A vacant zone has no version to go on from; the server that served it last knows its count.
-            let count = match counter {
-                _ if is_vacant => Count::Elsewhere,
-                Count::Here if storeless => Count::Elsewhere,
-                counter => counter,
-            };
-            let old = before.iter().find(|life| life.state.name == zone.name && life.has_version());
-            // If the serial policy has changed, the zone starts anew for its secondaries.
-            let old = old.filter(|old| (old.policy, old.count) == (zone.serial, count));
-            let change = setup.changes.get(nth).cloned().unwrap_or(Change::Whole);
-            let mut life = old.cloned().unwrap_or_else(|| {
-                let state = ZoneState::new(zone.name.clone(), Arc::clone(&zone.transfer), soa.clone());
-                // Another server may have published this serial with other records.
-                let strange =
-                    ToldVersions { serial: state.serial, ceiling: state.serial, digest: 0, sealed: false };
-                let told = self.kept.get(&key(&zone.name)).copied().unwrap_or(strange);
-                let (state, together) = (Arc::new(state), Together::default());
-                Life { state, count, together, told, policy: zone.serial, pending: None }
-            });
-            let digest = setup.digest(nth);
-            life.pending = Some(Pending { change, soa, digest, new: old.is_none() });
-            let state = Arc::make_mut(&mut life.state);
-            state.rules = Arc::clone(&zone.transfer);
-            state.takes_updates = !zone.updates.is_empty();
-            state.withheld = match is_vacant {
-                true => Some("it cannot be loaded".to_owned()),
-                false => withheld(config, zone, counter, storeless),
-            };
-            life
-        });
-        self.lives = lives.collect();
+    /// Takes over the zones of a setup; those that were there before keep their versions. `image`: the zones with their
+    /// updates, which replaces `before`. `storeless`: nothing can be stored.
+    pub(super) fn take_over(&mut self, setup: &Setup, image: &Image, before: &Image, storeless: bool) {
+        let mut lives: Vec<Option<Life>> = std::mem::take(&mut self.lives).into_iter().map(Some).collect();
+        let numbered =
+            setup.config.zones.iter().filter_map(|zone| Some((zone, image.zone(zone.name.as_wire())?)));
+        for (zone, number) in numbered {
+            let old_number = before.zone(zone.name.as_wire());
+            let old = old_number.and_then(|old| lives.get_mut(usize::from(old))?.take());
+            let file = setup.changes.get(usize::from(number)).unwrap_or(&Change::Whole);
+            let change =
+                old_number.map_or(Change::Whole, |old| image.changed_with_file(number, before, old, file));
+            let life = self.renewed(old, Loaded { setup, image, number, storeless }, change, false);
+            self.lives.push(life);
+        }
+        self.due = (0..self.lives.len() as u16).collect();
+        self.disagreeing.clear();
         self.keys = Arc::clone(&setup.tsig);
         self.moved = true;
+    }
+
+    /// Takes over a zone of `image` that updates have changed since `before`.
+    pub(super) fn amended(
+        &mut self,
+        setup: &Setup,
+        number: u16,
+        image: &Image,
+        before: &Image,
+        storeless: bool,
+    ) {
+        let Some(old) = self.lives.get(usize::from(number)).cloned() else { return };
+        let change = image.changed_since(number, before, number);
+        self.lives[usize::from(number)] =
+            self.renewed(Some(old), Loaded { setup, image, number, storeless }, change, true);
+        self.due.insert(number);
+        self.moved = true;
+    }
+
+    /// A zone with newer records. It keeps the versions of `old` if its serial is still counted in the same way.
+    fn renewed(&self, old: Option<Life>, loaded: Loaded<'_>, change: Change, by_update: bool) -> Life {
+        let Loaded { setup, image, number, storeless } = loaded;
+        let (config, zone) = (&setup.config, &setup.config.zones[usize::from(number)]);
+        let (updates, is_vacant) = (image.updates_of(number), image.is_vacant(zone.name.as_wire()));
+        let counter = counter(config, zone, updates);
+        // A vacant zone has no version to go on from; the server that served it last knows its count.
+        let count = match counter {
+            _ if is_vacant => Count::Elsewhere,
+            Count::Here if storeless => Count::Elsewhere,
+            counter => counter,
+        };
+        let (file_soa, image_soa) = (setup.image.soa(number), image.soa(number));
+        let image_serial = serial_of(&image_soa).unwrap_or_default();
+        let serials = serial_of(&file_soa).into_iter().chain(updates.map(|updates| updates.serial));
+        let soa = soa_with_serial(&image_soa, serials.reduce(Serial::newest).unwrap_or_default());
+        let is_first_update = |old: &Life| by_update && old.count == Count::Elsewhere;
+        // If the serial policy has changed, the zone starts anew for its secondaries.
+        let old = old.filter(|old| {
+            old.has_version() && old.policy == zone.serial && (old.count == count || is_first_update(old))
+        });
+        // Secondary servers may have different records under a serial of the file.
+        let is_unsure = old.as_ref().is_some_and(|old| old.count != count && !old.told.sealed);
+        let is_new = old.is_none();
+        let mut life = old.unwrap_or_else(|| {
+            let state = ZoneState::new(zone.name.clone(), Arc::clone(&zone.transfer), soa.clone());
+            // Another server may have published this serial with other records.
+            let strange =
+                ToldVersions { serial: state.serial, ceiling: state.serial, digest: 0, sealed: false };
+            let mut told = self.kept.get(&key(&zone.name)).copied().unwrap_or(strange);
+            told.ceiling = updates.map_or(told.ceiling, |updates| told.ceiling.newest(updates.serial));
+            let (state, together) = (Arc::new(state), Together::default());
+            Life {
+                state,
+                count,
+                together,
+                told,
+                policy: zone.serial,
+                image_serial,
+                barred: None,
+                pending: None,
+            }
+        });
+        let file = match setup.digest(number.into()) {
+            0 if updates.is_some() => digest(&setup.image, number),
+            file => file,
+        };
+        let digest = file.wrapping_add(image.digest_offset(number));
+        let basis = match updates.filter(|updates| updates.format == Format::KeyPerSet) {
+            Some(updates) => {
+                let digest = file.wrapping_add(image.conflicts_digest(number));
+                Basis { digest, soa: file_soa, updates: Some(updates.serial) }
+            }
+            None => Basis { digest, soa: soa.clone(), updates: None },
+        };
+        let change = if is_unsure { Change::Whole } else { change };
+        life.pending = Some(match life.pending.take() {
+            Some(Pending { change: earlier, new, by_update: was, .. }) => Pending {
+                change: together::joined(earlier, change),
+                soa,
+                digest,
+                basis,
+                by_update: by_update && was,
+                new,
+            },
+            None => Pending { change, soa, digest, basis, by_update, new: is_new },
+        });
+        (life.count, life.image_serial) = (count, image_serial);
+        life.barred = match is_vacant {
+            true => Some("it cannot be loaded".to_owned()),
+            false => withheld(config, zone, counter, storeless),
+        };
+        let state = Arc::make_mut(&mut life.state);
+        state.rules = Arc::clone(&zone.transfer);
+        state.takes_updates = !zone.updates.is_empty();
+        state.withheld.clone_from(&life.barred);
+        life
+    }
+
+    /// The serial that is published for a zone, or will be with the next conclusion at least.
+    pub(super) fn serial(&self, zone: u16) -> Option<Serial> {
+        let life = self.lives.get(usize::from(zone))?;
+        let pending = life.pending.as_ref().and_then(|pending| serial_of(&pending.soa));
+        Some(pending.map_or(life.state.serial, |pending| life.state.serial.newest(pending)))
+    }
+
+    /// The serial of a zone that follows on `last`. `wanted`: the one that an update asks for.
+    pub(super) fn next_serial(&self, zone: u16, wanted: Serial, last: Serial, now: Now) -> Serial {
+        let policy = self.lives.get(usize::from(zone)).map(|life| life.policy);
+        next_serial(policy.unwrap_or_default(), wanted, last, now)
     }
 
     /// Makes a new version of each zone that has changed, and reports it as an event. `given`: what secondary servers
@@ -171,16 +281,34 @@ impl ZoneKeeper {
         events: &mut Vec<Event>,
     ) -> Arc<Zones> {
         let anew = std::mem::take(&mut self.shared_anew);
-        for life in &mut self.lives {
+        let shared_anew =
+            anew.iter().filter_map(|key| image.zone(Name::parse(key.strip_prefix(KEY)?).ok()?.as_wire()));
+        let mut due = std::mem::take(&mut self.due);
+        due.extend(shared_anew);
+        for number in due {
+            let Some(life) = self.lives.get_mut(usize::from(number)) else { continue };
             let key = key(&life.state.name);
-            let shared = self.shared.get(&key).copied();
+            let (shared, before) = (self.shared.get(&key).copied(), life.told);
             if life.settle(image, given, shared, anew.contains(&key), now, events) {
                 self.moved = true;
-                if life.told.digest != 0 && self.kept.get(&key) != Some(&life.told) {
+                // Until a count is sealed only its ceiling is relied on, so most updates need no second write.
+                let is_needed = life.count != Count::Here
+                    || before.sealed
+                    || self.kept.get(&key).is_none_or(|kept| kept.ceiling != life.told.ceiling);
+                if life.told.digest != 0 && self.kept.get(&key) != Some(&life.told) && is_needed {
                     outbox.put(key.clone(), &life.told);
                     self.kept.insert(key, life.told);
                 }
             }
+            if life.state.moved != (life.state.serial != life.image_serial) {
+                Arc::make_mut(&mut life.state).moved ^= true;
+                self.moved = true;
+            }
+            self.due.extend(life.follows_services().then_some(number));
+            match life.count == Count::Together && !life.together.is_agreed {
+                true => self.disagreeing.insert(number),
+                false => self.disagreeing.remove(&number),
+            };
         }
         if std::mem::take(&mut self.moved) {
             let list = self.lives.iter().map(|life| Arc::clone(&life.state)).collect();
@@ -194,13 +322,13 @@ impl ZoneKeeper {
     pub(super) fn stale<'s>(&'s self, setup: &'s Setup) -> impl Iterator<Item = String> + 's {
         let zones = setup.config.zones.iter().zip(&setup.changes);
         zones.filter_map(|(zone, change)| {
-            let life = self.lives.iter().find(|life| life.state.name == zone.name && life.has_version())?;
-            let soa = setup.image.soa(setup.image.zone(zone.name.as_wire())?);
-            let (serial, told) = (serial_of(&soa)?, life.state.serial);
             // No server may fetch the zone, so its serial does not matter.
             if zone.transfer.allow.is_empty() {
                 return None;
             }
+            let life = self.lives.iter().find(|life| life.state.name == zone.name && life.has_version())?;
+            let soa = setup.image.soa(setup.image.zone(zone.name.as_wire())?);
+            let (serial, told) = (serial_of(&soa)?, life.state.serial);
             let goes_on = life.count == Count::Elsewhere && life.policy == zone.serial;
             let same = soa == life.state.soa && *change == Change::None;
             (goes_on && !same && !serial.is_newer_than(told))
@@ -224,11 +352,17 @@ fn stale(serial: Serial, told: Serial) -> String {
     )
 }
 
-fn counter(config: &Config, zone: &ZoneFile) -> Count {
+fn counter(config: &Config, zone: &ZoneFile, updates: Option<&ZoneUpdates>) -> Count {
+    let is_shared = config.store.etcd.is_some();
     match &zone.primary {
-        _ if zone.serial == SerialPolicy::Keep => Count::Elsewhere,
+        _ if zone.serial == SerialPolicy::Keep => match updates.map(|updates| updates.format) {
+            Some(_) if !is_shared => Count::Here,
+            Some(Format::KeyPerSet) => Count::Together,
+            // The leader may run an earlier release, which does not count such a zone.
+            Some(Format::OneValue) | None => Count::Elsewhere,
+        },
         Some(primary) if *primary != config.site.name => Count::Elsewhere,
-        None if config.store.etcd.is_some() => Count::Together,
+        None if is_shared => Count::Together,
         _ => Count::Here,
     }
 }
@@ -295,10 +429,10 @@ impl Life {
 
     /// Makes the next version under the serial of the file.
     fn follow(&mut self, pending: Option<Pending>, events: &mut Vec<Event>) -> bool {
-        let Some(Pending { change, soa, digest, new }) = pending else { return false };
+        let Some(Pending { change, soa, digest, new, by_update, .. }) = pending else { return false };
         let (old, before) = (Arc::clone(&self.state), self.told);
         let serial = serial_of(&soa).unwrap_or_default();
-        let digest = if digest == 0 { 0 } else { whole(digest, &soa, &[]) };
+        let digest = if digest == 0 || old.rules.allow.is_empty() { 0 } else { whole(digest, &soa, &[]) };
         let ceiling = if serial.is_newer_than(before.ceiling) { serial } else { before.ceiling };
         if new {
             if (before.serial, before.digest) != (serial, digest) {
@@ -306,7 +440,7 @@ impl Life {
                 let is_stale = before.digest != 0 && !serial.is_newer_than(before.serial);
                 if is_stale && digest != 0 {
                     let problem = Some(stale(serial, before.serial));
-                    events.push(told(&self.state, Some(before.serial), None, problem));
+                    events.push(told(&self.state, Some(before.serial), None, problem, false));
                 }
             }
             return true;
@@ -330,7 +464,7 @@ impl Life {
         }
         let is_stale = digest != 0 && !serial.is_newer_than(old.serial);
         let problem = is_stale.then(|| stale(serial, old.serial));
-        events.push(told(state, Some(old.serial), records, problem));
+        events.push(told(state, Some(old.serial), records, problem, by_update));
         true
     }
 
@@ -356,11 +490,11 @@ impl Life {
             (next.digest, next.sealed) = (digest, false);
             next.ceiling = next.serial.plus(SERIALS_RESERVED);
             self.tell(next, &soa, dynamic);
-            events.push(told(&self.state, None, None, None));
+            events.push(told(&self.state, None, None, None, false));
             return true;
         }
         let (mut deleted, mut added) = difference(&old.dynamic, &dynamic);
-        let mut all = None;
+        let mut is_whole = false;
         if let Some(pending) = &pending {
             match &pending.change {
                 Change::None => {}
@@ -368,40 +502,39 @@ impl Life {
                     deleted.extend_from_slice(gone);
                     added.extend_from_slice(come);
                 }
-                Change::Whole => all = Some(pending.digest),
+                Change::Whole => is_whole = true,
             }
         }
         let soa_differs = soa_with_serial(&soa, old.serial) != old.soa;
-        let same = deleted.is_empty() && added.is_empty() && all.is_none() && !soa_differs;
+        let same = deleted.is_empty() && added.is_empty() && !is_whole && !soa_differs;
         if same && !wanted.is_newer_than(old.serial) {
             return false;
         }
-        next.serial = next_after(old.serial);
+        // An update has got its serial when it was accepted.
+        let is_numbered =
+            pending.as_ref().is_some_and(|pending| pending.by_update) && wanted.is_newer_than(old.serial);
+        next.serial = if is_numbered { wanted } else { next_after(old.serial) };
         next.sealed = false;
         if next.serial.is_newer_than(next.ceiling) {
             next.ceiling = next.serial.plus(SERIALS_RESERVED);
         }
-        next.digest = match all {
-            Some(digest) => whole(digest, &soa, &dynamic),
-            None => (next.digest)
-                .wrapping_add(sum(&added))
-                .wrapping_sub(sum(&deleted))
-                .wrapping_add(sum(&soa_with_serial(&soa, Serial(0))))
-                .wrapping_sub(sum(&soa_with_serial(&old.soa, Serial(0)))),
+        next.digest = match &pending {
+            Some(pending) => whole(pending.digest, &soa, &dynamic),
+            None => next.digest.wrapping_add(sum(&added)).wrapping_sub(sum(&deleted)),
         };
         self.tell(next, &soa, dynamic);
-        let change = if all.is_some() { Change::Whole } else { Change::Records { deleted, added } };
+        let change = if is_whole { Change::Whole } else { Change::Records { deleted, added } };
         let records = change_counts(&change);
         let history = extended(&old, &self.state, change);
         Arc::make_mut(&mut self.state).history = Arc::new(history);
-        events.push(told(&self.state, Some(old.serial), records, None));
+        let by_update = pending.is_some_and(|pending| pending.by_update);
+        events.push(told(&self.state, Some(old.serial), records, None, by_update));
         true
     }
 
     fn tell(&mut self, told: ToldVersions, soa: &[u8], dynamic: Vec<u8>) {
         self.told = told;
         let state = Arc::make_mut(&mut self.state);
-        state.moved = serial_of(soa) != Some(told.serial);
         state.serial = told.serial;
         state.soa = soa_with_serial(soa, told.serial);
         state.dynamic = Arc::new(dynamic);
@@ -452,6 +585,7 @@ fn told(
     from: Option<Serial>,
     records: Option<(usize, usize)>,
     problem: Option<String>,
+    by_update: bool,
 ) -> Event {
     Event::Zone {
         zone: state.name.to_string(),
@@ -459,6 +593,7 @@ fn told(
         serial: state.serial.0,
         records,
         problem,
+        by_update,
     }
 }
 
@@ -482,13 +617,4 @@ pub(super) fn digest(image: &Image, number: u16) -> u64 {
         digest = digest.wrapping_add(sum(&records));
     }
     digest
-}
-
-/// The sum of the hashes of records.
-pub(super) fn sum(records: &[u8]) -> u64 {
-    let hash = |octets: &[u8]| {
-        let digest = ring::digest::digest(&ring::digest::SHA256, octets);
-        digest.as_ref().first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
-    };
-    Records(records).fold(0, |sum, record| sum.wrapping_add(hash(record.octets)))
 }

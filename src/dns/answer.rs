@@ -129,14 +129,14 @@ pub(super) fn reply(
         Err(Fault::Silence) => None,
         Err(Fault::Told { rcode, question, edns }) => {
             let mut rcode = rcode;
-            if let Some(zone) = question.filter(|_| rcode == Rcode::NOTIMP && is_update(message)) {
+            if question.is_some() && rcode == Rcode::NOTIMP && is_update(message) {
                 let takes = matches!(asker.transport, Transport::Udp | Transport::Tcp | Transport::Tls);
-                match update::refusal(&zone, table) {
-                    None if takes => {
+                match update::refusal(table, takes) {
+                    None => {
                         worker.is_update = true;
                         return None;
                     }
-                    refused => rcode = refused.unwrap_or(Rcode::REFUSED),
+                    Some(refused) => rcode = refused,
                 }
             }
             let rcode = question.filter(|_| rcode == Rcode::NOTIMP).map_or(rcode, |question| {

@@ -4,7 +4,7 @@
 use super::reply::{Owner, Section};
 use super::resolve::Walk;
 use crate::table::{Answers, Drawn, Node, Set, Variant};
-use crate::wire::RecordType;
+use crate::wire::{NAME_OCTETS_MAX, RecordType};
 
 /// Number of targets that records are added for. Records of more targets would not fit anyway.
 const TARGETS_MAX: usize = 16;
@@ -28,20 +28,31 @@ struct Given<'t> {
 }
 
 impl<'t> Walk<'_, '_, 't> {
-    /// Adds records for the targets of a set. `targets` holds the offset of each target's name within the
-    /// set.
-    pub(super) fn add_targets(
-        &mut self,
-        origin: Origin<'_, 't>,
-        targets: impl Iterator<Item = (usize, Node<'t>)>,
-    ) {
+    /// Adds records for the targets of a set.
+    #[inline]
+    pub(super) fn add_targets(&mut self, origin: Origin<'_, 't>) {
+        if origin.set.rtype.target_at().is_some() {
+            self.add_each_target(origin);
+        }
+    }
+
+    fn add_each_target(&mut self, origin: Origin<'_, 't>) {
+        let Origin { node, set, .. } = origin;
+        let (image, labels) = (self.table.image(), self.labels);
+        // The addresses of a zone's own name servers are needed even if they lie below a delegation.
+        let glue_of = (set.rtype == RecordType::NS).then_some(node.zone());
+        let mut buffer = [0; NAME_OCTETS_MAX];
+        let targets = set.targets().filter_map(|at| match set.is_own_target(at) {
+            true => Some((at, *node)),
+            false => Some((at, image.target(labels, set.name_at(at, node.name(), &mut buffer)?, glue_of)?)),
+        });
         let mut added = [0; TARGETS_MAX];
         for (nth, (at, target)) in targets.take(TARGETS_MAX).enumerate() {
-            if added.contains(&target.number()) {
+            if added.contains(&target.id()) {
                 continue;
             }
             if let Some(slot) = added.get_mut(nth) {
-                *slot = target.number();
+                *slot = target.id();
             }
             if self.add_target(&origin, &target, at).is_none() {
                 return;
@@ -57,7 +68,7 @@ impl<'t> Walk<'_, '_, 't> {
         let at = origin.at + at;
         let given = if origin.set.rtype.is_binding() { self.given(origin, target) } else { None };
         for rtype in origin.set.rtype.beside() {
-            if *rtype == origin.set.rtype && target.number() == origin.node.number() {
+            if *rtype == origin.set.rtype && target.id() == origin.node.id() {
                 // This set is the answer itself, and no set may appear twice in a message.
                 continue;
             }
@@ -90,8 +101,8 @@ impl<'t> Walk<'_, '_, 't> {
     /// additional section for all their clients, so records that were chosen for the network of one client
     /// are left out (RFC 9460 §4.4).
     fn given(&mut self, origin: &Origin<'_, 't>, target: &Node<'t>) -> Option<Given<'t>> {
-        let answers = self.table.answers(target.service()?)?;
-        let (drawn, scope) = match origin.drawn.filter(|_| target.number() == origin.node.number()) {
+        let answers = self.table.answers(self.table.image().service_at(target)?)?;
+        let (drawn, scope) = match origin.drawn.filter(|_| target.id() == origin.node.id()) {
             // The same draw as for the answer, so that both come from the same region.
             Some(drawn) => (Some(drawn), self.scope),
             None => match answers.draw(&self.client, self.rng) {

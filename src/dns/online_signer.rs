@@ -49,7 +49,7 @@ struct Slot {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Key {
     epoch: u64,
-    /// Number of the wildcard's node; 0 if no wildcard is involved.
+    /// Tag of the wildcard's node; 0 if no wildcard is involved.
     wildcard: u32,
     /// Hash of what the wildcard provides: for a service it changes while the keys stay.
     content: u64,
@@ -73,7 +73,7 @@ pub(super) enum Claim<'t> {
     Absent,
     /// The name exists because of this wildcard, and has only the record types in this bitmap.
     Lacking { wildcard: u32, bitmap: &'t [u8] },
-    /// The name has this record set because of the wildcard with this node number and owner name.
+    /// The name has this record set because of the wildcard with this tag and owner name.
     Expanded { wildcard: u32, owner: &'t [u8], set: Set<'t> },
 }
 

@@ -13,9 +13,10 @@ use super::online_signer::OnlineSigner;
 use super::reply::{Owner, Reply, Section};
 use super::seal::Denied;
 use super::worker_state::WorkerState;
+use crate::base::ServiceId;
 use crate::config::RateLimit;
 use crate::table::{Answers, Client, Drawn, Found, Node, Set, SetId, Signed, Table, Variant};
-use crate::wire::{NAME_OCTETS_MAX, Question, Rcode, RecordType};
+use crate::wire::{NAME_OCTETS_MAX, Question, Rcode, RecordType, is_at_or_under};
 
 /// Links of a CNAME chain that are followed. Resolvers ask for the rest themselves.
 const LINKS_MAX: usize = 8;
@@ -81,7 +82,7 @@ pub(super) struct Walk<'w, 'a, 't> {
     pub(super) table: &'t Table,
     pub(super) client: Client,
     /// By these the client sees views of zones; empty for most clients.
-    labels: &'t [Arc<str>],
+    pub(super) labels: &'t [Arc<str>],
     /// How many bits of the client's network the answer depends on so far.
     pub(super) scope: u8,
     pub(super) rng: &'w mut Rng,
@@ -99,7 +100,7 @@ pub(super) struct Walk<'w, 'a, 't> {
     /// Links of the chain followed so far.
     links: usize,
     /// Nodes whose DNAME record is already in the reply.
-    dnames: [u32; LINKS_MAX],
+    dnames: [usize; LINKS_MAX],
 }
 
 impl<'t> Walk<'_, '_, 't> {
@@ -119,14 +120,14 @@ impl<'t> Walk<'_, '_, 't> {
                 return Ok(());
             }
             Found::Cut(cut) => {
-                self.reply.set_about(Kind::Referral, cut.number());
+                self.reply.set_about(Kind::Referral, cut.tag());
                 return self.refer(&cut);
             }
             found => {
                 self.reply.set_authoritative();
                 match &found {
-                    Found::Node(node) | Found::Dname(node) => self.reply.set_about(Kind::Name, node.number()),
-                    Found::Missing(apex) => self.reply.set_about(Kind::Absent, apex.node.number()),
+                    Found::Node(node) | Found::Dname(node) => self.reply.set_about(Kind::Name, node.tag()),
+                    Found::Missing(apex) => self.reply.set_about(Kind::Absent, apex.tag()),
                     Found::Cut(_) | Found::Vacant | Found::Elsewhere => {}
                 }
                 if self.step(found)? {
@@ -178,10 +179,7 @@ impl<'t> Walk<'_, '_, 't> {
         let len = self.owner.end - self.owner.at;
         let name = self.name.get(..len).unwrap_or_default();
         let above_cuts = self.rtype == RecordType::DS;
-        match self.labels {
-            [] => self.table.image().locate(name, above_cuts),
-            labels => self.table.image().locate_for(labels, name, above_cuts),
-        }
+        self.table.image().locate_for(self.labels, name, above_cuts)
     }
 
     /// Answers for one name. Returns `false` if the answer leads to another name.
@@ -200,7 +198,10 @@ impl<'t> Walk<'_, '_, 't> {
 
     #[inline]
     fn node(&mut self, node: &Node<'t>) -> Result<bool, Stop> {
-        if let Some(service) = node.service() {
+        if let Some(service) = self.table.image().service_at(node) {
+            if !self.labels.is_empty() && self.alias_in_view(node, service)? {
+                return Ok(true);
+            }
             match self.table.answers(service) {
                 Some(answers) if answers.gives(self.rtype) => {
                     if let Some(explanation) = Explanation::of(self.table.note(service)) {
@@ -219,6 +220,17 @@ impl<'t> Walk<'_, '_, 't> {
             Some(set) => self.put(node, &set),
             None => self.other(node),
         }
+    }
+
+    /// Answers for an ALIAS record whose target has other addresses in the client's view. Returns whether it did.
+    #[inline(never)]
+    fn alias_in_view(&mut self, node: &Node<'t>, service: ServiceId) -> Result<bool, Stop> {
+        let is_address = matches!(self.rtype, RecordType::A | RecordType::AAAA);
+        let target = self.table.image().alias_target_in_view(self.labels, node).filter(|_| is_address);
+        let Some(target) = target else { return Ok(false) };
+        let ttl = self.table.answers(service).map_or(0, Answers::ttl);
+        let Some(set) = target.set(self.rtype) else { return self.nodata(node, ttl) };
+        self.put_borrowed(node, &target, &set, ttl).map(|()| true)
     }
 
     /// Answers from a service. If the drawn region has no records of the type, the negative answer gets no
@@ -261,8 +273,7 @@ impl<'t> Walk<'_, '_, 't> {
         }
     }
 
-    /// Puts one of the drawn sets of a service into the answer. Its targets are looked up now, because
-    /// services are compiled without the zones.
+    /// Puts one of the drawn sets of a service into the answer.
     #[inline]
     fn put_drawn(
         &mut self,
@@ -277,12 +288,7 @@ impl<'t> Walk<'_, '_, 't> {
         } else {
             let at = self.reply.put_set(Section::Answer, set, self.owner).ok_or(Stop::Truncated)?;
             self.seal_drawn(Section::Answer, node, id, set, self.owner)?;
-            let image = self.table.image();
-            let targets = set.target_names().filter_map(|(at, name)| match set.is_own_target(at) {
-                true => Some((at, *node)),
-                false => Some((at, image.seen_by(self.labels, image.told(name)?))),
-            });
-            self.add_targets(Origin { node, set, at, drawn: Some(drawn) }, targets);
+            self.add_targets(Origin { node, set, at, drawn: Some(drawn) });
         }
         Ok(true)
     }
@@ -315,7 +321,7 @@ impl<'t> Walk<'_, '_, 't> {
             self.reply.put_addresses(set, self.owner, self.rng).ok_or(Stop::Truncated)?;
             self.seal(Section::Answer, node, set, self.owner)?;
         } else if set.rtype == RecordType::DNAME
-            && self.dnames.contains(&node.number())
+            && self.dnames.contains(&node.id())
             && !self.is_expanded(node)
         {
             // This DNAME led here, so it is in the answer already, and no set may appear twice in a message.
@@ -324,18 +330,10 @@ impl<'t> Walk<'_, '_, 't> {
         } else {
             let at = self.reply.put_set(Section::Answer, set, self.owner).ok_or(Stop::Truncated)?;
             self.seal(Section::Answer, node, set, self.owner)?;
-            let image = self.table.image();
-            // A signed SOA record is sent as it was signed: with the serial of the zone file.
-            if set.rtype == RecordType::SOA && !self.is_sealed(node) {
-                let name = self.name.get(..self.owner.end - self.owner.at);
-                if let Some(zone) = name.and_then(|name| image.zone(name)) {
-                    self.renumber(zone, set, at);
-                }
+            if set.rtype == RecordType::SOA {
+                self.renumber(node.zone(), set, at);
             }
-            let targets = set.targets().filter(|(_, node)| *node != 0);
-            let labels = self.labels;
-            let targets = targets.map(|(at, node)| (at, image.seen_by(labels, image.node(node))));
-            self.add_targets(Origin { node, set, at, drawn: None }, targets);
+            self.add_targets(Origin { node, set, at, drawn: None });
         }
         Ok(true)
     }
@@ -362,11 +360,11 @@ impl<'t> Walk<'_, '_, 't> {
         let above = self.owner.ancestor(node.name().len());
         // A chain whose names grow with each turn passes the same DNAME again, but no set may appear twice in
         // a message.
-        if !self.dnames.contains(&node.number()) {
+        if !self.dnames.contains(&node.id()) {
             self.reply.put_set(Section::Answer, &dname, above).ok_or(Stop::Truncated)?;
             self.seal(Section::Answer, node, &dname, above)?;
             if let Some(slot) = self.dnames.get_mut(self.links - 1) {
-                *slot = node.number();
+                *slot = node.id();
             }
         }
         let target = dname.first_data();
@@ -434,16 +432,20 @@ impl<'t> Walk<'_, '_, 't> {
         let owner = self.owner.ancestor(cut.name().len());
         let at = self.reply.put_set(Section::Authority, &ns, owner).ok_or(Stop::Truncated)?;
         self.seal_cut(cut, owner)?;
-        let image = self.table.image();
-        let labels = self.labels;
-        let servers = || {
-            let known = ns.targets().filter(|(_, node)| *node != 0);
-            known.map(|(at, node)| (at, image.seen_by(labels, image.node(node))))
+        let (image, labels) = (self.table.image(), self.labels);
+        let servers = |within: bool| {
+            let mut buffer = [0; NAME_OCTETS_MAX];
+            ns.targets().filter_map(move |at| {
+                let name = ns
+                    .name_at(at, cut.name(), &mut buffer)
+                    .filter(|name| is_at_or_under(name, cut.name()) == within);
+                Some((at, image.target(labels, name?, Some(cut.zone()))?))
+            })
         };
-        for (target, node) in servers().filter(|(_, node)| node.is_within(cut)) {
+        for (target, node) in servers(true) {
             self.add_addresses(&node, at + target).ok_or(Stop::Truncated)?;
         }
-        for (target, node) in servers().filter(|(_, node)| !node.is_within(cut)) {
+        for (target, node) in servers(false) {
             if self.add_addresses(&node, at + target).is_none() {
                 break;
             }

@@ -44,16 +44,36 @@ impl<'t> Walk<'_, '_, 't> {
         if let Some(name) = self.expanded(node) {
             return self.seal_expanded((zone, node.zone(), signed.epoch()), name, section, node, set, owner);
         }
-        let union = || node.service().and_then(|service| self.table.unions(service)?.block(node)?.drawn(id));
+        let union = || {
+            let unions = self.table.unions(self.table.image().service_at(node)?)?;
+            unions.block(node.service_name() as u32)?.drawn(id)
+        };
         let signatures = signed.block(node).and_then(|block| block.drawn(id)).or_else(union);
         let ttl = u32::from_be_bytes(set.ttl());
         self.put_signatures(section, signatures, owner, ttl)
     }
 
-    /// Whether the records of this node are sent with signatures.
-    #[inline]
-    pub(super) fn is_sealed(&self, node: &Node<'t>) -> bool {
-        self.signed.is_some_and(|signed| signed.zone(node.zone()).is_some())
+    /// Answers for `node` with a set of addresses that belongs to `source`, with a TTL of at most `ttl_max`.
+    pub(super) fn put_borrowed(
+        &mut self,
+        node: &Node<'t>,
+        source: &Node<'t>,
+        set: &Set<'t>,
+        ttl_max: u32,
+    ) -> Outcome {
+        self.put_within(Section::Answer, set, self.owner, ttl_max)?;
+        let Some((signed, zone)) = self.signed.and_then(|signed| Some((signed, signed.zone(node.zone())?)))
+        else {
+            return Ok(());
+        };
+        if self.is_withheld() {
+            return Err(Stop::Withheld);
+        }
+        let name = Expanded(self.owner.end - self.owner.at);
+        let claim = Claim::Expanded { wildcard: source.tag(), owner: source.name(), set: *set };
+        let of = (zone, node.zone(), signed.epoch());
+        let Sealed { signatures, .. } = self.signer.seal(of, name.get(self.name), claim, self.counts)?;
+        put_within(self.reply, Section::Answer, &signatures, self.owner, ttl_max).map(drop)
     }
 
     fn seal_static(
@@ -68,7 +88,8 @@ impl<'t> Walk<'_, '_, 't> {
         // A DNAME is owned by a name above the queried one. There a label `*` is a label like any other.
         let expanded = if owner.at == self.owner.at { self.expanded(node) } else { None };
         let Some(name) = expanded else {
-            let signatures = signed.block(node).and_then(|block| block.signature(set.rtype));
+            let renumbered = zone.soa_signature().filter(|_| set.rtype == RecordType::SOA);
+            let signatures = renumbered.or_else(|| signed.block(node)?.signature(set.rtype));
             return self.put_signatures(section, signatures, owner, u32::MAX);
         };
         self.seal_expanded((zone, node.zone(), signed.epoch()), name, section, node, set, owner)
@@ -84,7 +105,7 @@ impl<'t> Walk<'_, '_, 't> {
         set: &Set<'t>,
         owner: Owner,
     ) -> Outcome {
-        let claim = Claim::Expanded { wildcard: node.number(), owner: node.name(), set: *set };
+        let claim = Claim::Expanded { wildcard: node.tag(), owner: node.name(), set: *set };
         if self.is_withheld() {
             return Err(Stop::Withheld);
         }
@@ -161,9 +182,14 @@ impl<'t> Walk<'_, '_, 't> {
             // The question was for NSEC: the proof is the answer.
             return self.prove(signed, zone, apex, denied, Section::Answer, ttl);
         }
-        self.put_within(section, &apex.negative, owner, ttl)?;
-        let soa = signed.block(&apex.node).and_then(|block| block.signature(RecordType::SOA));
-        self.put_signatures(section, soa, owner, ttl)?;
+        let at = self.put_within(section, &apex.negative, owner, ttl)?;
+        self.renumber(apex.zone, &apex.negative, at);
+        self.put_signatures(
+            section,
+            zone.soa_signature().or_else(|| zone.image_soa_signature(signed)),
+            owner,
+            ttl,
+        )?;
         self.prove(signed, zone, apex, denied, section, ttl)
     }
 
@@ -195,7 +221,7 @@ impl<'t> Walk<'_, '_, 't> {
                 };
                 let denial = block.and_then(|block| block.denial(self.rtype));
                 let bitmap = denial.and_then(|(nsec, _)| bitmap(&nsec)).ok_or(Stop::Unsigned)?;
-                (name, Claim::Lacking { wildcard: node.number(), bitmap })
+                (name, Claim::Lacking { wildcard: node.tag(), bitmap })
             }
         };
         if self.is_withheld() {

@@ -1,9 +1,8 @@
 //! What the DNS side does with dynamic updates (RFC 2136): it recognises them, and writes their answers. The control loop
 //! carries them out.
 
-use super::transfer::zone_asked;
 use crate::table::Table;
-use crate::wire::{HEADER_OCTETS, Opcode, Question, Rcode, name_len};
+use crate::wire::{HEADER_OCTETS, Opcode, Rcode, name_len};
 
 /// QR, and the opcode UPDATE.
 const ANSWER: u8 = 0x80 | 5 << 3;
@@ -13,15 +12,12 @@ pub fn is_update(message: &[u8]) -> bool {
     message.get(2).is_some_and(|flags| flags & 0x80 == 0 && Opcode(flags >> 3 & 15) == Opcode::UPDATE)
 }
 
-/// The response code for an update that nobody may make; `None` if some client may change the zone.
-pub(super) fn refusal(question: &Question<'_>, table: &Table) -> Option<Rcode> {
-    if !table.zones().any_takes_updates() {
-        return Some(Rcode::NOTIMP);
-    }
-    match zone_asked(question, table).and_then(|zone| table.zones().get(zone)) {
-        Some(zone) if zone.takes_updates => None,
-        Some(_) => Some(Rcode::REFUSED),
-        None => Some(Rcode::NOTAUTH),
+/// The response code for an update that is answered from the table; `None` if the control loop answers it and logs why it
+/// is refused. `is_taken`: whether its transport carries updates.
+pub(super) fn refusal(table: &Table, is_taken: bool) -> Option<Rcode> {
+    match table.zones().any_takes_updates() {
+        false => Some(Rcode::NOTIMP),
+        true => (!is_taken).then_some(Rcode::REFUSED),
     }
 }
 

@@ -201,7 +201,9 @@ impl Connections {
         }
         let (request, answered) = UpdateRequest::connection(message.to_vec(), asker.client);
         // If too many wait, the answer never comes, and the connection is closed.
-        let _ = self.updates.as_ref().map(|updates| updates.try_send(request));
+        if let Some(updates) = &self.updates {
+            updates.offer(request);
+        }
         Some(answered)
     }
 

@@ -28,4 +28,4 @@ pub use connections::ConnectionBroken;
 pub use secure::renew;
 pub use server::Server;
 pub use socket::{BindError, Sockets};
-pub use update::UpdateRequest;
+pub use update::{UpdateQueue, UpdateRequest, UpdateSender};

@@ -6,13 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use arc_swap::ArcSwap;
-use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::dnstap::Tap;
 use super::published::Published;
 use super::socket::Sockets;
-use super::update::UpdateRequest;
+use super::update::UpdateSender;
 use super::{streams, udp};
 use crate::config::{Carries, DnsLimits};
 use crate::dns::{Counts, Limiter};
@@ -41,7 +40,7 @@ impl Server {
         sockets: Sockets,
         table: Arc<ArcSwap<Table>>,
         limits: &DnsLimits,
-        updates: Option<mpsc::Sender<UpdateRequest>>,
+        updates: Option<UpdateSender>,
     ) -> io::Result<Self> {
         let mut server = Self {
             stop: Arc::default(),

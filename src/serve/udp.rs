@@ -96,7 +96,9 @@ impl Worker {
                 let to = batch.return_address(nth);
                 let request = UpdateRequest::datagram(message, client, Arc::clone(&socket), to);
                 // If too many wait, this one is lost like any datagram, and the client asks again.
-                let _ = updates.as_ref().map(|updates| updates.try_send(request));
+                if let Some(updates) = &updates {
+                    updates.offer(request);
+                }
             }
             published.store(&worker.counts);
             if stopping {

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -40,6 +41,11 @@ impl UpdateRequest {
         (Self { message, client, to: ReplyTo::Connection(reply) }, answered)
     }
 
+    /// Whether it came over TCP or TLS, which proves the client's address.
+    pub fn is_over_connection(&self) -> bool {
+        matches!(self.to, ReplyTo::Connection(_))
+    }
+
     /// Sends the answer.
     pub fn answer(self, reply: &[u8]) {
         match self.to {
@@ -52,4 +58,49 @@ impl UpdateRequest {
 }
 
 /// Where updates are handed over; `None` if nobody takes them.
-pub(super) type Updates = Option<mpsc::Sender<UpdateRequest>>;
+pub(super) type Updates = Option<UpdateSender>;
+
+/// Most updates that wait to be taken from the queue.
+const QUEUED_MAX: usize = 1024;
+
+/// Hands updates over to an [`UpdateQueue`].
+#[derive(Clone, Debug)]
+pub struct UpdateSender {
+    requests: mpsc::Sender<UpdateRequest>,
+    dropped: Arc<AtomicU64>,
+}
+
+/// The updates that clients have sent, in the order of their arrival.
+#[derive(Debug)]
+pub struct UpdateQueue {
+    requests: mpsc::Receiver<UpdateRequest>,
+    dropped: Arc<AtomicU64>,
+}
+
+impl UpdateSender {
+    /// Queues an update, or drops and counts it if too many wait.
+    pub(super) fn offer(&self, request: UpdateRequest) {
+        if self.requests.try_send(request).is_err() {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl UpdateQueue {
+    /// An empty queue and its sender.
+    pub fn open() -> (UpdateSender, Self) {
+        let ((sender, requests), dropped) = (mpsc::channel(QUEUED_MAX), Arc::<AtomicU64>::default());
+        (UpdateSender { requests: sender, dropped: Arc::clone(&dropped) }, Self { requests, dropped })
+    }
+
+    /// Waits for updates, and moves all that are there to `requests`. Returns `false` once no sender is left.
+    /// Cancel-safe.
+    pub async fn take(&mut self, requests: &mut Vec<UpdateRequest>) -> bool {
+        self.requests.recv_many(requests, QUEUED_MAX).await > 0
+    }
+
+    /// How many updates were dropped since the last call.
+    pub fn take_dropped(&self) -> u64 {
+        self.dropped.swap(0, Ordering::Relaxed)
+    }
+}

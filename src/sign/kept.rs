@@ -51,6 +51,13 @@ impl Kept {
         Self(made.collect())
     }
 
+    /// These signatures together with newer ones, which replace those over the same data.
+    pub fn with(&self, newer: Vec<Made>) -> Vec<Made> {
+        let mut all = self.0.clone();
+        all.extend(newer.into_iter().map(|made| (made.digest, made)));
+        all.into_values().collect()
+    }
+
     /// The content of the file that keeps these signatures.
     pub fn octets(made: &[Made]) -> Vec<u8> {
         let mut octets = Vec::with_capacity(HEAD.len() + made.len() * ENTRY + 32);

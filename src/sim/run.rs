@@ -511,6 +511,8 @@ fn event_words(event: &Event) -> Option<(&'static str, String)> {
         Event::Alias { .. }
         | Event::Zone { .. }
         | Event::ZoneUpdated { .. }
+        | Event::UpdateConflicts { .. }
+        | Event::WildcardHidden { .. }
         | Event::Leader { .. }
         | Event::OrderDropped { .. } => return None,
         Event::Automation { enabled, reason, .. } => {

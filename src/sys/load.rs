@@ -1,7 +1,6 @@
 //! Reads the configuration and all files that it names into a [`Setup`], or reports every mistake in them at
 //! once.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -22,8 +21,7 @@ use crate::decide::Setup;
 use crate::io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
 use crate::region::{idle_rules, late_domains};
 use crate::table::{CookieSecret, DnsRuntime, Image};
-use crate::update::{UpdatedSet, Updates};
-use crate::wire::{Name, RecordType, ShowRdata};
+use crate::wire::{Name, RecordType};
 use crate::workflow::{self, Workflow};
 use crate::zone::{self, Zone, ZoneView};
 
@@ -155,9 +153,7 @@ fn load_with(
             let dns_runtime = DnsRuntime::new(&config, cookie_secrets);
             mistakes.extend(idle_rules(&config, &world));
             mistakes.extend(late_domains(&config));
-            let updates = older.served().map(|served| Arc::clone(&served.updates)).unwrap_or_default();
-            let setup = Setup::new(Arc::new(config), Arc::clone(&image), workflows, keys);
-            let setup = Arc::new(setup.with_updates(image, updates)).with_world(world);
+            let setup = Setup::new(Arc::new(config), image, workflows, keys).with_world(world);
             let setup = setup.map_err(|more| {
                 mistakes.extend(more);
                 std::mem::take(&mut mistakes).sorted()
@@ -168,27 +164,6 @@ fn load_with(
         }
         None => Err(mistakes.sorted()),
     }
-}
-
-/// A zone's file with what dynamic updates have changed. Warns where the file says otherwise.
-pub(super) fn with_updates(file: Zone, updates: &Updates, mistakes: &mut Mistakes) -> Zone {
-    let Some(updates) = updates.get(file.apex()) else { return file };
-    for set in &updates.sets {
-        let Some(there) = file.set(set.name.as_wire(), set.rtype) else { continue };
-        let texts = there.rdatas().map(|rdata| ShowRdata { rtype: set.rtype, rdata }.to_string());
-        let texts: BTreeSet<String> = texts.collect();
-        if set.rtype == RecordType::SOA || texts == set.records.iter().cloned().collect() {
-            continue;
-        }
-        let (name, rtype, zone) = (&set.name, set.rtype, file.apex());
-        mistakes
-            .warn(
-                &there.place(0),
-                format!("{name} {rtype} is answered as an update with the key {} has left it, not as this file says", set.by),
-            )
-            .help(format!("`pointsman zone reset {zone} {name} {rtype}` takes what the file says"));
-    }
-    updates.amend(&file)
 }
 
 /// Checks well-formed zone files against the configuration. The names of services are checked when the image
@@ -239,55 +214,43 @@ pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Mistakes), Mistake
 /// There is no such zone, or every mistake in its file.
 pub fn reload_zone(setup: &Setup, name: &Name) -> Result<(Setup, Mistakes), Mistakes> {
     let config = &setup.config;
-    let mut mistakes = Mistakes::default();
-    let mut zones = Vec::new();
-    for zone in &config.zones {
-        if zone.name != *name {
-            zones.push(setup.image.restored(&zone.name));
-            continue;
-        }
-        let (read, warnings) = read_zone(zone).map_err(Mistakes::sorted)?;
-        mistakes.extend(warnings);
-        zones.push(with_updates(read, &setup.updates, &mut mistakes));
-    }
-    check_zones(&zones, config, &mut mistakes);
+    let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
+        return Ok((setup.clone(), Mistakes::default()));
+    };
+    let (zone, mut mistakes) = read_zone(file).map_err(Mistakes::sorted)?;
+    let mut zones = vec![zone];
+    check_signing(&zones, config, &mut mistakes);
+    check_targets(&zones, config, &mut mistakes);
+    check_aliases(&zones, config, &mut mistakes);
+    zones.extend(outlines(&setup.image, name));
+    check_cuts(&zones, config, &mut mistakes);
     if mistakes.fatal() {
         return Err(mistakes.sorted());
     }
-    let (image, more) = Image::build(&zones, config).map_err(Mistakes::sorted)?;
+    let (image, more) = setup.image.with_zone(&zones[0], &config.services).map_err(Mistakes::sorted)?;
     mistakes.extend(more);
     let mut setup = setup.with_image(image);
     setup.refused.remove(name);
     Ok((setup, mistakes.sorted()))
 }
 
-/// Compiles the zones of a setup with newer records from dynamic updates. The file of a zone is read only if records
-/// were given back to it.
-///
-/// # Errors
-/// Mistakes in such a file, or records that do not fit the names of services.
-pub fn amend_zones(setup: &Setup, updates: Arc<Updates>) -> Result<Arc<Setup>, Mistakes> {
-    let config = &setup.config;
-    let mut zones = Vec::new();
-    for zone in &config.zones {
-        let (old, new) = (setup.updates.get(&zone.name), updates.get(&zone.name));
-        let served = || setup.image.restored(&zone.name);
-        let is_in = |set: &UpdatedSet| new.is_some_and(|new| new.set(&set.name, set.rtype).is_some());
-        let none_gone = old.is_none_or(|old| old.sets.iter().all(is_in));
-        zones.push(match new {
-            _ if old == new || setup.image.is_vacant(zone.name.as_wire()) => served(),
-            Some(new) if none_gone => new.amend(&served()),
-            new => {
-                let (file, _) = read_zone(zone).map_err(Mistakes::sorted)?;
-                match new {
-                    Some(new) => new.amend(&file),
-                    None => file,
-                }
-            }
-        });
-    }
-    let (image, _) = Image::build(&zones, config).map_err(Mistakes::sorted)?;
-    Ok(setup.with_updates(image, updates).armed(Arc::clone(&setup.tsig), Some(setup)))
+/// The zones above and below one, with only their SOA records and their delegations of each other.
+fn outlines(image: &Image, apex: &Name) -> Vec<Zone> {
+    let related = image.apexes().filter_map(|other| Name::from_wire(other).ok());
+    let related: Vec<Name> =
+        related.filter(|other| other.is_at_or_under(apex) || apex.is_at_or_under(other)).collect();
+    let outline = |zone: &Name| {
+        let number = image.zone(zone.as_wire())?;
+        let names = related.iter().filter(|name| name.is_at_or_under(zone)).map(Name::as_wire);
+        let sets: Vec<_> = names
+            .flat_map(|name| image.file_sets(number, name).into_iter().map(move |set| (name, set)))
+            .collect();
+        let sets = sets.iter().filter(|(_, set)| matches!(set.rtype, RecordType::SOA | RecordType::NS));
+        let records = sets
+            .flat_map(|(name, set)| set.records.iter().map(|rdata| (*name, set.rtype, set.ttl, &rdata[..])));
+        Some(zone::restore(zone, records))
+    };
+    related.iter().filter(|zone| *zone != apex).filter_map(outline).collect()
 }
 
 /// Reads the file of a zone that the configuration names, and those of its views.

@@ -10,6 +10,7 @@ mod handover;
 mod keys;
 mod load;
 mod log;
+mod open_files;
 mod passed;
 mod secrets;
 mod signing;
@@ -26,10 +27,10 @@ pub use keys::{
     KeyDirectory, Moved, forget_lost_keys, lost as lost_keys, signed_zones, signing_key, step_keys, zone_keys,
 };
 pub use load::{
-    amend_zones, control_socket, load, load_bus, load_config, load_to_serve, load_zone, make_keys, name_site,
-    reload_zone,
+    control_socket, load, load_bus, load_config, load_to_serve, load_zone, make_keys, name_site, reload_zone,
 };
 pub use log::{Format, start as start_logging};
+pub use open_files::OpenFiles;
 pub use passed::PassedSockets;
 pub use systemd::{Starting, Systemd};
 pub use zones::keep_zones;

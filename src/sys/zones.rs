@@ -19,7 +19,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::load::{check_zones, read_zone, with_updates};
+use super::load::{check_zones, read_zone};
 use crate::base::{Mistake, Mistakes, Severity, SourceText};
 use crate::config::{Config, ZoneFile};
 use crate::decide::Setup;
@@ -125,10 +125,7 @@ pub(super) fn load_image(
         match read_zone(file) {
             Ok((zone, warnings)) => {
                 mistakes.extend(warnings);
-                zones.push(match older.served() {
-                    Some(served) => with_updates(zone, &served.updates, mistakes),
-                    None => zone,
-                });
+                zones.push(zone);
             }
             Err(more) => match older.version(config, &file.name).or_else(|| vacant(&file.name)) {
                 Some(zone) => {
@@ -228,11 +225,12 @@ fn suspects<'z>(mistake: &Mistake, zones: &'z [Zone], config: &Config) -> Vec<&'
 }
 
 /// Writes the served version of each zone to the state directory, for a start that finds errors in its file.
-/// Unchanged files are left alone, and those of zones that are no longer configured are deleted.
+/// Unchanged files are left alone, and those of zones that are no longer configured are deleted. `only`: the one
+/// zone that may have changed.
 ///
 /// # Errors
 /// A message about the first file that cannot be written or deleted; all others are up to date.
-pub fn keep_zones(setup: &Setup) -> Result<(), String> {
+pub fn keep_zones(setup: &Setup, only: Option<&Name>) -> Result<(), String> {
     let store = &setup.config.store;
     let home = store.kept_zones();
     let failed = |path: &Path, why: io::Error| format!("cannot write {}: {why}", path.display());
@@ -267,7 +265,7 @@ pub fn keep_zones(setup: &Setup) -> Result<(), String> {
         });
         done = std::mem::replace(&mut done, Ok(())).and(written);
     };
-    for (path, name, number) in &served {
+    for (path, name, number) in served.iter().filter(|(_, name, _)| only.is_none_or(|only| only == *name)) {
         // A vacant zone has no content to keep, and must not replace a version that is there.
         if !setup.image.is_vacant(name.as_wire()) && !is_same(path, setup.image.texts(*number)) {
             keep(path, &mut setup.image.texts(*number));

@@ -1,25 +1,30 @@
 //! Reads the records of a zone back from the image: for zone transfers, for comparing two versions, and for
 //! compiling a zone again without reading its file.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 
-use super::image::{AliasRecord, Image};
+use super::image::{AliasRecord, Found, Image};
+use super::merge::Conflict;
 use super::node::Node;
 use super::set::{FRAME, QUESTION_AT, Set};
+use super::zone::ZoneImage;
 use super::{Answers, Table};
 use crate::base::ServiceId;
 use crate::transfer::{Record, Records, Serial, difference, push_record};
-use crate::wire::{Name, RecordType, ShowName, expand_rdata};
+use crate::update::Rrset;
+use crate::wire::{Cursor, Name, RecordType, ShowName, expand_rdata};
 use crate::zone::{self, Zone};
 
 /// Changes that take more octets than this are not listed: the zone counts as changed as a whole.
 const CHANGE_OCTETS_MAX: usize = 1 << 20;
 
-/// Iterates over the names in a zone's file, including those hidden below a delegation or a DNAME.
+/// Iterates over the names of a zone, including those hidden below a delegation or a DNAME: first the unchanged names of
+/// its file, then those that updates have changed.
 #[derive(Clone, Copy, Debug)]
 pub struct Contents {
+    zone: u16,
     at: u32,
-    end: u32,
+    updated: Cursor,
 }
 
 /// How a zone's records differ between two images.
@@ -41,41 +46,49 @@ pub enum Change {
 impl Image {
     /// Iterates over the names of a zone.
     pub fn contents(&self, zone: u16) -> Contents {
-        let (at, end) = self.zones.get(usize::from(zone)).map_or((0, 0), |zone| zone.span);
-        Contents { at, end }
+        Contents { zone, at: 0, updated: Cursor::default() }
     }
 
-    /// The SOA record of a zone, uncompressed.
+    /// The SOA record of a zone, uncompressed. Its serial is that of the file or of the update that set the record.
     pub fn soa(&self, zone: u16) -> Vec<u8> {
         let mut out = Vec::new();
-        if let Some(entry) = self.zones.get(usize::from(zone)) {
-            let node = self.node(entry.apex);
-            if let Some(soa) = node.set(RecordType::SOA) {
-                push_set(node.name(), &soa, &mut out);
-            }
+        if let Some(node) = self.numbered(zone).and_then(|zone| zone.find(zone.file.apex.as_wire()))
+            && let Some(soa) = node.set(RecordType::SOA)
+        {
+            push_set(node.name(), &soa, &mut out);
         }
         out
     }
 
-    /// The records at a name of a zone, uncompressed; at the apex with the SOA record.
-    pub fn records_at(&self, zone: u16, name: &[u8]) -> Vec<u8> {
-        let Some(entry) = self.zones.get(usize::from(zone)) else { return Vec::new() };
-        let apex = self.node(entry.apex).name() == name;
-        let mut out = if apex { self.soa(zone) } else { Vec::new() };
-        let (start, end) = entry.span;
-        if let Some(node) = self.find(name).filter(|node| (start..end).contains(&node.number())) {
-            node.push_records(&mut out);
-        }
-        let aliases = self.alias_records(zone);
-        Records(&aliases)
-            .filter(|alias| alias.owner() == name)
-            .for_each(|alias| out.extend_from_slice(alias.octets));
-        out
-    }
-
-    /// Number of records in a zone's file.
+    /// Number of records in a zone, without those of services.
     pub fn records(&self, zone: u16) -> usize {
-        self.zones.get(usize::from(zone)).map_or(0, |zone| zone.records as usize)
+        self.numbered(zone).map_or(0, |zone| zone.records)
+    }
+
+    /// What updates add to the [`digest`](crate::transfer::digest) of the records in a zone's file.
+    pub fn digest_offset(&self, zone: u16) -> u64 {
+        self.numbered(zone).map_or(0, |zone| zone.digest_offset)
+    }
+
+    /// The updated sets of a zone that are not served as they are stored, each with its name.
+    pub fn conflicts(&self, zone: u16) -> impl Iterator<Item = (&[u8], &Conflict)> {
+        let names = self.numbered(zone).into_iter().flat_map(|zone| zone.conflicts.iter());
+        names.flat_map(|(name, conflicts)| conflicts.iter().map(move |conflict| (name, conflict)))
+    }
+
+    /// Number of names in a zone that have [`Image::conflicts`].
+    pub fn names_in_conflict(&self, zone: u16) -> usize {
+        self.numbered(zone).map_or(0, |zone| zone.conflicts.len())
+    }
+
+    /// A digest of [`Image::conflicts`]; 0 if there are none.
+    pub fn conflicts_digest(&self, zone: u16) -> u64 {
+        self.numbered(zone).map_or(0, |zone| zone.conflicts_digest)
+    }
+
+    /// The alias targets that lie in our own zones, each with its zone.
+    pub fn local_targets(&self) -> &[(u16, Name)] {
+        &self.aliases.local_targets
     }
 
     /// The zone as if it had been read from a file with the records that are served now. Comments and
@@ -109,63 +122,73 @@ impl Image {
         std::iter::once(self.soa(zone)).chain(names).chain([self.alias_records(zone)]).map(text)
     }
 
-    /// The ALIAS records in a zone's file. They are not among the records of their names, which secondary servers
+    /// The ALIAS records of a zone. They are not among the records of their names, which secondary servers
     /// get.
     pub fn alias_records(&self, zone: u16) -> Vec<u8> {
         let mut out = Vec::new();
-        for AliasRecord { name, target, ttl, .. } in self.aliases().iter().filter(|alias| alias.zone == zone)
+        for AliasRecord { name, target, ttl, .. } in
+            self.numbered(zone).into_iter().flat_map(|zone| &*zone.aliases)
         {
             push_record(&mut out, name.as_wire(), RecordType::ALIAS, *ttl, target.as_wire());
         }
         out
     }
 
-    /// How a zone has changed since an older image.
+    /// How a zone has changed since an older image. This reads every record, unless both have the very same file.
     pub fn changed_since(&self, zone: u16, old: &Image, old_zone: u16) -> Change {
-        let (mut deleted, mut added) = (Vec::new(), Vec::new());
-        let (before, now) = (Names::of(old, old_zone), Names::of(self, zone));
+        let (Some(now), Some(before)) = (self.numbered(zone), old.numbered(old_zone)) else {
+            return Change::Whole;
+        };
+        if std::sync::Arc::ptr_eq(&now.file, &before.file) {
+            return changes_at(
+                now,
+                before,
+                now.changed.changed_names(&before.changed, usize::MAX).into_iter(),
+            );
+        }
         let (mut mine, mut theirs) = (self.contents(zone), old.contents(old_zone));
-        while let Some(node) = mine.next(self) {
-            match before.find(node.name()) {
-                Some(other) if same(&node, &other) => {}
-                other => {
-                    let (mut here, mut there) = (Vec::new(), Vec::new());
-                    push_node_records(&node, &mut here);
-                    if let Some(other) = other {
-                        push_node_records(&other, &mut there);
-                    }
-                    let (gone, come) = difference(&there, &here);
-                    deleted.extend(gone);
-                    added.extend(come);
-                }
-            }
-            if deleted.len() + added.len() > CHANGE_OCTETS_MAX {
-                return Change::Whole;
-            }
-        }
-        while let Some(node) = theirs.next(old) {
-            if now.find(node.name()).is_none() {
-                push_node_records(&node, &mut deleted);
-            }
-            if deleted.len() + added.len() > CHANGE_OCTETS_MAX {
-                return Change::Whole;
-            }
-        }
-        match deleted.is_empty() && added.is_empty() {
-            true => Change::None,
-            false => Change::Records { deleted, added },
-        }
+        let present = std::iter::from_fn(|| mine.next(self));
+        let gone = std::iter::from_fn(|| theirs.next(old));
+        let gone = gone.filter(|node| !now.find(node.name()).is_some_and(|node| node.has_sets()));
+        changes_at(now, before, present.chain(gone).map(|node| node.name()))
     }
-}
 
-impl Image {
+    /// [`Image::changed_since`] for a zone whose file is known to have changed by `file`. The work depends on that change.
+    pub fn changed_with_file(&self, zone: u16, old: &Image, old_zone: u16, file: &Change) -> Change {
+        let (Some(now), Some(before)) = (self.numbered(zone), old.numbered(old_zone)) else {
+            return Change::Whole;
+        };
+        let none = crate::update::ZoneUpdates::default();
+        let mut names: BTreeSet<&[u8]> = match file {
+            _ if now.updates.is_none() && before.updates.is_none() => return file.clone(),
+            Change::Whole => return Change::Whole,
+            Change::None => BTreeSet::new(),
+            Change::Records { deleted, added } => {
+                Records(deleted).chain(Records(added)).map(|it| it.owner()).collect()
+            }
+        };
+        let [new_updates, old_updates] = [now, before].map(|zone| zone.updates.as_ref().unwrap_or(&none));
+        names.extend(new_updates.changed_names(old_updates, usize::MAX));
+        names.extend(now.conflicts.changed_names(&before.conflicts, usize::MAX));
+        changes_at(now, before, names.into_iter())
+    }
+
     /// The records at the names of services in a zone, for secondary servers, which know neither shares nor
     /// where clients are: each name gets all records that any client may get. `given` returns the answers of
     /// a service and the TTL for its records, in seconds.
     pub fn dynamic_records(&self, zone: u16, given: &dyn Fn(ServiceId) -> Option<(Answers, u32)>) -> Vec<u8> {
         let mut out = Vec::new();
-        for node in self.dynamic.iter().map(|at| self.node(*at)).filter(|node| node.zone() == zone) {
-            let Some((answers, ttl)) = node.service().and_then(given) else { continue };
+        let Some(zone) = self.numbered(zone) else { return out };
+        let services =
+            zone.file.services.iter().map(|at| Node::new(&zone.file.octets, *at, zone.number, false));
+        // Other servers answer for names at and below a delegation, and a lower zone for those that it has.
+        let aliases =
+            zone.aliases.iter().filter_map(|alias| match self.locate(alias.name.as_wire(), false) {
+                Found::Node(node) => Some(node).filter(|node| node.zone() == zone.number),
+                _ => None,
+            });
+        for node in services.chain(aliases) {
+            let Some((answers, ttl)) = self.service_at(&node).and_then(given) else { continue };
             // A name can have only one CNAME (RFC 2181 §10.1), even if several regions provide one.
             let cname = answers.sets().find(|(_, set)| set.rtype == RecordType::CNAME);
             let mut here = Vec::new();
@@ -202,46 +225,54 @@ impl Table {
 impl Contents {
     /// The next name that has records.
     pub fn next<'t>(&mut self, image: &'t Image) -> Option<Node<'t>> {
-        while self.at < self.end {
-            let node = image.node(self.at);
-            self.at += (node.len() as u32).max(1);
-            if node.sets().next().is_some() {
+        let zone = image.numbered(self.zone)?;
+        while self.at < zone.file.end {
+            let node = Node::new(&zone.file.octets, self.at, self.zone, false);
+            self.at += node.len() as u32;
+            if node.has_sets() && zone.changed.get(node.name()).is_none() {
                 return Some(node);
             }
         }
-        None
+        let updated = std::iter::from_fn(|| zone.changed.next(&mut self.updated));
+        updated.map(|(_, changed)| Node::new(&changed.octets, 0, zone.number, true)).find(Node::has_sets)
     }
 }
 
-/// Finds the names of a zone. `strays` holds those that are not in the image's index, because they belong to
-/// another of our zones.
-struct Names<'t> {
-    image: &'t Image,
-    zone: u16,
-    strays: HashMap<&'t [u8], u32>,
-}
-
-impl<'t> Names<'t> {
-    fn of(image: &'t Image, zone: u16) -> Self {
-        let mut strays = HashMap::new();
-        if image.zones.len() > 1 {
-            let mut walk = image.contents(zone);
-            while let Some(node) = walk.next(image) {
-                if image.find(node.name()).is_none_or(|found| found.number() != node.number()) {
-                    strays.insert(node.name(), node.number());
-                }
-            }
+/// How the records at these names differ between two versions of a zone. No name may occur twice.
+fn changes_at<'n>(now: &ZoneImage, before: &ZoneImage, names: impl Iterator<Item = &'n [u8]>) -> Change {
+    let (mut deleted, mut added) = (Vec::new(), Vec::new());
+    for name in names {
+        let nodes = [before.find(name), now.find(name)];
+        if matches!(&nodes, [Some(old), Some(new)] if same(old, new)) {
+            continue;
         }
-        Self { image, zone, strays }
+        let [old, new] = nodes.map(|node| {
+            let mut records = Vec::new();
+            node.inspect(|node| node.push_records(&mut records));
+            records
+        });
+        let (gone, come) = difference(&old, &new);
+        deleted.extend(gone);
+        added.extend(come);
+        if deleted.len() + added.len() > CHANGE_OCTETS_MAX {
+            return Change::Whole;
+        }
     }
+    match deleted.is_empty() && added.is_empty() {
+        true => Change::None,
+        false => Change::Records { deleted, added },
+    }
+}
 
-    fn find(&self, name: &[u8]) -> Option<Node<'t>> {
-        let (start, end) = self.image.zones.get(usize::from(self.zone))?.span;
-        // A name that only a service has added is not in the zone's file.
-        let ours = |node: &Node<'_>| (start..end).contains(&node.number()) && node.sets().next().is_some();
-        let found = self.image.find(name).filter(ours);
-        found.or_else(|| self.strays.get(name).map(|at| self.image.node(*at)))
-    }
+/// The sets of a node, uncompressed.
+pub(super) fn sets_of(node: &Node<'_>) -> Vec<Rrset> {
+    let sets = node.sets().map(|set| {
+        let mut records = Vec::new();
+        push_set(node.name(), &set, &mut records);
+        let records = Records(&records).map(|record| record.rdata().to_vec()).collect();
+        Rrset { rtype: set.rtype, ttl: u32::from_be_bytes(set.ttl()), records }
+    });
+    sets.collect()
 }
 
 /// Whether two nodes have the same records, apart from SOA, in the same form. This is a quick check: records
@@ -255,17 +286,12 @@ fn same(a: &Node<'_>, b: &Node<'_>) -> bool {
             .all(|(a, b)| (a.rtype, a.records) == (b.rtype, b.records))
 }
 
-/// Appends the records of a name uncompressed, without its SOA record.
-pub(super) fn push_node_records(node: &Node<'_>, out: &mut Vec<u8>) {
-    for set in node.sets().filter(|set| set.rtype != RecordType::SOA) {
-        push_set(node.name(), &set, out);
-    }
-}
-
 impl Node<'_> {
     /// Appends the node's records uncompressed, without its SOA record.
     pub fn push_records(&self, out: &mut Vec<u8>) {
-        push_node_records(self, out);
+        for set in self.sets().filter(|set| set.rtype != RecordType::SOA) {
+            push_set(self.name(), &set, out);
+        }
     }
 }
 

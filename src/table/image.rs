@@ -1,28 +1,69 @@
-//! The static part of a table: all names of all zones, compiled for lookups.
+//! The static part of a table: all zones, compiled for lookups.
+//!
+//! Zones are compiled independently (`zone`). A lookup first finds the lowest zone that a name lies in, so that an image
+//! can share any of its zones with another image.
 
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use super::node::{Flags, Node};
+use super::node::{Flags, Node, zone_tag};
 use super::set::Set;
-use super::views::{ViewNames, wildcard_below};
-use crate::base::ServiceId;
-use crate::wire::{NAME_OCTETS_MAX, Name, NameIndex, RecordType, hash_name, label_count, suffixes};
+use super::zone::ZoneImage;
+use crate::base::{Index as _, ServiceId};
+use crate::update::{Updates, ZoneUpdates};
+use crate::wire::{Name, NameIndex, RecordType, hash_name, parent, suffixes};
 
-/// All names of all zones. An image is built once per load, and shared by all tables of that load.
+/// All names of all zones. An image is shared by all tables until a zone is reloaded or updated.
+#[derive(Clone)]
 pub struct Image {
-    /// The nodes, one after the other.
-    pub(super) octets: Vec<u8>,
-    pub(super) index: NameIndex,
-    pub(super) zones: Vec<ZoneEntry>,
-    /// Highest number of labels in any name, so that no lookup starts with a longer one.
-    pub(super) labels_max: usize,
-    /// The nodes of services' names, and those of ALIAS records.
-    pub(super) dynamic: Vec<u32>,
-    pub(super) aliases: Vec<AliasRecord>,
+    pub(super) zones: Vec<Arc<ZoneImage>>,
+    pub(super) layout: Arc<Layout>,
+    pub(super) aliases: Arc<AliasIndex>,
+    /// The alias targets that files and services name.
+    pub(super) file_targets: Arc<HashSet<Box<[u8]>>>,
+    /// The updates that the zones have.
+    pub(super) updates: Updates,
 }
 
-/// An ALIAS record of a zone's file: its name is answered with the addresses of another one. They change while the
+/// What the configuration says about zones and services.
+pub(super) struct Layout {
+    /// Finds a zone's number by its apex.
+    pub(super) index: NameIndex,
+    /// A bit for each length that an apex has.
+    pub(super) lengths: [u64; 4],
+    pub(super) zones: Vec<ZoneRules>,
+    pub(super) services: Vec<ServiceRules>,
+}
+
+/// What the configuration says about a zone.
+pub(super) struct ZoneRules {
+    pub(super) apex: Name,
+    /// The longest TTL in seconds, if the zone is signed.
+    pub(super) max_ttl: Option<u32>,
+    pub(super) takes_updates: bool,
+}
+
+/// What the records of zones must leave to a service.
+pub(super) struct ServiceRules {
+    pub(super) name: String,
+    pub(super) types: BTreeSet<RecordType>,
+    pub(super) targets: Vec<Name>,
+}
+
+/// The ALIAS records of all zones.
+#[derive(Default)]
+pub(super) struct AliasIndex {
+    /// Ordered by zone.
+    pub(super) records: Vec<AliasRecord>,
+    /// By zone: the position of its first record.
+    first: Vec<u32>,
+    /// The targets of these records and of services that lie in our own zones, each with its zone.
+    pub(super) local_targets: Vec<(u16, Name)>,
+}
+
+/// An ALIAS record of a zone: its name is answered with the addresses of another one. They change while the
 /// image stays, so that a service answers them: services after those of the configuration, one for each record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AliasRecord {
@@ -32,25 +73,8 @@ pub struct AliasRecord {
     pub target: Name,
     /// How long caches may keep them at most, in seconds.
     pub ttl: u32,
-    /// The zone that has the record in its file.
+    /// The zone that has the record.
     pub zone: u16,
-}
-
-/// What is known about a zone as a whole.
-pub(super) struct ZoneEntry {
-    pub(super) apex: u32,
-    pub(super) apex_len: u8,
-    /// The node of the same name in the parent zone, if that is ours too: it answers queries for DS records
-    /// (RFC 4035 §3.1.4.1). If the parent zone could not be loaded, its apex.
-    pub(super) above: Option<u32>,
-    /// The SOA record for negative answers: its records and tail, see `set`.
-    pub(super) negative: (Vec<u8>, Vec<u8>),
-    /// Where its nodes start and end, without those of services' names that are not in its file.
-    pub(super) span: (u32, u32),
-    /// Number of records in its file.
-    pub(super) records: u32,
-    /// What some clients find instead, in the order in which a client's view is looked for.
-    pub(super) views: Vec<ViewNames>,
 }
 
 /// The result of looking up a name.
@@ -75,141 +99,155 @@ pub enum Found<'t> {
 pub struct Apex<'t> {
     /// Its number among the zones of the image.
     pub zone: u16,
-    /// The node of its apex.
-    pub node: Node<'t>,
     /// Length of the apex's name.
     pub len: usize,
     /// Its SOA record with the TTL of negative answers, min(TTL, MINIMUM) (RFC 2308 §3).
     pub negative: Set<'t>,
 }
 
+impl Apex<'_> {
+    /// A number for the zone, see [`Node::tag`].
+    #[inline]
+    pub fn tag(&self) -> u32 {
+        zone_tag(self.zone)
+    }
+}
+
+impl Layout {
+    /// The zone with exactly this apex.
+    #[inline]
+    pub(super) fn zone(&self, apex: &[u8]) -> Option<u16> {
+        let has_length = self.lengths.get(apex.len() / 64)? >> (apex.len() % 64) & 1 != 0;
+        if !has_length {
+            return None;
+        }
+        let is_it =
+            |number: u32| self.zones.get(number as usize).is_some_and(|zone| zone.apex.as_wire() == apex);
+        match self.zones.len() {
+            1 => is_it(0).then_some(0),
+            _ => self.index.find(hash_name(apex), is_it).map(|number| number as u16),
+        }
+    }
+
+    /// The lowest zone that a name lies in.
+    #[inline]
+    pub(super) fn zone_of(&self, name: &[u8]) -> Option<u16> {
+        suffixes(name).find_map(|suffix| self.zone(suffix))
+    }
+}
+
+impl AliasIndex {
+    pub(super) fn of(zones: &[Arc<ZoneImage>], layout: &Layout) -> Self {
+        let mut index = Self::default();
+        for zone in zones {
+            index.first.push(index.records.len() as u32);
+            index.records.extend_from_slice(&zone.aliases);
+        }
+        let given = layout.services.iter().flat_map(|service| &service.targets);
+        let targets: BTreeSet<&Name> = index.records.iter().map(|alias| &alias.target).chain(given).collect();
+        let local =
+            targets.into_iter().filter_map(|name| Some((layout.zone_of(name.as_wire())?, name.clone())));
+        index.local_targets = local.collect();
+        index
+    }
+}
+
 impl Image {
-    /// Looks up a name, given in wire form and lower case; a single probe of the index if it exists. With
-    /// `above_cuts` the parent's side of a delegation answers, as it does for DS records.
+    /// Looks up a name, given in wire form and lower case. With `above_cuts` the parent's side of a delegation answers,
+    /// as it does for DS records.
     #[inline]
     pub fn locate(&self, name: &[u8], above_cuts: bool) -> Found<'_> {
-        match self.find(name) {
-            Some(node) if !node.flags().has(Flags::CUT | Flags::COVERED | Flags::APEX) => Found::Node(node),
-            Some(node) => self.special(node, above_cuts),
-            None => self.closest(name),
-        }
+        self.locate_for(&[], name, above_cuts)
     }
 
-    /// The node of exactly this name.
+    /// Looks up a name for a client that sees the views with these labels.
     #[inline]
-    pub(super) fn find(&self, name: &[u8]) -> Option<Node<'_>> {
-        let at = self.index.find(hash_name(name), |at| self.node(at).name() == name)?;
-        Some(self.node(at))
-    }
-
-    fn special<'t>(&'t self, node: Node<'t>, above_cuts: bool) -> Found<'t> {
-        let flags = node.flags();
-        if flags.has(Flags::COVERED) {
-            return self.covered(node);
-        }
-        if above_cuts {
-            let above = self.zones.get(usize::from(node.zone())).and_then(|zone| zone.above);
-            let above = above.filter(|_| flags.has(Flags::APEX)).map_or(node, |above| self.node(above));
-            return if above.flags().has(Flags::VACANT) { Found::Vacant } else { Found::Node(above) };
-        }
-        match flags {
-            flags if flags.has(Flags::VACANT) => Found::Vacant,
-            flags if flags.has(Flags::CUT) => Found::Cut(node),
-            _ => Found::Node(node),
-        }
-    }
-
-    fn covered<'t>(&'t self, node: Node<'t>) -> Found<'t> {
-        let cover = self.node(node.link());
-        if cover.is_cut() { Found::Cut(cover) } else { Found::Dname(cover) }
-    }
-
-    /// Finds out what answers for a name without a node, by its closest encloser (RFC 4592 §3.3.1).
-    fn closest(&self, name: &[u8]) -> Found<'_> {
-        let too_deep = label_count(name).saturating_sub(self.labels_max + 1);
-        let encloser = suffixes(name).skip(1 + too_deep).find_map(|suffix| self.find(suffix));
-        let Some(encloser) = encloser else { return Found::Elsewhere };
-        let flags = encloser.flags();
-        if flags.has(Flags::VACANT) {
-            return Found::Vacant;
-        }
-        if flags.has(Flags::COVERED) {
-            return self.covered(encloser);
-        }
-        if flags.has(Flags::CUT) {
-            return Found::Cut(encloser);
-        }
-        if flags.has(Flags::DNAME) {
-            return Found::Dname(encloser);
-        }
-        if flags.has(Flags::WILD)
-            && let Some(wildcard) = self.wildcard_below(encloser.name())
+    pub fn locate_for(&self, labels: &[Arc<str>], name: &[u8], above_cuts: bool) -> Found<'_> {
+        let Some(zone) = self.zone_of(name) else { return Found::Elsewhere };
+        if above_cuts
+            && name.len() == zone.apex_len
+            && let Some(found) = self.parent_side(labels, name)
         {
-            return Found::Node(wildcard);
+            return found;
         }
-        match self.apex(&encloser) {
-            Some(apex) => Found::Missing(apex),
-            None => Found::Elsewhere,
-        }
+        zone.locate(zone.view(labels), name, above_cuts)
     }
 
-    /// The source of synthesis (RFC 4592 §3.3.1): `*` below the closest encloser.
-    fn wildcard_below(&self, encloser: &[u8]) -> Option<Node<'_>> {
-        let mut name = [0; NAME_OCTETS_MAX];
-        self.find(wildcard_below(encloser, &mut name)?)
+    /// What the zone above has at the apex of a zone, if that is ours too (RFC 4035 §3.1.4.1).
+    #[cold]
+    fn parent_side(&self, labels: &[Arc<str>], apex: &[u8]) -> Option<Found<'_>> {
+        let above = self.zone_of(parent(apex)?)?;
+        // Only the zone above knows whether there is a DS record, so the lower one must not deny it.
+        if above.file.is_vacant {
+            return Some(Found::Vacant);
+        }
+        above.find_in(above.view(labels), apex).filter(Node::has_sets).map(Found::Node)
     }
 
-    /// The node of a name whose addresses may be added to an answer; `None` at and below delegations, where
-    /// other servers are authoritative.
-    pub fn told(&self, name: &[u8]) -> Option<Node<'_>> {
-        self.find(name).filter(|node| !node.flags().has(Flags::COVERED | Flags::CUT))
+    #[inline]
+    pub(super) fn zone_of(&self, name: &[u8]) -> Option<&ZoneImage> {
+        self.numbered(self.layout.zone_of(name)?)
+    }
+
+    #[inline]
+    pub(super) fn numbered(&self, zone: u16) -> Option<&ZoneImage> {
+        self.zones.get(usize::from(zone)).map(|zone| &**zone)
+    }
+
+    /// The node of a name that a record refers to, for the additional section. Names at and below a delegation belong to
+    /// other servers, and are found only in the zone `glue_of`.
+    #[inline]
+    pub fn target(&self, labels: &[Arc<str>], name: &[u8], glue_of: Option<u16>) -> Option<Node<'_>> {
+        let zone = self.zone_of(name)?;
+        zone.target(zone.view(labels), name).filter(|node| !node.is_glue || glue_of == Some(zone.number))
     }
 
     /// The zone of a node.
     #[inline]
     pub fn apex(&self, node: &Node<'_>) -> Option<Apex<'_>> {
-        self.apex_of(node.zone())
+        self.numbered(node.zone()).map(ZoneImage::apex)
     }
 
-    /// A zone by its number.
+    /// The service that answers for a node, be it one of the configuration or that of an ALIAS record.
     #[inline]
-    pub(super) fn apex_of(&self, number: u16) -> Option<Apex<'_>> {
-        let zone = self.zones.get(usize::from(number))?;
-        let len = usize::from(zone.apex_len);
-        let (records, tail) = &zone.negative;
-        let negative = Set::new(crate::wire::RecordType::SOA, 1, records, tail, len);
-        Some(Apex { zone: number, node: self.node(zone.apex), len, negative })
+    pub fn service_at(&self, node: &Node<'_>) -> Option<ServiceId> {
+        if !node.flags().has(Flags::ALIAS) {
+            return node.service();
+        }
+        Some(ServiceId::from_position(self.layout.services.len() + self.alias_position(node)?))
     }
 
-    /// All nodes, including those of names that another zone answers for.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = Node<'_>> {
-        let mut at = 1;
-        std::iter::from_fn(move || {
-            (at < self.octets.len()).then(|| {
-                let node = self.node(at as u32);
-                at += node.len();
-                node
-            })
-        })
-    }
-
-    /// A node by its number.
-    #[inline]
-    pub fn node(&self, at: u32) -> Node<'_> {
-        Node::new(&self.octets, at)
+    /// The position of a node's ALIAS record in [`Image::aliases`].
+    pub(super) fn alias_position(&self, node: &Node<'_>) -> Option<usize> {
+        let within = self.numbered(node.zone())?.alias_position(node.name())?;
+        Some(*self.aliases.first.get(usize::from(node.zone()))? as usize + within)
     }
 
     /// The service that answers for a name, if it is the name of one, or matched by one that is a wildcard.
     pub fn service(&self, name: &Name) -> Option<ServiceId> {
         match self.locate(name.as_wire(), false) {
-            Found::Node(node) => node.service(),
+            Found::Node(node) => self.service_at(&node),
             _ => None,
         }
     }
 
     /// The ALIAS records of all zones.
     pub fn aliases(&self) -> &[AliasRecord] {
-        &self.aliases
+        &self.aliases.records
+    }
+
+    /// Whether the ALIAS records, or the addresses of alias targets in our own zones, differ from those of an image
+    /// with the same files.
+    pub fn aliases_differ(&self, other: &Self) -> bool {
+        let has_changed = |(zone, target): &(u16, Name)| {
+            !self.shares_zone(*zone, other) && self.addresses(target) != other.addresses(target)
+        };
+        !Arc::ptr_eq(&self.aliases, &other.aliases) || self.aliases.local_targets.iter().any(has_changed)
+    }
+
+    /// Whether another image has the very same version of a zone.
+    pub fn shares_zone(&self, zone: u16, other: &Self) -> bool {
+        self.numbered(zone).zip(other.numbered(zone)).is_some_and(|(mine, theirs)| std::ptr::eq(mine, theirs))
     }
 
     /// The addresses that a name has in a zone of ours, and their TTL in seconds: those of its own records, not those
@@ -218,7 +256,7 @@ impl Image {
         let Found::Node(node) = self.locate(name.as_wire(), false) else { return None };
         let sets = node.sets().filter(|set| matches!(set.rtype, RecordType::A | RecordType::AAAA));
         let (mut addresses, mut ttl) = (Vec::new(), u32::MAX);
-        for set in sets.filter(|_| node.service().is_none()) {
+        for set in sets.filter(|_| self.service_at(&node).is_none()) {
             ttl = ttl.min(u32::from_be_bytes(set.ttl()));
             let spans = set.data_spans().filter_map(|(at, len)| set.records.get(at..at + len));
             addresses.extend(spans.filter_map(address));
@@ -228,37 +266,52 @@ impl Image {
 
     /// Whether a name lies in one of the zones.
     pub fn covers(&self, name: &Name) -> bool {
-        !matches!(self.locate(name.as_wire(), false), Found::Elsewhere)
+        self.layout.zone_of(name.as_wire()).is_some()
+    }
+
+    /// Whether the zones answer for a name themselves: it is not delegated, and its zone was loaded.
+    pub fn is_authoritative(&self, name: &Name) -> bool {
+        !matches!(self.locate(name.as_wire(), false), Found::Elsewhere | Found::Cut(_) | Found::Vacant)
     }
 
     /// The names of the zones' apexes.
     pub fn apexes(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        self.zones.iter().map(|zone| self.node(zone.apex).name())
+        self.layout.zones.iter().map(|zone| zone.apex.as_wire())
     }
 
     /// The number of the zone with this apex, given in wire form and lower case.
     pub fn zone(&self, apex: &[u8]) -> Option<u16> {
-        self.find(apex).filter(|node| node.flags().has(Flags::APEX)).map(|node| node.zone())
+        self.layout.zone(apex)
     }
 
     /// Whether there is a zone with this apex that could not be loaded.
     pub fn is_vacant(&self, apex: &[u8]) -> bool {
-        self.find(apex).is_some_and(|node| node.flags().has(Flags::VACANT))
+        self.zone(apex).and_then(|zone| self.numbered(zone)).is_some_and(|zone| zone.file.is_vacant)
     }
 
-    /// Number of names, including those without records that merely have others below them.
+    /// The updates that the zones have.
+    pub fn updates(&self) -> &Updates {
+        &self.updates
+    }
+
+    /// The updates that one zone has; `None` if it has never accepted any.
+    pub fn updates_of(&self, zone: u16) -> Option<&ZoneUpdates> {
+        self.numbered(zone)?.updates.as_ref()
+    }
+
+    /// Number of names in the zones' files and of services, including those that merely have others below them.
     pub fn len(&self) -> usize {
-        self.index.len()
+        self.zones.iter().map(|zone| zone.file.index.len()).sum()
     }
 
-    /// Whether there are no names, and so no zones.
+    /// Whether there are no zones.
     pub fn is_empty(&self) -> bool {
-        self.index.is_empty()
+        self.zones.is_empty()
     }
 
-    /// Memory that the image takes, in octets.
+    /// Memory that the zones' files take, in octets.
     pub fn octets(&self) -> usize {
-        self.octets.capacity() + self.index.octets()
+        self.zones.iter().map(|zone| zone.file.octets.capacity() + zone.file.index.octets()).sum()
     }
 }
 

@@ -2,21 +2,23 @@
 //! immutable, and published through one pointer.
 //!
 //! The static part, an [`Image`], holds every name of every zone, with its records in the form in which they
-//! are sent (`set`, `node`). It is built once per load (`build`) and shared by all tables of that load. Some clients may
-//! get other records (`views`). A flip compiles the [`Answers`] of the services that it affects, and makes a new table
-//! that shares all the rest.
+//! are sent (`set`, `node`). Each zone is compiled by itself when it is loaded (`build`, `build_zone`), and dynamic updates
+//! replace single names (`merge`, `amend`). Some clients may get other records (`views`). A flip compiles the [`Answers`]
+//! of the services that it affects, and makes a new table that shares all the rest.
 //!
 //! The signatures of signed zones are stored beside the image (`sign`, `signed`) and beside the answers of
 //! services (`union`).
 
+mod amend;
 mod answers;
 mod buckets;
 mod build;
-mod build_views;
+mod build_zone;
 mod compile;
 mod contents;
 mod image;
 mod dns_runtime;
+mod merge;
 mod node;
 mod published;
 mod set;
@@ -24,17 +26,19 @@ mod sign;
 mod signed;
 mod union;
 mod views;
+mod zone;
 
 pub use answers::{Answers, Client, Drawn, SetId, Variant};
-pub use build::given_types;
+pub use build::AliasProblem;
 pub use compile::Compiler;
 pub use contents::{Change, Contents, lines};
 pub use dns_runtime::{COOKIE_SECRET_OCTETS, CookieSecret, DnsRuntime};
 pub use image::{AliasRecord, Apex, Found, Image, address};
+pub use merge::{Conflict, ConflictReason, Merged};
 pub use node::Node;
 pub use published::Table;
 pub use set::{FRAME, POINTER_MAX, Placement, QUESTION_AT, Set, TTL_AT, push_record};
-pub use sign::{Canonical, Signing};
+pub use sign::{Canonical, Share, Signing};
 pub use signed::{Block, Part, Signed, SignedZone};
 pub use union::Unions;
 pub use views::Viewers;

@@ -1,18 +1,19 @@
-//! A name of the image, and its layout in memory. Sizes are in bits:
+//! A name of a zone, and its layout in memory. Sizes are in bits:
 //!
 //! ```text
-//! flags  8 │ number of sets 8 │ length of the name 8 │ zone 16 │ link 32
+//! flags  8 │ number of sets 8 │ length of the name 8 │ service 32
 //! the name in wire form, lower-cased
 //! per set: type 16 │ count 16 │ length of the records 16 │ length of the tail 16
 //! per set: the records, the tail (see `set`)
 //! ```
 //! A node is one piece of memory, in the machine's own byte order. A name with one address takes 60 to 70
 //! octets, so that finding one of a million names costs two or three cache misses, including that of the
-//! index.
+//! index. A node refers to no other node, so an update can replace it alone.
 
-use super::set::{Encoded, Set};
+use super::set::{Encoded, Encoder, Set};
 use crate::base::{Index, ServiceId};
-use crate::wire::RecordType;
+use crate::update::Rrset;
+use crate::wire::{RecordType, hash_name};
 
 /// What is known about a name before its records are read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -25,20 +26,30 @@ impl Flags {
     pub(super) const CUT: u8 = 2;
     /// Has a DNAME, which redirects what lies below.
     pub(super) const DNAME: u8 = 4;
-    /// A service answers; the link holds the service's number and the position of this name among its names.
+    /// A service answers. The node holds the service's number and the position of this name among its names.
     pub(super) const SERVICE: u8 = 8;
-    /// Lies below a delegation or a DNAME; the link leads to that node.
-    pub(super) const COVERED: u8 = 16;
-    /// The parent of a wildcard.
-    pub(super) const WILD: u8 = 32;
+    /// Has an ALIAS record, which is not among its sets.
+    pub(super) const ALIAS: u8 = 16;
+    /// The name of a service lies below it.
+    pub(super) const ABOVE_SERVICE: u8 = 32;
     /// Has a CNAME.
     pub(super) const CNAME: u8 = 64;
-    /// The apex of a zone that could not be loaded; such a zone has no other names.
-    pub(super) const VACANT: u8 = 128;
 
     #[inline]
     pub(super) fn has(self, any: u8) -> bool {
         self.0 & any != 0
+    }
+
+    /// The flags of a name with records of these types.
+    pub(super) fn of(types: impl Iterator<Item = RecordType>, at_apex: bool) -> Self {
+        let flags = types.map(|rtype| match rtype {
+            RecordType::NS if !at_apex => Self::CUT,
+            RecordType::DNAME => Self::DNAME,
+            RecordType::CNAME => Self::CNAME,
+            RecordType::ALIAS => Self::ALIAS,
+            _ => 0,
+        });
+        Self(flags.fold(if at_apex { Self::APEX } else { 0 }, |all, flag| all | flag))
     }
 }
 
@@ -49,30 +60,51 @@ const NAME_BITS: u32 = 13;
 pub(super) const SERVICE_NAMES_MAX: usize = 1 << NAME_BITS;
 /// … and most services.
 pub(super) const SERVICES_MAX: usize = 1 << (32 - NAME_BITS);
+/// Most record types that a name can have; their number is stored in 8 bits.
+pub(super) const TYPES_MAX: usize = 255;
 
-const HEAD: usize = 9;
+const HEAD: usize = 7;
 const FLAGS_AT: usize = 0;
-const LINK_AT: usize = 5;
+const LINK_AT: usize = 3;
 const ENTRY: usize = 8;
 
-/// A name of the image: one with records or a service, or one that merely has others below it.
+/// A name of a zone: one with records or a service, or one that merely has others below it.
 #[derive(Clone, Copy)]
 pub struct Node<'t> {
-    /// From the start of the node to the end of the image.
+    /// From the start of the node to the end of the memory that holds it.
     octets: &'t [u8],
-    at: u32,
+    /// Its offset in that memory.
+    pub(super) at: u32,
+    zone: u16,
+    /// Updates have changed the name, so the node is not in the memory of the zone's file.
+    pub(super) is_updated: bool,
+    /// It was found below a delegation, where the zone has no authority.
+    pub(super) is_glue: bool,
 }
 
 impl<'t> Node<'t> {
     #[inline]
-    pub(super) fn new(image: &'t [u8], at: u32) -> Self {
-        Self { octets: image.get(at as usize..).unwrap_or_default(), at }
+    pub(super) fn new(memory: &'t [u8], at: u32, zone: u16, is_updated: bool) -> Self {
+        Self { octets: memory.get(at as usize..).unwrap_or_default(), at, zone, is_updated, is_glue: false }
     }
 
-    /// Identifies the node within its image.
+    /// The nodes that follow one another in a piece of memory.
+    pub(super) fn all(memory: &'t [u8], zone: u16, is_updated: bool) -> impl Iterator<Item = Self> {
+        let at = move |at: usize| (at < memory.len()).then(|| Self::new(memory, at as u32, zone, is_updated));
+        std::iter::successors(at(0), move |node| at(node.at as usize + node.len()))
+    }
+
+    /// Identifies the node within its table. It is never 0.
     #[inline]
-    pub fn number(&self) -> u32 {
-        self.at
+    pub fn id(&self) -> usize {
+        self.octets.as_ptr().addr()
+    }
+
+    /// A number for the name that stays the same while other names change. Few names share one.
+    #[inline]
+    pub fn tag(&self) -> u32 {
+        let within = if self.is_updated { hash_name(self.name()) as u32 } else { self.at };
+        within.wrapping_add(zone_tag(self.zone))
     }
 
     #[inline]
@@ -88,12 +120,11 @@ impl<'t> Node<'t> {
     /// The zone that it belongs to.
     #[inline]
     pub fn zone(&self) -> u16 {
-        let [_, _, _, a, b, ..] = self.head();
-        u16::from_ne_bytes([a, b])
+        self.zone
     }
 
     #[inline]
-    pub(super) fn link(&self) -> u32 {
+    fn link(&self) -> u32 {
         let [.., a, b, c, d] = self.head();
         u32::from_ne_bytes([a, b, c, d])
     }
@@ -117,16 +148,23 @@ impl<'t> Node<'t> {
         self.flags().has(Flags::CNAME)
     }
 
-    /// Octets that the node takes in the image.
+    /// Whether it has record sets.
+    #[inline]
+    pub(super) fn has_sets(&self) -> bool {
+        self.head()[1] != 0
+    }
+
+    /// Octets that the node takes.
     pub(super) fn len(&self) -> usize {
         let [_, sets, len, ..] = self.head();
         let bodies: usize = self.sets().map(|set| set.octets()).sum();
         HEAD + usize::from(len) + usize::from(sets) * ENTRY + bodies
     }
 
-    /// The service that answers for it, if one does.
+    /// The service of the configuration that answers for it. [`Image::service_at`](super::Image::service_at) also
+    /// knows those of ALIAS records.
     #[inline]
-    pub fn service(&self) -> Option<ServiceId> {
+    pub(super) fn service(&self) -> Option<ServiceId> {
         let is_one = self.flags().has(Flags::SERVICE);
         is_one.then(|| ServiceId::from_position((self.link() >> NAME_BITS) as usize))
     }
@@ -136,12 +174,6 @@ impl<'t> Node<'t> {
     #[inline]
     pub fn service_name(&self) -> usize {
         (self.link() & ((1 << NAME_BITS) - 1)) as usize
-    }
-
-    /// Whether it lies at this delegation or below it.
-    #[inline]
-    pub fn is_within(&self, cut: &Node<'_>) -> bool {
-        self.at == cut.at || (self.flags().has(Flags::COVERED) && self.link() == cut.at)
     }
 
     /// Its records of one type.
@@ -182,55 +214,54 @@ fn read_entry(entry: &[u8; ENTRY]) -> [u16; 4] {
     [[a, b], [c, d], [e, f], [g, h]].map(u16::from_ne_bytes)
 }
 
-/// Appends a node without the bodies of its sets. The entries of the sets have to be filled in with
-/// [`fill_entry`].
-pub(super) fn push_node(image: &mut Vec<u8>, name: &[u8], zone: u16, flags: Flags, sets: u8) -> u32 {
-    let at = image.len() as u32;
-    image.extend([flags.0, sets, name.len() as u8]);
-    image.extend(zone.to_ne_bytes());
-    image.extend(0u32.to_ne_bytes());
-    image.extend_from_slice(name);
-    image.resize(image.len() + usize::from(sets) * ENTRY, 0);
+/// A number for a zone, to be used like [`Node::tag`].
+#[inline]
+pub(super) fn zone_tag(zone: u16) -> u32 {
+    u32::from(zone).wrapping_mul(0x9e37_79b9)
+}
+
+/// Appends a node without the bodies of its sets, which follow with [`fill_entry`].
+pub(super) fn push_node(memory: &mut Vec<u8>, name: &[u8], flags: Flags, sets: u8) -> u32 {
+    let at = memory.len() as u32;
+    memory.extend([flags.0, sets, name.len() as u8]);
+    memory.extend(0u32.to_ne_bytes());
+    memory.extend_from_slice(name);
+    memory.resize(memory.len() + usize::from(sets) * ENTRY, 0);
     at
 }
 
 /// Fills in the entry of the node's `nth` set, whose body was just appended.
-pub(super) fn fill_entry(image: &mut [u8], node: u32, nth: usize, encoded: Encoded) {
-    let at = node as usize + HEAD + usize::from(image[node as usize + 2]) + nth * ENTRY;
+pub(super) fn fill_entry(memory: &mut [u8], node: u32, nth: usize, encoded: Encoded) {
+    let at = node as usize + HEAD + usize::from(memory[node as usize + 2]) + nth * ENTRY;
     let Encoded { rtype, count, records_len, tail_len } = encoded;
     let values = [rtype.0, count, records_len, tail_len].map(u16::to_ne_bytes);
-    image[at..at + ENTRY].copy_from_slice(values.as_flattened());
+    memory[at..at + ENTRY].copy_from_slice(values.as_flattened());
+}
+
+/// Appends a node with these sets, which are ordered by type and known to fit a message.
+pub(super) fn push_whole(memory: &mut Vec<u8>, name: &[u8], at_apex: bool, sets: &[Rrset]) -> u32 {
+    let flags = Flags::of(sets.iter().map(|set| set.rtype), at_apex);
+    let sets = sets.iter().filter(|set| set.rtype != RecordType::ALIAS).take(TYPES_MAX);
+    let at = push_node(memory, name, flags, sets.clone().count() as u8);
+    let mut encoder = Encoder::default();
+    for (nth, set) in sets.enumerate() {
+        let start = memory.len();
+        match encoder.encode(name, set.rtype, set.ttl, set.records.iter().map(Vec::as_slice), memory) {
+            Some(encoded) => fill_entry(memory, at, nth, encoded),
+            None => memory.truncate(start),
+        }
+    }
+    at
 }
 
 /// Adds flags to a node.
-pub(super) fn add_flags(image: &mut [u8], node: u32, flags: u8) {
-    image[node as usize + FLAGS_AT] |= flags;
-}
-
-/// Sets the link of a node.
-pub(super) fn set_link(image: &mut [u8], node: u32, link: u32) {
-    let at = node as usize + LINK_AT;
-    image[at..at + 4].copy_from_slice(&link.to_ne_bytes());
+pub(super) fn add_flags(memory: &mut [u8], node: u32, flags: u8) {
+    memory[node as usize + FLAGS_AT] |= flags;
 }
 
 /// Makes a node the `nth` name of a service.
-pub(super) fn link_service(image: &mut [u8], node: u32, service: ServiceId, nth: usize) {
-    set_link(image, node, (service.position() << NAME_BITS | nth) as u32);
-    add_flags(image, node, Flags::SERVICE);
-}
-
-/// Stores the node of each target of the `nth` set, in the last part of the set's tail.
-pub(super) fn set_targets(image: &mut [u8], node: u32, nth: usize, targets: &[u32]) {
-    let here = node as usize;
-    let (sets, len) = (usize::from(image[here + 1]), usize::from(image[here + 2]));
-    let entries_at = here + HEAD + len;
-    let mut end = entries_at + sets * ENTRY;
-    for entry in image[entries_at..].as_chunks::<ENTRY>().0.iter().take(nth + 1) {
-        let [_, _, records, tail] = read_entry(entry);
-        end += usize::from(records) + usize::from(tail);
-    }
-    let start = end - targets.len() * 4;
-    for (four, target) in image[start..end].as_chunks_mut().0.iter_mut().zip(targets) {
-        *four = target.to_ne_bytes();
-    }
+pub(super) fn link_service(memory: &mut [u8], node: u32, service: ServiceId, nth: usize) {
+    let (at, link) = (node as usize + LINK_AT, (service.position() << NAME_BITS | nth) as u32);
+    memory[at..at + 4].copy_from_slice(&link.to_ne_bytes());
+    add_flags(memory, node, Flags::SERVICE);
 }

@@ -10,12 +10,10 @@
 //! records   C0 0C  type class TTL length data   … once per record
 //! tail      number of pointers in the data, 16 bits
 //!           the offset of each of them, counted from the first record, 16 bits each
-//!           the node of each record's target, 32 bits each, 0 if it has none
 //! ```
-//! The tail is missing if the set has neither pointers nor targets. Types that have targets are those with
-//! [`RecordType::target_at`]. Numbers in the tail are in the machine's own byte order.
+//! The tail is missing if the set has no pointers. Its numbers are in the machine's own byte order.
 
-use crate::wire::{Class, Field, RecordType, is_wildcard, name_len, parent, suffixes};
+use crate::wire::{Class, Field, NAME_OCTETS_MAX, RecordType, is_wildcard, parent, suffixes};
 
 /// Offset of the question in every message, so that names in a reply can point to it.
 pub const QUESTION_AT: usize = 12;
@@ -111,31 +109,41 @@ impl<'t> Set<'t> {
         }
     }
 
-    /// The offset of each target's name within the records, and the target's node; 0 if there is none.
-    pub fn targets(&self) -> impl Iterator<Item = (usize, u32)> + use<'t> {
-        let (records, target_at) = (self.records, self.rtype.target_at());
-        let nodes = target_at.and_then(|_| self.tail.get(2 + self.pointer_count() * 2..)).unwrap_or_default();
-        let mut at = 0;
-        nodes.as_chunks().0.iter().map(move |node| {
-            let target = at + FRAME + target_at.unwrap_or_default();
-            let len = records.get(at + FRAME - 2..).and_then(|rest| rest.first_chunk());
-            at += FRAME + len.map_or(0, |len| usize::from(u16::from_be_bytes(*len)));
-            (target, u32::from_ne_bytes(*node))
-        })
+    /// The offset of each target's name within the records. Types that have targets are those with
+    /// [`RecordType::target_at`].
+    pub fn targets(&self) -> impl Iterator<Item = usize> + use<'t> {
+        let target_at = self.rtype.target_at();
+        self.data_spans().map_while(move |(at, _)| Some(at + target_at?))
     }
 
-    /// The offset of each target's name within the records, and that name. Only for sets whose names are
-    /// uncompressed.
-    pub fn target_names(&self) -> impl Iterator<Item = (usize, &'t [u8])> + use<'t> {
-        let (records, target_at) = (self.records, self.rtype.target_at());
-        let mut at = 0;
-        std::iter::from_fn(move || {
-            let start = at + FRAME + target_at?;
-            let data_len = records.get(at + FRAME - 2..)?.first_chunk()?;
-            at += FRAME + usize::from(u16::from_be_bytes(*data_len));
-            let name = records.get(start..at)?;
-            Some((start, name.get(..name_len(name)?)?))
-        })
+    /// The name at this offset of the records, uncompressed. `owner`: the name that the set was encoded for. A name with
+    /// pointers is put together in `buffer`.
+    pub fn name_at<'n>(
+        &self,
+        at: usize,
+        owner: &[u8],
+        buffer: &'n mut [u8; NAME_OCTETS_MAX],
+    ) -> Option<&'n [u8]> {
+        // Pointers lead into the question, or to an earlier place in the records behind it.
+        let records_at = QUESTION_AT + owner.len() + 4;
+        let (mut rest, mut len) = (self.records.get(at..)?, 0);
+        for _ in 0..NAME_OCTETS_MAX {
+            if let [high @ 0xc0..=0xff, low, ..] = rest {
+                let to = usize::from(u16::from_be_bytes([*high, *low]) & !POINTER);
+                rest = match to.checked_sub(records_at) {
+                    Some(within) => self.records.get(within..)?,
+                    None => owner.get(to.checked_sub(QUESTION_AT)?..)?,
+                };
+                continue;
+            }
+            let (label, after) = rest.split_at_checked(usize::from(*rest.first()?) + 1)?;
+            buffer.get_mut(len..len + label.len())?.copy_from_slice(label);
+            (rest, len) = (after, len + label.len());
+            if label.len() == 1 {
+                return buffer.get(..len);
+            }
+        }
+        None
     }
 
     /// Whether the target at this offset means the owner itself: `.` in a service binding that is no alias
@@ -233,7 +241,7 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    /// Appends a set: its records, and a tail whose targets have no nodes yet. Names in `rdatas` must be
+    /// Appends a set: its records and its tail. Names in `rdatas` must be
     /// uncompressed. `None` if the set is too large for 16-bit counts and lengths.
     pub(super) fn encode<'d>(
         &mut self,
@@ -269,12 +277,9 @@ impl Encoder {
             out[len_at..len_at + 2].copy_from_slice(&len.to_be_bytes());
         }
         let records_len = u16::try_from(out.len() - start).ok()?;
-        if !self.pointers.is_empty() || rtype.target_at().is_some() {
+        if !self.pointers.is_empty() {
             out.extend((self.pointers.len() as u16).to_ne_bytes());
             out.extend(self.pointers.iter().flat_map(|at| at.to_ne_bytes()));
-            if rtype.target_at().is_some() {
-                out.resize(out.len() + usize::from(count) * 4, 0);
-            }
         }
         let tail_len = u16::try_from(out.len() - start - usize::from(records_len)).ok()?;
         Some(Encoded { rtype, count, records_len, tail_len })
@@ -456,8 +461,15 @@ mod tests {
         ] {
             let encoded = encode(&owner, rtype, &texts);
             let set = set(&owner, &encoded);
-            let targets: Vec<_> = set.targets().map(|(at, node)| (set.records[at + 1], node)).collect();
-            assert_eq!(targets, [(b'b', 0), (b'c', 0)], "{rtype}");
+            let targets: Vec<_> = set
+                .targets()
+                .map(|at| {
+                    Name::from_wire(set.name_at(at, owner.as_wire(), &mut [0; NAME_OCTETS_MAX]).unwrap())
+                        .unwrap()
+                        .to_string()
+                })
+                .collect();
+            assert_eq!(targets, ["b.x.", "c.x."], "{rtype}");
         }
         let encoded = encode(&owner, RecordType::A, &["192.0.2.1"]);
         assert_eq!(set(&owner, &encoded).targets().count(), 0);

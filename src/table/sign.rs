@@ -2,7 +2,8 @@
 //!
 //! Sets that combine several regions of a service may be signed only when its answers are compiled, and names
 //! that do not exist are signed when they are asked for. This file signs all the rest. With a million records
-//! that takes a while, so the work is divided into parts that do not depend on one another.
+//! that takes a while, so the work is divided into shares that do not depend on one another. An update signs only the
+//! names that it has changed, and the SOA record.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,13 +13,15 @@ use super::answers::Answers;
 use super::image::Image;
 use super::node::{Flags, Node};
 use super::set::{QUESTION_AT, Set};
-use super::signed::{BlockWriter, Kind, Part, Signed, SignedZone};
+use super::signed::{BlockWriter, FileSignatures, Kind, Part, SetDigest, Signed, SignedZone};
 use super::union::{UnionSigner, original_ttl, unions};
-use crate::base::{Index, Named, ServiceId, Timestamp};
+use super::zone::Changed;
+use crate::base::{Named, ServiceId, Timestamp};
 use crate::config::{Records, Service};
 use crate::region::{Audience, Choice, Pick};
 use crate::sign::{Account, Kept, SetName, Signer, Validity, ZoneKeys, push_bitmap, push_nsec};
-use crate::wire::{RecordType, expand_rdata};
+use crate::transfer::{Records as RecordList, Serial, soa_with_serial};
+use crate::wire::{NameMap, RecordType, expand_rdata};
 
 /// Most regions of a service for which the sets of all regions but one are signed in advance.
 const BUT_ONE_MAX: usize = 8;
@@ -33,11 +36,32 @@ pub struct Signing<'a> {
     image: &'a Image,
     services: &'a Named<ServiceId, Service>,
     zones: Vec<Option<SignedZone>>,
-    nodes: Vec<u32>,
-    epoch: u64,
-    made_at: Timestamp,
-    renew_at: Timestamp,
+    /// What is to be signed, with the number of its zone.
+    items: Vec<(u16, Item<'a>)>,
+    now: Timestamp,
     kept: Option<Arc<Kept>>,
+}
+
+#[derive(Clone, Copy)]
+enum Item<'a> {
+    /// The node at this offset of the zone's file.
+    File(u32),
+    Updated(&'a Changed),
+}
+
+/// The result of one share of a [`Signing`].
+#[derive(Default)]
+pub struct Share {
+    zones: Vec<ZoneShare>,
+    account: Account,
+}
+
+#[derive(Default)]
+struct ZoneShare {
+    number: u16,
+    part: Part,
+    updated: Vec<(Box<[u8]>, Box<[u8]>)>,
+    unions: Vec<(SetDigest, Box<[u8]>)>,
 }
 
 impl<'a> Signing<'a> {
@@ -48,25 +72,32 @@ impl<'a> Signing<'a> {
         keys: &[Arc<ZoneKeys>],
         now: Timestamp,
     ) -> Option<Self> {
-        let zones: Vec<_> = (0..image.zones.len() as u16)
-            .map(|number| {
-                let apex = image.apex_of(number).filter(|apex| !apex.node.flags().has(Flags::VACANT))?;
-                let keys = keys.iter().find(|keys| keys.zone().as_wire() == apex.node.name())?;
-                let validity = Validity::from(now, keys.times());
-                let negative_ttl = u32::from_be_bytes(apex.negative.ttl());
-                Some(SignedZone { keys: Arc::clone(keys), validity, negative_ttl })
-            })
-            .collect();
-        zones.iter().any(Option::is_some).then(|| Self {
-            image,
-            services,
-            nodes: image.nodes().map(|node| node.number()).collect(),
-            epoch: now.as_nanosecond() as u64,
-            made_at: now,
-            renew_at: renew_at(&zones, now),
-            zones,
-            kept: None,
-        })
+        let mut zones: Vec<Option<SignedZone>> = vec![None; image.zones.len()];
+        for keys in keys {
+            let Some(number) = image.zone(keys.zone().as_wire()).map(usize::from) else { continue };
+            let zone = &image.zones[number];
+            let renewed_after = keys.times().renewed_after().max(RENEWAL_MIN);
+            zones[number] = (!zone.file.is_vacant).then(|| SignedZone {
+                keys: Arc::clone(keys),
+                validity: Validity::from(now, keys.times()),
+                negative_ttl: u32::from_be_bytes(zone.apex().negative.ttl()),
+                image: Arc::clone(zone),
+                file: Arc::default(),
+                updated: NameMap::default(),
+                soa: None,
+                made_at: now,
+                renew_at: now.checked_add(renewed_after).unwrap_or(Timestamp::MAX),
+            });
+        }
+        let signed = image.zones.iter().filter(|zone| zones[usize::from(zone.number)].is_some());
+        // Names below a delegation and names that updates have replaced are signed too: an update can bring them back.
+        let items = signed.flat_map(|zone| {
+            let file = Node::all(&zone.file.octets, zone.number, false).map(|node| Item::File(node.at));
+            file.chain(zone.changed.iter().map(|(_, changed)| Item::Updated(changed)))
+                .map(|item| (zone.number, item))
+        });
+        let items = items.collect();
+        zones.iter().any(Option::is_some).then_some(Self { image, services, zones, items, now, kept: None })
     }
 
     /// Reuses these earlier signatures instead of making them again.
@@ -75,54 +106,151 @@ impl<'a> Signing<'a> {
         Self { kept: Some(kept), ..self }
     }
 
-    /// Signs part `nth` of `of` parts. The parts may be signed at the same time.
-    pub fn part(&self, nth: usize, of: usize) -> Part {
-        let each = self.nodes.len().div_ceil(of.max(1)).max(1);
-        let mut work = Work {
-            signing: self,
-            part: Part::default(),
-            block: BlockWriter::default(),
-            tools: self.kept.clone().map_or_else(Tools::default, Tools::knowing),
-        };
-        for number in self.nodes.chunks(each).nth(nth).unwrap_or_default() {
-            work.node(&self.image.node(*number));
+    /// Keeps the signatures of the zones that `earlier` has signed from the very same file and with the same keys.
+    #[must_use]
+    pub fn reusing(mut self, earlier: &Signed) -> Self {
+        let mut is_reused = vec![false; self.zones.len()];
+        for (nth, (zone, old)) in self.zones.iter_mut().zip(&earlier.zones).enumerate() {
+            let (Some(zone), Some(old)) = (zone, old) else { continue };
+            if Arc::ptr_eq(&zone.image.file, &old.image.file) && zone.keys == old.keys {
+                (*zone, is_reused[nth]) = ((**old).clone(), true);
+            }
         }
-        work.part.octets.shrink_to_fit();
-        work.part.account = work.tools.signer.account();
-        work.part.account.add(work.tools.union.account());
-        work.part
+        self.items.retain(|(zone, _)| !is_reused[usize::from(*zone)]);
+        self
     }
 
-    /// Joins the parts, which must be in order.
-    pub fn finish(self, parts: Vec<Part>) -> Signed {
-        self.accounted(parts).0
+    /// Whether anything is left to sign.
+    pub fn has_work(&self) -> bool {
+        !self.items.is_empty()
+    }
+
+    /// Signs share `nth` of `of` shares. They may be signed at the same time.
+    pub fn part(&self, nth: usize, of: usize) -> Share {
+        let each = self.items.len().div_ceil(of.max(1)).max(1);
+        let mut work =
+            Work::new(self.services, self.kept.clone().map_or_else(Tools::default, Tools::knowing));
+        let mut share = Share::default();
+        let items = self.items.chunks(each).nth(nth).unwrap_or_default();
+        for items in items.chunk_by(|one, other| one.0 == other.0) {
+            let number = items[0].0;
+            let Some(zone) = &self.zones[usize::from(number)] else { continue };
+            let mut made = ZoneShare { number, ..ZoneShare::default() };
+            for (_, item) in items {
+                match item {
+                    Item::File(at) => {
+                        work.node(zone, &Node::new(&zone.image.file.octets, *at, number, false));
+                        made.part.push(*at, &work.block);
+                    }
+                    Item::Updated(changed) => {
+                        let name = Node::new(&changed.octets, 0, number, true).name();
+                        made.updated.push((name.into(), work.updated(zone, changed)));
+                    }
+                }
+            }
+            made.part.octets.shrink_to_fit();
+            made.unions = std::mem::take(&mut work.unions);
+            share.zones.push(made);
+        }
+        share.account = work.tools.signer.account();
+        share.account.add(work.tools.union.account());
+        share
+    }
+
+    /// Joins the shares, which must be in order.
+    pub fn finish(self, shares: Vec<Share>) -> Signed {
+        self.accounted(shares).0
     }
 
     /// Like [`Signing::finish`], but also returns how much had to be signed anew, if earlier signatures are
     /// known.
-    pub fn accounted(self, parts: Vec<Part>) -> (Signed, Account) {
-        let mut parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    pub fn accounted(mut self, mut shares: Vec<Share>) -> (Signed, Account) {
         let mut account = Account::default();
-        parts.iter_mut().for_each(|part| account.add(std::mem::take(&mut part.account)));
+        shares.iter_mut().for_each(|share| account.add(std::mem::take(&mut share.account)));
         let due = account.due_in.map(|seconds| Duration::from_secs(seconds.into()).max(RENEWAL_MIN));
-        let due = due.and_then(|due| self.made_at.checked_add(due).ok()).unwrap_or(self.renew_at);
-        let unions = parts.iter_mut().flat_map(|part| std::mem::take(&mut part.unions)).collect();
-        let signed = Signed {
-            parts,
-            zones: self.zones,
-            unions,
-            epoch: self.epoch,
-            made_at: self.made_at,
-            renew_at: self.renew_at.min(due),
-        };
+        let due = due.and_then(|due| self.now.checked_add(due).ok()).unwrap_or(Timestamp::MAX);
+        for ZoneShare { number, part, updated, unions } in shares.into_iter().flat_map(|share| share.zones) {
+            let Some(zone) = &mut self.zones[usize::from(number)] else { continue };
+            let file: &mut FileSignatures = Arc::get_mut(&mut zone.file).expect("this job has created it");
+            file.parts.extend(Some(part).filter(|part| !part.is_empty()));
+            file.unions.extend(unions);
+            updated.into_iter().for_each(|(name, blocks)| zone.updated.set(&name, Some(blocks)));
+            zone.renew_at = zone.renew_at.min(due);
+        }
+        let zones = self.zones.into_iter().map(|zone| zone.map(Arc::new)).collect();
+        let mut signed = Signed { zones, epoch: self.now.as_nanosecond() as u64 };
+        signed.follow(self.image, self.services);
         (signed, account)
     }
 }
 
-/// When the first of these zones has to be signed again.
-fn renew_at(zones: &[Option<SignedZone>], now: Timestamp) -> Timestamp {
-    let spans = zones.iter().flatten().map(|zone| zone.keys.times().renewed_after().max(RENEWAL_MIN));
-    spans.min().and_then(|span| now.checked_add(span).ok()).unwrap_or(Timestamp::MAX)
+impl Signed {
+    /// Signs the names that updates have changed since these signatures were made. The image must have the same files.
+    pub fn follow(&mut self, image: &Image, services: &Named<ServiceId, Service>) {
+        let mut work = Work::new(services, Tools::default());
+        for (zone, new) in self.zones.iter_mut().zip(&image.zones) {
+            let Some(zone) = zone.as_mut().filter(|zone| !Arc::ptr_eq(&zone.image, new)) else { continue };
+            let zone = Arc::make_mut(zone);
+            let old = std::mem::replace(&mut zone.image, Arc::clone(new));
+            zone.negative_ttl = u32::from_be_bytes(new.apex().negative.ttl());
+            for name in new.changed.changed_names(&old.changed, usize::MAX) {
+                let blocks = new.changed.get(name).map(|changed| work.updated(zone, changed));
+                zone.updated.set(name, blocks);
+                zone.soa.take_if(|_| name.len() == new.apex_len);
+            }
+        }
+    }
+
+    /// Whether these are the signatures of this very version of the zones.
+    pub fn is_for(&self, image: &Image) -> bool {
+        self.zones
+            .iter()
+            .zip(&image.zones)
+            .all(|(zone, new)| zone.as_ref().is_none_or(|zone| Arc::ptr_eq(&zone.image, new)))
+    }
+
+    /// Whether [`Signed::follow`] would sign more than this many names.
+    pub fn lags_by_more_than(&self, names: usize, image: &Image) -> bool {
+        let zones = self.zones.iter().zip(&image.zones).filter_map(|(zone, new)| Some((zone.as_ref()?, new)));
+        zones
+            .map(|(zone, new)| new.changed.changed_names(&zone.image.changed, names + 1).len())
+            .sum::<usize>()
+            > names
+    }
+
+    /// Signs the SOA records of the zones whose serial is not that of the image. `serial` returns it for those.
+    pub fn renumber(self: &mut Arc<Self>, image: &Image, serial: impl Fn(u16) -> Option<Serial>) {
+        for number in 0..self.zones.len() as u16 {
+            let Some(zone) = self.zone(number) else { continue };
+            let wanted = serial(number);
+            if zone.soa.as_ref().map(|(signed, _)| *signed) == wanted {
+                continue;
+            }
+            let soa =
+                wanted.map(|wanted| (wanted, sign_soa(zone, &soa_with_serial(&image.soa(number), wanted))));
+            if let Some(zone) = &mut Arc::make_mut(self).zones[usize::from(number)] {
+                Arc::make_mut(zone).soa = soa;
+            }
+        }
+    }
+}
+
+/// The RRSIG records over an SOA record.
+fn sign_soa(zone: &SignedZone, soa: &[u8]) -> Arc<[u8]> {
+    let mut signatures = Vec::new();
+    for soa in RecordList(soa) {
+        let name = SetName { owner: soa.owner(), rtype: RecordType::SOA, ttl: soa.ttl() };
+        Signer::default().sign(
+            &zone.keys,
+            name,
+            std::iter::once(soa.rdata()),
+            zone.validity,
+            |head, signature| {
+                super::push_record(&mut signatures, RecordType::RRSIG, name.ttl, &[head, signature]);
+            },
+        );
+    }
+    signatures.into()
 }
 
 /// The record types that a service provides in any of its regions. An alias target may have addresses of either
@@ -133,9 +261,11 @@ fn dynamic_types(service: &Service) -> BTreeSet<RecordType> {
     given.chain(followed).collect()
 }
 
-struct Work<'s, 'a> {
-    signing: &'s Signing<'a>,
-    part: Part,
+/// Signs one node after the other.
+struct Work<'a> {
+    services: &'a Named<ServiceId, Service>,
+    unions: Vec<(SetDigest, Box<[u8]>)>,
+    /// The block of the last node.
     block: BlockWriter,
     tools: Tools,
 }
@@ -157,16 +287,23 @@ impl Tools {
     }
 }
 
-impl Work<'_, '_> {
-    fn node(&mut self, node: &Node<'_>) {
-        let Some(zone) = self.signing.zones.get(usize::from(node.zone())).and_then(Option::as_ref) else {
-            return;
-        };
-        let flags = node.flags();
-        // We are not authoritative for names below a delegation or a DNAME (RFC 4035 §2.2).
-        if flags.has(Flags::COVERED) {
-            return;
+impl<'a> Work<'a> {
+    fn new(services: &'a Named<ServiceId, Service>, tools: Tools) -> Self {
+        Self { services, unions: Vec::new(), block: BlockWriter::default(), tools }
+    }
+
+    /// The blocks of a name that updates have changed.
+    fn updated(&mut self, zone: &SignedZone, changed: &Changed) -> Box<[u8]> {
+        let mut blocks = Vec::new();
+        for node in Node::all(&changed.octets, zone.image.number, true).skip(usize::from(!changed.exists)) {
+            self.node(zone, &node);
+            self.block.write(node.at, &mut blocks);
         }
+        blocks.into()
+    }
+
+    fn node(&mut self, zone: &SignedZone, node: &Node<'_>) {
+        let flags = node.flags();
         self.block.clear();
         let mut types = std::mem::take(&mut self.tools.types);
         types.clear();
@@ -182,19 +319,17 @@ impl Work<'_, '_> {
         if flags.has(Flags::APEX) {
             self.keys(zone, node, &mut types);
         }
-        let services = self.signing.services;
+        let services = self.services;
         let dynamic = match node.service() {
-            Some(id) if id.position() < services.len() => {
+            Some(id) => {
                 self.service(zone, node, &services[id]);
                 dynamic_types(&services[id])
             }
-            // The services after those of the configuration answer for ALIAS records.
-            Some(_) => ADDRESSES.into(),
+            None if flags.has(Flags::ALIAS) => ADDRESSES.into(),
             None => BTreeSet::new(),
         };
         self.denials(zone, node, dynamic, &mut types);
         self.tools.types = types;
-        self.part.push(node.number(), &self.block);
     }
 
     fn set(&mut self, zone: &SignedZone, node: &Node<'_>, set: &Set<'_>) {
@@ -267,7 +402,7 @@ impl Work<'_, '_> {
                 let Tools { union, .. } = &mut self.tools;
                 let digest = union.take(node.name(), ttl, &set);
                 let records = union.sign(zone, node.name(), ttl, set.rtype);
-                self.part.unions.push((digest, records));
+                self.unions.push((digest, records));
             }
         }
     }

@@ -1,5 +1,6 @@
-//! The signatures of an image. They are stored beside it, because an image lives as long as a configuration,
-//! but signatures only until they are renewed. Sizes are in bits:
+//! The signatures of an image. They are stored beside it, because they are renewed while the records
+//! stay. Like a zone, they have one layer for its file and one for the names that updates have changed.
+//! Sizes are in bits:
 //!
 //! ```text
 //! node 32 │ number of entries 16
@@ -15,9 +16,11 @@ use std::sync::Arc;
 use super::answers::SetId;
 use super::node::Node;
 use super::set::{Set, push_record};
+use super::zone::ZoneImage;
 use crate::base::Timestamp;
-use crate::sign::{Account, Validity, ZoneKeys};
-use crate::wire::{NameIndex, RecordType};
+use crate::sign::{Validity, ZoneKeys};
+use crate::transfer::Serial;
+use crate::wire::{NameIndex, NameMap, RecordType};
 
 const HEAD: usize = 6;
 const ENTRY: usize = 8;
@@ -41,21 +44,17 @@ pub(super) enum Kind {
 const UNSIGNED: [u16; 2] = [Kind::Set as u16, Kind::Lack as u16];
 
 /// Everything that signing adds to zones: signatures, keys, and an NSEC record at each name.
+#[derive(Clone)]
 pub struct Signed {
-    /// In the order of their nodes.
-    pub(super) parts: Vec<Part>,
-    pub(super) zones: Vec<Option<SignedZone>>,
-    pub(super) unions: HashMap<SetDigest, Box<[u8]>>,
+    pub(super) zones: Vec<Option<Arc<SignedZone>>>,
     pub(super) epoch: u64,
-    pub(super) made_at: Timestamp,
-    pub(super) renew_at: Timestamp,
 }
 
 /// Identifies a set by its owner, type, TTL and data: SHA-256 over its canonical form.
 pub(super) type SetDigest = [u8; 32];
 
-/// What is needed to make more signatures in a zone, as long as these are valid.
-#[derive(Clone, Debug)]
+/// The signatures of a zone, and what is needed to make more as long as these are valid.
+#[derive(Clone)]
 pub struct SignedZone {
     /// The zone's keys.
     pub keys: Arc<ZoneKeys>,
@@ -63,6 +62,23 @@ pub struct SignedZone {
     pub validity: Validity,
     /// The TTL of NSEC records: min(TTL, MINIMUM) of the SOA record (RFC 9077).
     pub negative_ttl: u32,
+    /// The version of the zone that is signed.
+    pub(super) image: Arc<ZoneImage>,
+    pub(super) file: Arc<FileSignatures>,
+    /// The blocks of each name that updates have changed.
+    pub(super) updated: NameMap<Box<[u8]>>,
+    /// The serial that is answered, and the signatures over the SOA record with it.
+    pub(super) soa: Option<(Serial, Arc<[u8]>)>,
+    pub(super) made_at: Timestamp,
+    pub(super) renew_at: Timestamp,
+}
+
+/// The signatures of a zone's file and of its services.
+#[derive(Default)]
+pub(super) struct FileSignatures {
+    /// In the order of their nodes.
+    pub(super) parts: Vec<Part>,
+    pub(super) unions: HashMap<SetDigest, Box<[u8]>>,
 }
 
 /// The signatures of a run of consecutive nodes.
@@ -72,8 +88,6 @@ pub struct Part {
     index: NameIndex,
     /// The last node of this part.
     last: u32,
-    pub(super) unions: Vec<(SetDigest, Box<[u8]>)>,
-    pub(super) account: Account,
 }
 
 /// The signatures, keys and NSEC records at one name.
@@ -92,14 +106,20 @@ impl Signed {
     /// How one of the image's zones is signed; `None` if it is not.
     #[inline]
     pub fn zone(&self, number: u16) -> Option<&SignedZone> {
-        self.zones.get(usize::from(number))?.as_ref()
+        self.zones.get(usize::from(number))?.as_deref()
     }
 
     /// The signatures, keys and NSEC records at a name.
     #[inline]
     pub fn block(&self, node: &Node<'_>) -> Option<Block<'_>> {
-        let number = node.number();
-        self.parts.get(self.parts.partition_point(|part| part.last < number))?.block(node)
+        let zone = self.zone(node.zone()).filter(|_| !node.is_glue)?;
+        if node.is_updated {
+            return blocks(zone.updated.get(node.name())?)
+                .find(|(at, _)| *at == node.at)
+                .map(|(_, block)| block);
+        }
+        let parts = &zone.file.parts;
+        parts.get(parts.partition_point(|part| part.last < node.at))?.block(node.at)
     }
 
     /// Identifies these signatures: renewed ones have another number.
@@ -108,36 +128,59 @@ impl Signed {
         self.epoch
     }
 
-    /// The signatures over a set that combines regions of a service, found by its digest.
-    pub(super) fn union(&self, digest: &SetDigest) -> Option<&[u8]> {
-        self.unions.get(digest).map(|records| &**records)
+    fn each(&self) -> impl Iterator<Item = &SignedZone> {
+        self.zones.iter().flatten().map(|zone| &**zone)
     }
 
-    /// When these signatures were made.
+    /// When the newest of these signatures were made.
     pub fn made_at(&self) -> Timestamp {
-        self.made_at
+        self.each().map(|zone| zone.made_at).max().unwrap_or_default()
     }
 
     /// When these signatures have to be renewed.
     pub fn renew_at(&self) -> Timestamp {
-        self.renew_at
+        self.each().map(|zone| zone.renew_at).min().unwrap_or(Timestamp::MAX)
+    }
+
+    /// The pieces of memory that hold blocks.
+    fn memory(&self) -> impl Iterator<Item = &[u8]> {
+        self.each().flat_map(|zone| {
+            let file = zone.file.parts.iter().map(|part| part.octets.as_slice());
+            file.chain(zone.updated.iter().map(|(_, blocks)| &**blocks))
+        })
     }
 
     /// Memory that the signatures take, in octets.
     pub fn octets(&self) -> usize {
-        self.parts.iter().map(|part| part.octets.capacity() + part.index.octets()).sum()
+        let indexes = self.each().flat_map(|zone| &zone.file.parts).map(|part| part.index.octets());
+        self.memory().map(<[u8]>::len).chain(indexes).sum()
     }
 
     /// Number of signatures.
     pub fn len(&self) -> usize {
-        let blocks = self.parts.iter().flat_map(Part::blocks);
-        let entries = blocks.flat_map(|block| block.entries.iter().map(read_entry));
+        let entries =
+            self.memory().flat_map(blocks).flat_map(|(_, block)| block.entries.iter().map(read_entry));
         entries.filter(|[kind, ..]| !UNSIGNED.contains(kind)).map(|[_, _, count, _]| usize::from(count)).sum()
     }
 
     /// Whether there are no signatures.
     pub fn is_empty(&self) -> bool {
-        self.parts.iter().all(|part| part.octets.is_empty())
+        self.memory().all(<[u8]>::is_empty)
+    }
+}
+
+impl SignedZone {
+    /// The signatures over the zone's SOA record with the serial that the image has.
+    #[inline]
+    pub fn image_soa_signature<'s>(&self, signed: &'s Signed) -> Option<Set<'s>> {
+        signed.block(&self.image.find(self.image.file.apex.as_wire())?)?.signature(RecordType::SOA)
+    }
+
+    /// The signatures over the zone's SOA record, if it is answered with another serial than the image has.
+    #[inline]
+    pub fn soa_signature(&self) -> Option<Set<'_>> {
+        let (_, records) = self.soa.as_ref()?;
+        Some(Set::plain(RecordType::RRSIG, self.keys.zone_signers().len() as u16, records))
     }
 }
 
@@ -199,41 +242,35 @@ impl Part {
 
     pub(super) fn push(&mut self, node: u32, block: &BlockWriter) {
         let at = self.octets.len() as u32;
-        self.octets.extend(node.to_ne_bytes());
-        self.octets.extend((block.entries.len() as u16).to_ne_bytes());
-        self.octets.extend(block.entries.iter().flatten().flat_map(|value| value.to_ne_bytes()));
-        self.octets.extend_from_slice(&block.bodies);
+        block.write(node, &mut self.octets);
         let Self { octets, index, .. } = self;
         index.insert(hash_node(node), at, |at| hash_node(node_at(octets, at)));
         self.last = node;
     }
 
-    /// The signatures, keys and NSEC records at a name.
+    /// The block with this number: the offset of a node, or the position of a name among those of its service.
     #[inline]
-    pub fn block(&self, node: &Node<'_>) -> Option<Block<'_>> {
-        let number = node.number();
-        self.block_at(self.index.find(hash_node(number), |at| self.node_at(at) == number)?)
+    pub fn block(&self, number: u32) -> Option<Block<'_>> {
+        block_at(&self.octets, self.index.find(hash_node(number), |at| node_at(&self.octets, at) == number)?)
     }
+}
 
-    fn node_at(&self, at: u32) -> u32 {
-        node_at(&self.octets, at)
-    }
+#[inline]
+fn block_at(octets: &[u8], at: u32) -> Option<Block<'_>> {
+    let ([_, _, _, _, a, b], rest) = octets.get(at as usize..)?.split_first_chunk::<HEAD>()?;
+    let (entries, bodies) = rest.split_at_checked(usize::from(u16::from_ne_bytes([*a, *b])) * ENTRY)?;
+    Some(Block { entries: entries.as_chunks().0, bodies })
+}
 
-    fn block_at(&self, at: u32) -> Option<Block<'_>> {
-        let ([_, _, _, _, a, b], rest) = self.octets.get(at as usize..)?.split_first_chunk::<HEAD>()?;
-        let (entries, bodies) = rest.split_at_checked(usize::from(u16::from_ne_bytes([*a, *b])) * ENTRY)?;
-        Some(Block { entries: entries.as_chunks().0, bodies })
-    }
-
-    fn blocks(&self) -> impl Iterator<Item = Block<'_>> {
-        let mut at = 0;
-        std::iter::from_fn(move || {
-            let block = self.block_at(at)?;
-            let bodies: usize = block.entries.iter().map(|entry| usize::from(read_entry(entry)[3])).sum();
-            at += (HEAD + block.entries.len() * ENTRY + bodies) as u32;
-            Some(block)
-        })
-    }
+/// The blocks that follow one another in a piece of memory, each with the offset of its node.
+fn blocks(octets: &[u8]) -> impl Iterator<Item = (u32, Block<'_>)> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        let (node, block) = (node_at(octets, at), block_at(octets, at)?);
+        let bodies: usize = block.entries.iter().map(|entry| usize::from(read_entry(entry)[3])).sum();
+        at += (HEAD + block.entries.len() * ENTRY + bodies) as u32;
+        Some((node, block))
+    })
 }
 
 fn node_at(octets: &[u8], at: u32) -> u32 {
@@ -264,6 +301,14 @@ impl BlockWriter {
         self.bodies.clear();
     }
 
+    /// Appends the block, for the node at this offset.
+    pub(super) fn write(&self, node: u32, out: &mut Vec<u8>) {
+        out.extend(node.to_ne_bytes());
+        out.extend((self.entries.len() as u16).to_ne_bytes());
+        out.extend(self.entries.iter().flatten().flat_map(|value| value.to_ne_bytes()));
+        out.extend_from_slice(&self.bodies);
+    }
+
     /// Adds a complete entry, which has this number of records.
     pub(super) fn entry(&mut self, kind: Kind, rtype: u16, records: &[u8], count: u16) {
         self.entries.push([kind as u16, rtype, count, records.len() as u16]);
@@ -291,6 +336,12 @@ impl fmt::Debug for Signed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let zones = self.zones.iter().flatten().count();
         write!(f, "Signed({zones} zones, {} octets)", self.octets())
+    }
+}
+
+impl fmt::Debug for SignedZone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SignedZone({})", self.keys.zone())
     }
 }
 

@@ -29,6 +29,11 @@ fn image(zones: &[(&str, &str)]) -> Arc<Image> {
     Image::with_services(&zones, &Named::default()).unwrap_or_else(|wrong| panic!("{wrong}")).0
 }
 
+fn node_of<'i>(image: &'i Image, text: &str) -> Node<'i> {
+    let name = name(text);
+    image.zone_of(name.as_wire()).unwrap().find(name.as_wire()).unwrap()
+}
+
 /// The result of a lookup as text.
 fn found(image: &Image, text: &str) -> String {
     shown(image.locate(name(text).as_wire(), false))
@@ -136,9 +141,6 @@ fn delegations_and_dnames_cover_what_lies_below() {
     // DS records belong to the parent's side of a delegation (RFC 4035 §3.1.4.1).
     assert_eq!(shown(image.locate(name("c.x").as_wire(), true)), "c.x.");
     assert_eq!(shown(image.locate(name("ns.c.x").as_wire(), true)), "cut c.x.");
-    let Found::Cut(cut) = image.locate(name("c.x").as_wire(), false) else { panic!() };
-    let node = |text: &str| image.find(name(text).as_wire()).unwrap();
-    assert!(cut.is_within(&cut) && node("ns.c.x").is_within(&cut) && !node("d.x").is_within(&cut));
 }
 
 #[test]
@@ -175,18 +177,16 @@ fn targets_lead_to_addresses_that_may_be_told() {
     let text = "@ MX 1 a\n@ MX 2 b\n@ MX 3 ns.c\n@ MX 4 far.away.\nb TXT x\na A 192.0.2.1\nc NS ns.c\nc NS a\nns.c A 192.0.2.1";
     let image = image(&[("x", text)]);
     let targets = |owner: &str, rtype| -> Vec<String> {
-        let set = image.find(name(owner).as_wire()).unwrap().set(rtype).unwrap();
-        let nodes = set.targets().map(|(_, node)| node);
-        nodes
-            .map(
-                |node| {
-                    if node == 0 { String::new() } else { format!("{}", ShowName(image.node(node).name())) }
-                },
-            )
+        let node = node_of(&image, owner);
+        let set = node.set(rtype).unwrap();
+        let glue_of = (rtype == RecordType::NS).then_some(0);
+        let found = |at| image.target(&[], set.name_at(at, node.name(), &mut [0; 255])?, glue_of);
+        set.targets()
+            .map(|at| found(at).map_or(String::new(), |node| ShowName(node.name()).to_string()))
             .collect()
     };
-    // b has no address, ns.c is below a delegation, far.away. is in none of our zones.
-    assert_eq!(targets("x", RecordType::MX), ["a.x.", "", "", ""]);
+    // ns.c is below a delegation, and far.away. is in none of our zones.
+    assert_eq!(targets("x", RecordType::MX), ["a.x.", "b.x.", "", ""]);
     assert_eq!(targets("c.x", RecordType::NS), ["ns.c.x.", "a.x."]);
 }
 
@@ -195,7 +195,7 @@ fn negative_answers_carry_the_lower_ttl() {
     let image = image(&[("x", "")]);
     let Found::Missing(apex) = image.locate(name("q.x").as_wire(), false) else { panic!() };
     assert_eq!(u32::from_be_bytes(apex.negative.ttl()), 60);
-    let node = image.find(name("x").as_wire()).unwrap();
+    let node = node_of(&image, "x");
     assert_eq!(u32::from_be_bytes(node.set(RecordType::SOA).unwrap().ttl()), 300);
 }
 
@@ -278,8 +278,8 @@ fn an_alias_record_is_answered_by_a_service_of_its_own() {
     for image in [first, second] {
         let services =
             ["s.x", "x", "w.x", "low.d.x", "a.x"].map(|at| image.service(&name(at)).map(|id| id.0));
-        assert_eq!(services, [Some(0), Some(1), Some(2), None, None]);
-        let apex = image.find(name("x").as_wire()).unwrap();
+        assert_eq!(services, [Some(0), Some(2), Some(1), None, None]);
+        let apex = node_of(&image, "x");
         let types: Vec<_> = apex.sets().map(|set| set.rtype).collect();
         assert_eq!(types, [RecordType::NS, RecordType::SOA, RecordType::MX]);
         let texts: String = image.texts(0).collect();
@@ -455,7 +455,7 @@ fn names_of_a_service_are_counted() {
     }
     let (image, _) = Image::with_services(&[zone("x", "a TXT x")], &services).unwrap();
     for (at, service, nth) in [("s.x", 0, 0), ("t.x", 0, 1), ("a.x", 1, 0), ("x", 1, 1)] {
-        let node = image.find(name(at).as_wire()).unwrap();
+        let node = node_of(&image, at);
         assert_eq!((node.service(), node.service_name()), (Some(ServiceId(service)), nth), "{at}");
     }
 }

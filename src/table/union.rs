@@ -50,22 +50,20 @@ impl Unions {
         }
         let ttl = original_ttl(service);
         let (mut part, mut block) = (Part::default(), BlockWriter::default());
-        let mut nodes: Vec<_> =
-            service.names.iter().flat_map(|(name, _)| image.everywhere(name.as_wire())).collect();
-        nodes.sort_unstable_by_key(|node| node.number());
-        for node in nodes {
-            let Some(zone) = signed.zone(node.zone()) else { continue };
+        for (nth, (name, _)) in service.names.iter().enumerate() {
+            let name = name.as_wire();
+            let Some(zone) = image.layout.zone_of(name).and_then(|zone| signed.zone(zone)) else { continue };
             block.clear();
             for (id, set) in unions(service, answers) {
                 let Ok(id) = u16::try_from(id.0) else { continue };
-                let digest = self.signer.take(node.name(), ttl, &set);
+                let digest = self.signer.take(name, ttl, &set);
                 let signer = &mut self.signer;
-                let records = signed.union(&digest).unwrap_or_else(|| {
-                    self.made.entry(digest).or_insert_with(|| signer.sign(zone, node.name(), ttl, set.rtype))
+                let records = zone.file.unions.get(&digest).map(|records| &**records).unwrap_or_else(|| {
+                    self.made.entry(digest).or_insert_with(|| signer.sign(zone, name, ttl, set.rtype))
                 });
                 block.entry(Kind::Drawn, id, records, zone.keys.zone_signers().len() as u16);
             }
-            part.push(node.number(), &block);
+            part.push(nth as u32, &block);
         }
         (!part.is_empty()).then(|| Arc::new(part))
     }

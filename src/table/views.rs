@@ -9,15 +9,15 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::image::{Found, Image};
-use super::node::{Flags, Node};
-use crate::base::Prefix;
+use super::image::{Found, Image, Layout};
+use super::node::{Flags, Node, add_flags, link_service, push_whole};
+use super::set::Set;
+use super::zone::ZoneImage;
+use crate::base::{Index as _, Prefix, ServiceId};
 use crate::geo::{Classes, ClassesError, World};
-use crate::wire::{NAME_OCTETS_MAX, NameIndex, hash_name, suffixes};
-use crate::zone::ZoneView;
-
-/// Most labels that a name can have, with the root.
-const LABELS_MAX: usize = 128;
+use crate::update::Rrset;
+use crate::wire::{NAME_OCTETS_MAX, NameIndex, RecordType};
+use crate::zone::{Owner, ZoneView};
 
 /// The nodes of a view.
 pub(super) struct ViewNames {
@@ -57,92 +57,99 @@ impl Viewers {
     }
 }
 
-impl Image {
-    /// Looks up a name for a client with these labels, otherwise like [`Image::locate`].
-    pub fn locate_for<'t>(&'t self, labels: &[Arc<str>], name: &[u8], above_cuts: bool) -> Found<'t> {
-        let common = self.locate(name, above_cuts);
-        let zone = match &common {
-            Found::Node(node) | Found::Cut(node) | Found::Dname(node) => node.zone(),
-            Found::Missing(apex) => apex.zone,
-            Found::Vacant | Found::Elsewhere => return common,
+/// The node that a view has for a name, before it is compiled.
+pub(super) struct ViewNode {
+    sets: Vec<Rrset>,
+    /// The service that still answers for the name, and the name's position among the service's names.
+    service: Option<(ServiceId, usize)>,
+    /// Whether the zone's ALIAS record still gives the name's addresses.
+    keeps_alias: bool,
+}
+
+impl ViewNode {
+    /// Combines a view's sets at a name with the zone's: `common`, which are those of `node`.
+    pub(super) fn new(own: Owner<'_>, common: &[Rrset], node: Option<Node<'_>>, layout: &Layout) -> Self {
+        let has = |rtype: RecordType| own.set(rtype).is_some();
+        // A CNAME stands alone (RFC 1034 §3.6.2), so that it replaces all other records and gives way to any.
+        let leads = has(RecordType::CNAME);
+        let stays = |set: &&Rrset| {
+            !leads && !matches!(set.rtype, RecordType::CNAME | RecordType::ALIAS) && !has(set.rtype)
         };
-        match self.view(zone, labels) {
-            Some(view) => self.locate_in(view, zone, name, above_cuts).unwrap_or(common),
-            None => common,
+        let owned = own.sets().map(|set| Rrset {
+            rtype: set.rtype(),
+            ttl: set.ttl(),
+            records: set.rdatas().map(<[u8]>::to_vec).collect(),
+        });
+        let mut sets: Vec<Rrset> = owned.chain(common.iter().filter(stays).cloned()).collect();
+        sets.sort_by_key(|set| set.rtype);
+        // Records of a type that a service gives replace the service.
+        let service =
+            node.and_then(|node| Some((node.service()?, node.service_name()))).filter(|(service, _)| {
+                let given = &layout.services[service.position()].types;
+                !leads && !given.contains(&RecordType::CNAME) && !given.iter().any(|rtype| has(*rtype))
+            });
+        let is_alias = node.is_some_and(|node| node.flags().has(Flags::ALIAS));
+        Self {
+            sets,
+            service,
+            keeps_alias: is_alias && !leads && !has(RecordType::A) && !has(RecordType::AAAA),
         }
     }
 
-    /// What a client with these labels finds in place of a node.
-    pub fn seen_by<'t>(&'t self, labels: &[Arc<str>], node: Node<'t>) -> Node<'t> {
-        let view = if labels.is_empty() { None } else { self.view(node.zone(), labels) };
-        view.and_then(|view| self.find_own(view, node.name())).unwrap_or(node)
+    /// Number of record types.
+    pub(super) fn types(&self) -> usize {
+        self.sets.len()
     }
 
-    /// The first view of a zone that is for clients with one of these labels.
-    fn view(&self, zone: u16, labels: &[Arc<str>]) -> Option<&ViewNames> {
-        let views = &self.zones.get(usize::from(zone))?.views;
-        views.iter().find(|names| labels.contains(&names.view.label))
+    /// Appends the node, and returns its offset.
+    pub(super) fn push(&self, memory: &mut Vec<u8>, name: &[u8], at_apex: bool) -> u32 {
+        let at = push_whole(memory, name, at_apex, &self.sets);
+        if let Some((service, nth)) = self.service {
+            link_service(memory, at, service, nth);
+        }
+        add_flags(memory, at, if self.keeps_alias { Flags::ALIAS } else { 0 });
+        at
     }
+}
 
+impl ZoneImage {
+    /// The position of the first view that is for clients with one of these labels.
+    #[inline]
+    pub(super) fn view(&self, labels: &[Arc<str>]) -> Option<usize> {
+        if labels.is_empty() {
+            return None;
+        }
+        self.file.views.iter().position(|names| labels.contains(&names.view.label))
+    }
+}
+
+impl Image {
     /// The views of a zone.
     pub fn views(&self, zone: u16) -> impl Iterator<Item = &ZoneView> {
-        self.zones.get(usize::from(zone)).into_iter().flat_map(|zone| &zone.views).map(|names| &names.view)
+        self.numbered(zone).into_iter().flat_map(|zone| &zone.file.views).map(|names| &names.view)
     }
 
-    /// All nodes of a name: the common one, and those of views.
-    pub(super) fn everywhere<'t>(&'t self, name: &'t [u8]) -> impl Iterator<Item = Node<'t>> {
-        let common = self.find(name);
-        let zone = common.and_then(|node| self.zones.get(usize::from(node.zone())));
-        let views = zone.into_iter().flat_map(|zone| &zone.views);
-        common.into_iter().chain(views.filter_map(|view| self.find_own(view, name)))
+    /// The label of the view that answers for a name in place of the zone or its service, for a client with these labels.
+    pub fn answering_view(&self, labels: &[Arc<str>], name: &[u8]) -> Option<&str> {
+        let zone = self.zone_of(name)?;
+        let label = &zone.file.views.get(zone.view(labels)?)?.view.label;
+        let is_replaced = match (self.locate_for(labels, name, false), self.locate(name, false)) {
+            (Found::Node(own), Found::Node(common)) => self.service_at(&own) != self.service_at(&common),
+            (_, common) => matches!(common, Found::Node(_)),
+        };
+        is_replaced.then_some(label)
     }
 
-    /// The node that a view has of its own for a name.
-    pub(super) fn find_own(&self, view: &ViewNames, name: &[u8]) -> Option<Node<'_>> {
-        let at = view.index.find(hash_name(name), |at| self.node(at).name() == name)?;
-        Some(self.node(at))
-    }
-
-    /// The node that a view shows for a name, be it its own or the common one.
-    pub(super) fn find_in(&self, view: &ViewNames, name: &[u8]) -> Option<Node<'_>> {
-        self.find_own(view, name).or_else(|| self.find(name))
-    }
-
-    /// Looks up a name in a view of its zone, from the apex down: a view may delegate or redirect names that have common
-    /// records. `None` if a zone below answers for the name.
-    fn locate_in(&self, view: &ViewNames, zone: u16, name: &[u8], above_cuts: bool) -> Option<Found<'_>> {
-        let apex = self.apex_of(zone)?;
-        let mut lengths = [0; LABELS_MAX];
-        let mut count = 0;
-        for (slot, suffix) in
-            lengths.iter_mut().zip(suffixes(name).take_while(|suffix| suffix.len() >= apex.len))
-        {
-            *slot = suffix.len();
-            count += 1;
+    /// The node that a view has for the target of a node's ALIAS record, if it has addresses.
+    pub fn alias_target_in_view(&self, labels: &[Arc<str>], node: &Node<'_>) -> Option<Node<'_>> {
+        if labels.is_empty() || !node.flags().has(Flags::ALIAS) {
+            return None;
         }
-        let mut encloser = apex.node;
-        for len in lengths.get(..count)?.iter().rev() {
-            let suffix = name.get(name.len() - len..)?;
-            let Some(node) = self.find_in(view, suffix) else {
-                let wildcard = self.wildcard_in(view, encloser.name()).filter(|node| node.zone() == zone);
-                return Some(wildcard.map_or(Found::Missing(apex), Found::Node));
-            };
-            if node.zone() != zone {
-                return None;
-            }
-            let is_name = suffix.len() == name.len();
-            match node.flags() {
-                flags if flags.has(Flags::CUT) && !(is_name && above_cuts) => return Some(Found::Cut(node)),
-                flags if flags.has(Flags::DNAME) && !is_name => return Some(Found::Dname(node)),
-                _ => encloser = node,
-            }
-        }
-        Some(Found::Node(encloser))
-    }
-
-    fn wildcard_in(&self, view: &ViewNames, encloser: &[u8]) -> Option<Node<'_>> {
-        let mut name = [0; NAME_OCTETS_MAX];
-        self.find_in(view, wildcard_below(encloser, &mut name)?)
+        let target = self.aliases().get(self.alias_position(node)?)?.target.as_wire();
+        let Found::Node(own) = self.locate_for(labels, target, false) else { return None };
+        let is_common = matches!(self.locate(target, false), Found::Node(common) if common.id() == own.id());
+        let is_address = |set: Set<'_>| matches!(set.rtype, RecordType::A | RecordType::AAAA);
+        (!is_common && own.sets().any(is_address)).then_some(own)
     }
 }
 

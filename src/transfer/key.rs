@@ -3,31 +3,43 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ::hmac::{Hmac, KeyInit as _, Mac as _};
+use md5::Md5;
 use ring::hmac;
 
 use crate::config::TsigAlgorithm;
 use crate::wire::Name;
 
-/// Shortest secret accepted, in octets: half the output of the weakest algorithm. RFC 8945 §8 recommends the
-/// full output, but 128 bits are already impossible to guess.
+/// Shortest secret accepted, in octets: RFC 8945 §8 recommends as many as the algorithm's
+/// output has, but 128 bits are already impossible to guess.
 pub const SECRET_OCTETS_MIN: usize = 16;
 
 /// A shared key and its name.
 pub struct Key {
     name: Name,
     algorithm: TsigAlgorithm,
-    secret: hmac::Key,
+    secret: Secret,
+}
+
+enum Secret {
+    Md5(Hmac<Md5>),
+    Sha(hmac::Key),
 }
 
 impl Key {
     /// Creates a key from its secret.
     pub fn new(name: Name, algorithm: TsigAlgorithm, secret: &[u8]) -> Self {
-        let hash = match algorithm {
-            TsigAlgorithm::Sha256 => hmac::HMAC_SHA256,
-            TsigAlgorithm::Sha384 => hmac::HMAC_SHA384,
-            TsigAlgorithm::Sha512 => hmac::HMAC_SHA512,
+        let sha = |hash| Secret::Sha(hmac::Key::new(hash, secret));
+        let secret = match algorithm {
+            TsigAlgorithm::Md5 => {
+                Secret::Md5(Hmac::new_from_slice(secret).expect("HMAC takes keys of any length"))
+            }
+            TsigAlgorithm::Sha1 => sha(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY),
+            TsigAlgorithm::Sha256 => sha(hmac::HMAC_SHA256),
+            TsigAlgorithm::Sha384 => sha(hmac::HMAC_SHA384),
+            TsigAlgorithm::Sha512 => sha(hmac::HMAC_SHA512),
         };
-        Self { name, algorithm, secret: hmac::Key::new(hash, secret) }
+        Self { name, algorithm, secret }
     }
 
     /// Its name in wire form and lower case.
@@ -38,6 +50,8 @@ impl Key {
     /// The name of its algorithm in wire form.
     pub fn algorithm(&self) -> &'static [u8] {
         match self.algorithm {
+            TsigAlgorithm::Md5 => b"\x08hmac-md5\x07sig-alg\x03reg\x03int\x00",
+            TsigAlgorithm::Sha1 => b"\x09hmac-sha1\x00",
             TsigAlgorithm::Sha256 => b"\x0bhmac-sha256\x00",
             TsigAlgorithm::Sha384 => b"\x0bhmac-sha384\x00",
             TsigAlgorithm::Sha512 => b"\x0bhmac-sha512\x00",
@@ -46,11 +60,18 @@ impl Key {
 
     /// Length of its signatures in octets.
     pub fn mac_octets(&self) -> usize {
-        self.secret.algorithm().digest_algorithm().output_len()
+        match &self.secret {
+            Secret::Md5(_) => 16,
+            Secret::Sha(key) => key.algorithm().digest_algorithm().output_len(),
+        }
     }
 
-    pub(super) fn secret(&self) -> &hmac::Key {
-        &self.secret
+    /// The signature over these octets.
+    pub(super) fn mac(&self, octets: &[u8]) -> Vec<u8> {
+        match &self.secret {
+            Secret::Md5(key) => key.clone().chain_update(octets).finalize().into_bytes().to_vec(),
+            Secret::Sha(key) => hmac::sign(key, octets).as_ref().to_vec(),
+        }
     }
 }
 

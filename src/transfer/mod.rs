@@ -14,7 +14,7 @@ mod zones;
 
 pub use history::{Difference, History, Step};
 pub use key::{Key, SECRET_OCTETS_MIN, TsigKeys};
-pub use record::{Record, Records, difference, push_record, soa_with_serial};
+pub use record::{Record, Records, difference, digest, push_record, soa_with_serial};
 pub use serial::Serial;
 pub use signature::{Checked, FUDGE, Signature, Signer, TsigError, check};
 pub use zones::{ZoneState, Zones};

@@ -91,6 +91,15 @@ pub fn soa_with_serial(soa: &[u8], serial: Serial) -> Vec<u8> {
     soa
 }
 
+/// The digest of records: the sum of their hashes, so that their order does not matter.
+pub fn digest(records: &[u8]) -> u64 {
+    let hash = |octets: &[u8]| {
+        let digest = ring::digest::digest(&ring::digest::SHA256, octets);
+        digest.as_ref().first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
+    };
+    Records(records).fold(0, |sum, record| sum.wrapping_add(hash(record.octets)))
+}
+
 /// The records that are only in `old`, and those that are only in `new`. Each record counts as often as it
 /// occurs.
 pub fn difference(old: &[u8], new: &[u8]) -> (Vec<u8>, Vec<u8>) {

@@ -21,6 +21,12 @@ impl Serial {
         Serial(self.0.wrapping_add(steps))
     }
 
+    /// The newer of two serials.
+    #[must_use]
+    pub fn newest(self, other: Serial) -> Serial {
+        if other.is_newer_than(self) { other } else { self }
+    }
+
     /// This serial if it is newer than `other`, otherwise the one after `other`.
     #[must_use]
     pub fn at_least_after(self, other: Serial) -> Serial {

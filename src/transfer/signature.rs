@@ -6,8 +6,6 @@
 
 use std::sync::Arc;
 
-use ring::hmac;
-
 use super::key::{Key, TsigKeys};
 use crate::wire::{Class, HEADER_OCTETS, Rcode, Tsig};
 
@@ -91,21 +89,20 @@ pub fn check(message: &[u8], keys: &TsigKeys, now: u64) -> Checked {
     };
     let full = key.mac_octets();
     // RFC 8945 §5.2.2.1: a signature is no longer than the algorithm makes it, and not truncated to less than
-    // half.
-    if !(full / 2..=full).contains(&tsig.mac.len()) {
+    // half or ten octets.
+    if !((full / 2).max(10)..=full).contains(&tsig.mac.len()) {
         return Checked::Malformed;
     }
     let request = tsig.stripped(message, at);
     let signed = [&request[..], &variables(&tsig)].concat();
     let bad = |error, key| Checked::Bad { error, key, tsig: Box::new(tsig.clone()) };
     if tsig.mac.len() < full {
-        let mac = hmac::sign(key.secret(), &signed);
-        return match equal(&mac.as_ref()[..tsig.mac.len()], &tsig.mac) {
+        return match equal(&key.mac(&signed)[..tsig.mac.len()], &tsig.mac) {
             true => bad(TsigError::BadTrunc, Some(Arc::clone(key))),
             false => bad(TsigError::BadSig, None),
         };
     }
-    if hmac::verify(key.secret(), &signed, &tsig.mac).is_err() {
+    if !equal(&key.mac(&signed), &tsig.mac) {
         return bad(TsigError::BadSig, None);
     }
     // The time is checked last, because only a valid signature shows that the signer set it (§5.2.3).
@@ -139,7 +136,7 @@ impl Checked {
         if let Some(key) = key {
             let prior = [&(tsig.mac.len() as u16).to_be_bytes()[..], &tsig.mac].concat();
             let signed = [prior, as_signed(reply, &record), variables(&record)].concat();
-            record.mac = hmac::sign(key.secret(), &signed).as_ref().to_vec();
+            record.mac = key.mac(&signed);
         }
         record.append(reply);
     }
@@ -175,7 +172,7 @@ impl Signer {
             other: Vec::new(),
         };
         let signed = self.covered(message, &tsig);
-        tsig.mac = hmac::sign(self.key.secret(), &signed).as_ref().to_vec();
+        tsig.mac = self.key.mac(&signed);
         self.prior = Some(tsig.mac.clone());
         self.first = false;
         tsig.append(message);
@@ -216,7 +213,7 @@ impl Signer {
         let mut first = self.clone();
         first.first = true;
         let covered = first.covered(&tsig.stripped(answer, at), &tsig);
-        if hmac::verify(self.key.secret(), &covered, &tsig.mac).is_err() {
+        if !equal(&self.key.mac(&covered), &tsig.mac) {
             return Err("the signature does not fit the answer".to_owned());
         }
         if now.abs_diff(tsig.time) > u64::from(tsig.fudge) {
@@ -371,7 +368,7 @@ mod tests {
         let (at, _) = Tsig::find(&reply).unwrap().unwrap();
         let covered = asker.covered(&tsig.stripped(&reply, at), &tsig);
         let covered = covered[..covered.len() - 8].to_vec();
-        assert!(hmac::verify(key.secret(), &[covered, variables(&tsig)].concat(), &tsig.mac).is_ok());
+        assert_eq!(key.mac(&[covered, variables(&tsig)].concat()), tsig.mac);
         let strange = TsigKeys::default();
         let (_, tsig) = refuse(check(&message, &strange, NOW), NOW);
         assert_eq!((tsig.error, tsig.mac.len(), tsig.other.len()), (17, 0, 0));

@@ -9,13 +9,14 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use hickory_proto::op::{Message, ResponseCode, UpdateMessage};
-use hickory_proto::rr::{DNSClass, Name as HickoryName, Record, RecordType as HickoryType};
+use hickory_proto::rr::{DNSClass, Name as HickoryName, Record, RecordType as HickoryType, RrKey};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder, NameEncoding};
 use hickory_server::net::runtime::TokioRuntimeProvider;
 use hickory_server::store::in_memory::InMemoryZoneHandler;
 use hickory_server::store::sqlite::SqliteZoneHandler;
 use hickory_server::zone_handler::{AxfrPolicy, ZoneType};
 
+use super::Rrset;
 use crate::wire::{Name, Rcode, RecordType, expand_rdata};
 
 /// The most records in the prerequisites and in the changes of one update.
@@ -25,18 +26,36 @@ const RECORDS_MAX: usize = 2000;
 #[derive(Clone, Debug)]
 pub struct Request(Message);
 
-/// A record set as an update leaves it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ChangedSet {
+/// What a zone has at a name.
+#[derive(Clone, Debug, Default)]
+pub struct Known {
+    /// Its record sets.
+    pub sets: Vec<Rrset>,
+    /// The sets that a service gives there. Prerequisites see them, and changes do not.
+    pub given: Vec<Rrset>,
+}
+
+/// A change that deletes records.
+#[derive(Clone, Debug)]
+pub struct Deletion {
     /// The owner of the records.
     pub name: Name,
-    /// The type of the records.
-    pub rtype: RecordType,
-    /// For how many seconds they may be kept.
-    pub ttl: u32,
-    /// The data of each record. Empty: the set is deleted.
-    pub records: Vec<Vec<u8>>,
+    /// Their type; [`RecordType::ANY`] for all.
+    rtype: RecordType,
+    /// The data of the record; `None` for all records.
+    rdata: Option<Vec<u8>>,
 }
+
+impl Deletion {
+    /// Whether it deletes all records of a set at its name.
+    pub fn empties(&self, set: &Rrset) -> bool {
+        let is_all = self.rdata.as_ref().is_none_or(|rdata| set.records.iter().all(|record| record == rdata));
+        [RecordType::ANY, set.rtype].contains(&self.rtype) && !set.records.is_empty() && is_all
+    }
+}
+
+/// Record sets by their owner and type.
+type Sets = BTreeMap<(Name, RecordType), Rrset>;
 
 type Handler = SqliteZoneHandler<TokioRuntimeProvider>;
 
@@ -67,6 +86,22 @@ impl Request {
         each.filter_map(|record| Some((name(&record.name)?, RecordType(record.record_type().into()))))
     }
 
+    /// The changes that delete records.
+    pub fn deletions(&self) -> impl Iterator<Item = Deletion> {
+        self.0.updates().iter().filter_map(|record| {
+            let rdata = match record.dns_class {
+                DNSClass::ANY => None,
+                DNSClass::NONE => Some(rdata(record)?),
+                _ => return None,
+            };
+            Some(Deletion {
+                name: name(&record.name)?,
+                rtype: RecordType(record.record_type().into()),
+                rdata,
+            })
+        })
+    }
+
     /// All names that the message mentions.
     fn names(&self) -> BTreeSet<Name> {
         let all = self.0.prerequisites().iter().chain(self.0.updates());
@@ -74,22 +109,25 @@ impl Request {
     }
 }
 
-/// Evaluates an update. `known` returns the record sets at a name, as the zone has them now. Returns the sets that
-/// change; without any the update changes nothing.
+/// Evaluates an update. `known` returns what the zone has at a name now. Returns the sets that change, each with its
+/// owner; without any the update changes nothing.
 ///
 /// # Errors
 /// The response code: a prerequisite does not hold, or the message makes no sense.
 pub fn evaluate(
     apex: &Name,
     request: &Request,
-    known: &dyn Fn(&Name) -> Vec<ChangedSet>,
-) -> Result<Vec<ChangedSet>, Rcode> {
-    let before: Vec<ChangedSet> = request.names().iter().flat_map(known).collect();
-    let soa = known(apex).into_iter().find(|set| set.rtype == RecordType::SOA).ok_or(Rcode::SERVFAIL)?;
-    let handler = |sets: &[&ChangedSet]| copy(apex, &soa, sets);
-    prerequisites(request, &before, &handler)?;
-    let all: Vec<&ChangedSet> = before.iter().collect();
-    let handler = handler(&all)?;
+    known: &dyn Fn(&Name) -> Known,
+) -> Result<Vec<(Name, Rrset)>, Rcode> {
+    // Hickory reads the zone's SOA record for each change.
+    let names = request.names().into_iter().chain([apex.clone()]);
+    let known: BTreeMap<Name, Known> = names.map(|name| (name.clone(), known(&name))).collect();
+    prerequisites(apex, request, &known)?;
+    let before = known
+        .into_iter()
+        .flat_map(|(name, known)| known.sets.into_iter().map(move |set| ((name.clone(), set.rtype), set)));
+    let before: Sets = before.collect();
+    let handler = copy(apex, before.iter().map(|((name, _), set)| (name, set)))?;
     at_once(handler.pre_scan(request.0.updates())).map_err(code)?;
     let origin = hickory(apex)?;
     for record in request.0.updates() {
@@ -97,31 +135,30 @@ pub fn evaluate(
             at_once(handler.update_records(&[record], false)).map_err(code)?;
         }
     }
-    changed(&handler, &before, apex)
+    changed(&handler, before)
 }
 
 /// Checks each prerequisite against a copy that has only what the prerequisite is about: hickory's lookup would also find
 /// the records that a CNAME or a wildcard leads to.
-fn prerequisites(
-    request: &Request,
-    before: &[ChangedSet],
-    copy: &dyn Fn(&[&ChangedSet]) -> Result<Handler, Rcode>,
-) -> Result<(), Rcode> {
+fn prerequisites(apex: &Name, request: &Request, known: &BTreeMap<Name, Known>) -> Result<(), Rcode> {
+    let at =
+        |name: &Name| known.get(name).into_iter().flat_map(|known| known.sets.iter().chain(&known.given));
     // How many records each set must have: hickory checks that each of them is there, and not that there are no others.
     let mut wanted: BTreeMap<(Name, u16), BTreeSet<Vec<u8>>> = BTreeMap::new();
     for record in request.0.prerequisites() {
         let rtype = u16::from(record.record_type());
         let owner = name(&record.name).ok_or(Rcode::FORMERR)?;
-        let is_about =
-            |set: &&ChangedSet| set.name == owner && (rtype == RecordType::ANY.0 || set.rtype.0 == rtype);
-        let about: Vec<&ChangedSet> = before.iter().filter(is_about).collect();
-        at_once(copy(&about)?.verify_prerequisites(std::slice::from_ref(record))).map_err(code)?;
+        let about = at(&owner).filter(|set| rtype == RecordType::ANY.0 || set.rtype.0 == rtype);
+        at_once(
+            copy(apex, about.map(|set| (&owner, set)))?.verify_prerequisites(std::slice::from_ref(record)),
+        )
+        .map_err(code)?;
         if record.dns_class == DNSClass::IN {
             wanted.entry((owner, rtype)).or_default().insert(rdata(record).ok_or(Rcode::FORMERR)?);
         }
     }
     for ((owner, rtype), records) in wanted {
-        let set = before.iter().find(|set| set.name == owner && set.rtype.0 == rtype);
+        let set = at(&owner).find(|set| set.rtype.0 == rtype);
         if set.map_or(0, |set| set.records.len()) != records.len() {
             return Err(Rcode::NXRRSET);
         }
@@ -138,7 +175,8 @@ fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Rec
         all
     };
     let records = at_once(handler.records());
-    let here = records.values().filter(|set| *set.name() == record.name);
+    let first = RrKey::new((&record.name).into(), HickoryType::ZERO);
+    let here = records.range(first..).map(|(_, set)| set).take_while(|set| *set.name() == record.name);
     match (record.dns_class, record.record_type()) {
         // Hickory would delete the SOA and NS records of the zone.
         (DNSClass::ANY, HickoryType::ANY) if at_apex => {
@@ -183,44 +221,31 @@ fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Rec
 }
 
 /// The sets that differ from those of before.
-fn changed(handler: &Handler, before: &[ChangedSet], apex: &Name) -> Result<Vec<ChangedSet>, Rcode> {
-    let records = at_once(handler.records());
-    let mut after: BTreeMap<(Name, RecordType), ChangedSet> = BTreeMap::new();
-    for set in records.values() {
-        let Some(owner) = name(set.name()) else { return Err(Rcode::SERVFAIL) };
-        let rtype = RecordType(set.record_type().into());
-        let rdatas: Option<BTreeSet<Vec<u8>>> = set.records_without_rrsigs().map(rdata).collect();
-        let records: Vec<Vec<u8>> = rdatas.ok_or(Rcode::FORMERR)?.into_iter().collect();
-        if !records.is_empty() {
-            after.insert((owner.clone(), rtype), ChangedSet { name: owner, rtype, ttl: set.ttl(), records });
-        }
-    }
+fn changed(handler: &Handler, mut before: Sets) -> Result<Vec<(Name, Rrset)>, Rcode> {
     let mut changes = Vec::new();
-    for old in before {
-        match after.remove(&(old.name.clone(), old.rtype)) {
-            Some(new) if is_same(old, &new) => {}
-            Some(new) => changes.push(new),
-            None => changes.push(ChangedSet { records: Vec::new(), ..old.clone() }),
+    for set in at_once(handler.records()).values() {
+        let (owner, rtype) = (name(set.name()).ok_or(Rcode::SERVFAIL)?, RecordType(set.record_type().into()));
+        let rdatas: Option<BTreeSet<Vec<u8>>> = set.records_without_rrsigs().map(rdata).collect();
+        let new =
+            Rrset { rtype, ttl: set.ttl(), records: rdatas.ok_or(Rcode::FORMERR)?.into_iter().collect() };
+        if new.records.is_empty() {
+            continue;
+        }
+        let old = before.remove(&(owner.clone(), rtype));
+        if !old.is_some_and(|old| old.is_equivalent(&new) && old.serial() == new.serial()) {
+            changes.push((owner, new));
         }
     }
-    // The copy has the SOA record also where the message does not mention the apex.
-    changes.extend(after.into_values().filter(|set| set.rtype != RecordType::SOA || set.name != *apex));
+    changes.extend(before.into_iter().map(|((name, _), old)| (name, Rrset { records: Vec::new(), ..old })));
     Ok(changes)
 }
 
-fn is_same(old: &ChangedSet, new: &ChangedSet) -> bool {
-    let records = |set: &ChangedSet| set.records.iter().cloned().collect::<BTreeSet<_>>();
-    old.ttl == new.ttl && records(old) == records(new)
-}
-
-/// A zone handler with these sets and the zone's SOA record.
-fn copy(apex: &Name, soa: &ChangedSet, sets: &[&ChangedSet]) -> Result<Handler, Rcode> {
+/// A zone handler with these sets.
+fn copy<'s>(apex: &Name, sets: impl Iterator<Item = (&'s Name, &'s Rrset)>) -> Result<Handler, Rcode> {
     let mut zone = InMemoryZoneHandler::empty(hickory(apex)?, ZoneType::Primary, AxfrPolicy::Deny);
-    let has_soa = sets.iter().any(|set| set.rtype == RecordType::SOA);
-    let soa = if has_soa { None } else { Some(soa) };
-    for set in sets.iter().copied().chain(soa) {
+    for (name, set) in sets {
         for rdata in &set.records {
-            zone.upsert_mut(record(set, rdata)?, 0);
+            zone.upsert_mut(record(name, set, rdata)?, 0);
         }
     }
     Ok(SqliteZoneHandler::new(zone, AxfrPolicy::Deny, true, false))
@@ -248,8 +273,8 @@ fn hickory(name: &Name) -> Result<HickoryName, Rcode> {
     HickoryName::read(&mut BinDecoder::new(name.as_wire())).map_err(|_| Rcode::SERVFAIL)
 }
 
-fn record(set: &ChangedSet, rdata: &[u8]) -> Result<Record, Rcode> {
-    let mut wire = set.name.as_wire().to_vec();
+fn record(name: &Name, set: &Rrset, rdata: &[u8]) -> Result<Record, Rcode> {
+    let mut wire = name.as_wire().to_vec();
     wire.extend(set.rtype.0.to_be_bytes());
     wire.extend([0, 1]);
     wire.extend(set.ttl.to_be_bytes());

@@ -1,17 +1,13 @@
-//! Dynamic updates of zones (RFC 2136).
+//! Dynamic updates of zones (RFC 2136): who may send them (`rules`), what a message changes (`evaluate`), and the record
+//! sets that they have changed (`records`).
 //!
-//! ```text
-//!   message ─► rules: may this key change that? ─► evaluate: prerequisites, then changes ─► ZoneUpdates
-//!                                                                    file ─► Zone ─────────────┴─► Zone
-//! ```
-//! What updates have set is kept apart from the zone's file. A record set, which is a name and a type, is answered as the
-//! last update has left it, until an operator gives it back to the file. So neither a changed file nor an update undoes
-//! the other unseen.
+//! Changed sets are kept apart from the zone's file, and replace the file's sets of the same name and type when the zone
+//! is compiled (`table`). So neither an edit of the file nor an update undoes the other unnoticed.
 
 mod evaluate;
 mod records;
 mod rules;
 
-pub use evaluate::{ChangedSet, Request, evaluate};
-pub use records::{UpdatedSet, Updates, ZoneUpdates};
-pub use rules::refused;
+pub use evaluate::{Deletion, Known, Request, evaluate};
+pub use records::{Format, Rrset, Size, UpdatedSet, Updates, ZoneUpdates};
+pub use rules::{Sender, refused};

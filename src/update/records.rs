@@ -1,135 +1,147 @@
-//! The records that updates have set.
+//! The record sets that updates have changed.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-
-use super::ChangedSet;
 use crate::base::Timestamp;
 use crate::transfer::Serial;
-use crate::wire::{Name, RecordType, ShowRdata};
-use crate::zone::{self, Zone, parse_rdata};
+use crate::wire::{NameMap, RecordType};
 
-/// What updates have changed, by zone.
-pub type Updates = BTreeMap<Name, ZoneUpdates>;
+/// What updates have changed, by the apex of each zone.
+pub type Updates = NameMap<ZoneUpdates>;
 
-/// The record sets of a zone that updates have changed.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ZoneUpdates {
-    /// The zone's serial since the last update.
-    pub serial: Serial,
-    /// The sets as updates have left them.
-    pub sets: Vec<UpdatedSet>,
+/// The records of one type at one name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Rrset {
+    /// The type of the records.
+    pub rtype: RecordType,
+    /// Their TTL in seconds.
+    pub ttl: u32,
+    /// The data of each record, uncompressed. Empty: the set is deleted.
+    pub records: Vec<Vec<u8>>,
+}
+
+impl Rrset {
+    /// Whether two sets have the same TTL and records, in any order. The serial of an SOA record does not count.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        let sorted = |set: &Self| {
+            let mut records = set.with_serial(Serial(0)).records;
+            records.sort_unstable();
+            records
+        };
+        (self.rtype, self.ttl) == (other.rtype, other.ttl) && sorted(self) == sorted(other)
+    }
+
+    /// The serial, if this is an SOA set.
+    pub fn serial(&self) -> Option<Serial> {
+        let serial = self.records.first()?.last_chunk::<20>()?.first_chunk()?;
+        (self.rtype == RecordType::SOA).then_some(Serial(u32::from_be_bytes(*serial)))
+    }
+
+    /// The same set, with this serial if it is an SOA set.
+    #[must_use]
+    pub fn with_serial(&self, serial: Serial) -> Self {
+        let mut set = self.clone();
+        for record in set.records.iter_mut().filter(|_| self.rtype == RecordType::SOA) {
+            *record = crate::transfer::soa_with_serial(record, serial);
+        }
+        set
+    }
 }
 
 /// A record set that an update has changed.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UpdatedSet {
-    /// The owner of the records.
-    pub name: Name,
-    /// The type of the records.
-    #[serde(rename = "type", serialize_with = "show_type", deserialize_with = "read_type")]
-    pub rtype: RecordType,
-    /// For how many seconds they may be kept.
-    pub ttl: u32,
-    /// The data of each record, as a zone file has it. Empty: the set was deleted.
-    pub records: Vec<String>,
-    /// The key that signed the last update.
-    pub by: String,
-    /// When that was.
+    /// The set as the last update has left it.
+    pub set: Rrset,
+    /// The key that signed that update, or the client's address.
+    pub by: Arc<str>,
+    /// When the update was accepted.
     pub at: Timestamp,
 }
 
+/// How the sets of a zone are stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Format {
+    /// All in one value. Every release reads this.
+    #[default]
+    OneValue,
+    /// Each under a key of its own.
+    KeyPerSet,
+}
+
+/// How much the updated sets of a zone hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Size {
+    /// Number of sets.
+    pub sets: usize,
+    /// Number of records. A deleted set counts as one.
+    pub records: usize,
+    /// Bytes of the records' data.
+    pub octets: usize,
+}
+
+/// The record sets of a zone that updates have changed. Cloning it takes constant time.
+#[derive(Clone, Debug, Default)]
+pub struct ZoneUpdates {
+    /// The zone's serial after the last update.
+    pub serial: Serial,
+    /// When the last update was accepted; `None` if an earlier release has accepted it.
+    pub at: Option<Timestamp>,
+    /// How the sets are stored.
+    pub format: Format,
+    names: NameMap<Box<[UpdatedSet]>>,
+    size: Size,
+}
+
 impl ZoneUpdates {
-    /// A set that an update has changed.
-    pub fn set(&self, name: &Name, rtype: RecordType) -> Option<&UpdatedSet> {
-        self.sets.iter().find(|set| set.rtype == rtype && set.name == *name)
+    /// The changed sets at a name, ordered by type.
+    pub fn at(&self, name: &[u8]) -> &[UpdatedSet] {
+        self.names.get(name).map_or(&[], |sets| sets)
     }
 
-    /// The sets at a name that updates have changed.
-    pub fn changed_at(&self, name: &Name) -> impl Iterator<Item = ChangedSet> {
-        let here = self.sets.iter().filter(move |set| set.name == *name);
-        here.map(|set| ChangedSet {
-            name: set.name.clone(),
-            rtype: set.rtype,
-            ttl: set.ttl,
-            records: set.records.iter().filter_map(|text| parse_rdata(set.rtype, text, &[0]).ok()).collect(),
-        })
+    /// A changed set.
+    pub fn get(&self, name: &[u8], rtype: RecordType) -> Option<&UpdatedSet> {
+        self.at(name).iter().find(|updated| updated.set.rtype == rtype)
     }
 
-    /// Takes in the changes of an update.
-    pub fn take(&mut self, changes: &[ChangedSet], serial: Serial, by: &Name, at: Timestamp) {
-        self.serial = serial;
-        for change in changes {
-            let show = |rdata: &Vec<u8>| ShowRdata { rtype: change.rtype, rdata }.to_string();
-            let set = UpdatedSet {
-                name: change.name.clone(),
-                rtype: change.rtype,
-                ttl: change.ttl,
-                records: change.records.iter().map(show).collect(),
-                by: by.to_string(),
-                at,
-            };
-            match self.sets.iter_mut().find(|old| old.rtype == set.rtype && old.name == set.name) {
-                Some(old) => *old = set,
-                None => self.sets.push(set),
-            }
+    /// All changed sets, each with its name.
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &UpdatedSet)> {
+        self.names.iter().flat_map(|(name, sets)| sets.iter().map(move |set| (name, set)))
+    }
+
+    /// How much the sets hold.
+    pub fn size(&self) -> Size {
+        self.size
+    }
+
+    /// Replaces a set. With `None` the zone's file decides again.
+    pub fn set(&mut self, name: &[u8], rtype: RecordType, updated: Option<UpdatedSet>) {
+        let old = self.get(name, rtype);
+        if old == updated.as_ref() {
+            return;
         }
-    }
-
-    /// Gives sets back to the zone's file: those of one name and type, of one name, or all. Returns how many.
-    pub fn forget(&mut self, name: Option<&Name>, rtype: Option<RecordType>) -> usize {
-        let before = self.sets.len();
-        let stays = |set: &UpdatedSet| {
-            name.is_some_and(|name| set.name != *name) || rtype.is_some_and(|rtype| set.rtype != rtype)
+        let (gone, new) = (size_of(old), size_of(updated.as_ref()));
+        self.size = Size {
+            sets: self.size.sets + new.sets - gone.sets,
+            records: self.size.records + new.records - gone.records,
+            octets: self.size.octets + new.octets - gone.octets,
         };
-        self.sets.retain(stays);
-        before - self.sets.len()
+        let others = self.at(name).iter().filter(|other| other.set.rtype != rtype).cloned();
+        let mut sets: Vec<UpdatedSet> = others.chain(updated).collect();
+        sets.sort_by_key(|updated| updated.set.rtype);
+        self.names.set(name, (!sets.is_empty()).then(|| sets.into()));
     }
 
-    /// A zone with these sets in place of its own.
-    #[must_use]
-    pub fn amend(&self, file: &Zone) -> Zone {
-        let apex = file.apex();
-        let mut records: Vec<(Vec<u8>, RecordType, u32, Vec<u8>)> = Vec::with_capacity(file.len());
-        for owner in file.owners() {
-            let name = Name::from_wire(owner.name()).unwrap_or_else(|_| Name::root());
-            for set in owner.sets().filter(|set| self.set(&name, set.rtype()).is_none()) {
-                let each =
-                    set.rdatas().map(|rdata| (owner.name().to_vec(), set.rtype(), set.ttl(), rdata.to_vec()));
-                records.extend(each);
-            }
-        }
-        for set in &self.sets {
-            // What a later version has written and this one cannot read is left out.
-            let rdatas = set.records.iter().filter_map(|text| parse_rdata(set.rtype, text, &[0]).ok());
-            records.extend(rdatas.map(|rdata| (set.name.as_wire().to_vec(), set.rtype, set.ttl, rdata)));
-        }
-        for (owner, rtype, _, rdata) in &mut records {
-            if *rtype == RecordType::SOA && owner == apex.as_wire() {
-                set_serial(rdata, self.serial);
-            }
-        }
-        let parts = records.iter().map(|(owner, rtype, ttl, rdata)| (&owner[..], *rtype, *ttl, &rdata[..]));
-        zone::restore(apex, parts).with_views(file.views().to_vec())
+    /// Up to `most` names whose sets differ from those of another version.
+    pub fn changed_names<'u>(&'u self, other: &'u Self, most: usize) -> Vec<&'u [u8]> {
+        self.names.changed_names(&other.names, most)
     }
 }
 
-/// Replaces the serial in the data of an SOA record by a newer one.
-fn set_serial(rdata: &mut [u8], serial: Serial) {
-    let Some(at) = rdata.len().checked_sub(20) else { return };
-    let Some(old) = rdata[at..].first_chunk_mut() else { return };
-    if serial.is_newer_than(Serial(u32::from_be_bytes(*old))) {
-        *old = serial.0.to_be_bytes();
-    }
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn show_type<S: Serializer>(rtype: &RecordType, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(rtype)
-}
-
-fn read_type<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RecordType, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    RecordType::parse(text.as_bytes()).ok_or_else(|| de::Error::custom("not a type of records"))
+fn size_of(updated: Option<&UpdatedSet>) -> Size {
+    updated.map_or_else(Size::default, |UpdatedSet { set, .. }| Size {
+        sets: 1,
+        records: set.records.len().max(1),
+        octets: set.records.iter().map(Vec::len).sum(),
+    })
 }

@@ -21,6 +21,7 @@ mod index;
 mod location;
 mod message;
 mod name;
+mod name_map;
 mod option;
 mod prefixes;
 mod query;
@@ -40,6 +41,7 @@ pub use idn::to_unicode;
 pub use index::NameIndex;
 pub use message::{AskEdns, Message, Opt, Record, ask, ask_by_edns};
 pub use name::{LABEL_OCTETS_MAX, Labels, NAME_OCTETS_MAX, Name, NameError, write_label};
+pub use name_map::{Cursor, NameMap};
 pub use option::{CLIENT_COOKIE_OCTETS, ClientSubnet, Cookie, Malformed, Options, option_code};
 pub use query::{Edns, Fault, HEADER_OCTETS, Query, Question};
 pub use raw::{

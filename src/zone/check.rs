@@ -12,7 +12,7 @@ use crate::wire::{RecordType, ShowName, is_at_or_under, is_wildcard, parent, spl
 const NEGATIVE_TTL_SANE: u32 = 3600;
 /// Largest record set in octets: a set must fit into one message, even over TCP, with room for the rest of
 /// it.
-const SET_OCTETS_MAX: usize = 64_000;
+pub const SET_OCTETS_MAX: usize = 64_000;
 /// Most record types that a name can have; their number is stored in 8 bits.
 const TYPES_MAX: usize = 255;
 

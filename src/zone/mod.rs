@@ -17,6 +17,7 @@ mod single;
 
 use std::sync::Arc;
 
+pub use check::SET_OCTETS_MAX;
 pub use model::{Owner, RecordSet, Zone, ZoneView};
 pub use read::Include;
 pub use single::parse_rdata;

@@ -32,6 +32,7 @@ pub mod servers;
 pub mod shop;
 pub mod systemd;
 pub mod unbound;
+pub mod update;
 pub mod watch;
 
 use std::io::Write;

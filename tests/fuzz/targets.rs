@@ -11,8 +11,8 @@ use pointsman::config::TsigAlgorithm;
 use pointsman::dns::{Asker, Counter, Opened, Transport, WorkerState, answer, open};
 use pointsman::serve::proxy;
 use pointsman::table::{Image, Table};
-use pointsman::transfer::{Checked, Key, Serial, Signer, TsigKeys, check};
-use pointsman::update::{ChangedSet, Request, ZoneUpdates, evaluate};
+use pointsman::transfer::{Checked, Key, Signer, TsigKeys, check};
+use pointsman::update::{Known, Request, Rrset, UpdatedSet, Updates, ZoneUpdates, evaluate};
 use pointsman::wire::{HEADER_OCTETS, Message, Name, Rcode, RecordType, Tsig, ask, suffixes};
 use pointsman::zone;
 
@@ -205,24 +205,34 @@ pub fn changes_something(input: &[u8]) -> bool {
     let apex = Name::parse("x.test").expect("it is a name");
     let zone = zone::parse(&SourceText::new("zone", ZONE), &apex, &mut |_| Err(String::new()));
     let (zone, _) = zone.unwrap_or_else(|wrong| panic!("{wrong}"));
-    let known = |name: &Name| -> Vec<ChangedSet> {
+    let known = |name: &Name| -> Known {
         let sets = zone.find(name.as_wire()).into_iter().flat_map(|owner| owner.sets());
-        let sets = sets.map(|set| ChangedSet {
-            name: name.clone(),
+        let sets = sets.map(|set| Rrset {
             rtype: set.rtype(),
             ttl: set.ttl(),
             records: set.rdatas().map(<[u8]>::to_vec).collect(),
         });
-        sets.collect()
+        Known { sets: sets.collect(), given: Vec::new() }
     };
     let Ok(request) = Request::read(input) else { return false };
     let Ok(changes) = evaluate(&apex, &request, &known) else { return false };
-    let mut updates = ZoneUpdates::default();
-    updates.take(&changes, Serial(7), &apex, Timestamp::UNIX_EPOCH);
-    let after = updates.amend(&zone);
-    for change in &changes {
-        let set = after.set(change.name.as_wire(), change.rtype);
-        assert_eq!(set.map_or(0, |set| set.rdatas().len()), change.records.len(), "{change:?}");
+    let (mut changed, mut updates) = (ZoneUpdates::default(), Updates::default());
+    for (name, set) in changes.iter().cloned() {
+        changed.set(
+            name.as_wire(),
+            set.rtype,
+            Some(UpdatedSet { set, by: "key.".into(), at: Timestamp::UNIX_EPOCH }),
+        );
+    }
+    updates.set(apex.as_wire(), Some(changed));
+    let (image, _) =
+        Image::with_services(&[zone], &Named::default()).unwrap_or_else(|wrong| panic!("{wrong}"));
+    let image = image.with_updates(&updates);
+    let after = image.restored(&apex);
+    for (name, set) in &changes {
+        let conflicts = image.conflicts(0).any(|(other, _)| other == name.as_wire());
+        let served = after.set(name.as_wire(), set.rtype).map_or(0, |set| set.rdatas().len());
+        assert!(conflicts || served == set.records.len(), "{name} {set:?}");
     }
     !changes.is_empty()
 }

@@ -22,5 +22,6 @@ mod readme;
 mod reference;
 mod simulate;
 mod sizes;
+mod updates;
 mod views;
 mod workflow;

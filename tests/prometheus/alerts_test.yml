@@ -233,7 +233,16 @@ tests:
       - {series: 'pointsman_zone_records{instance="fra1",zone="a.test."}', values: '5 5'}
       - {series: 'pointsman_zone_records{instance="fra1",zone="b.test."}', values: '5 5'}
       - {series: 'pointsman_zone_records{instance="fra1",zone="c.test."}', values: '5 0'}
+      - {series: 'pointsman_zone_update_conflicts{instance="fra1",zone="b.test."}', values: '0 2'}
     alert_rule_test:
+      - {eval_time: 0m, alertname: PointsmanUpdatesInConflict, exp_alerts: []}
+      - eval_time: 1m
+        alertname: PointsmanUpdatesInConflict
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: fra1, zone: b.test.}
+            exp_annotations:
+              summary: "fra1 does not serve some dynamic updates of b.test. as they are stored"
+              description: "They conflict with the zone file or the configuration. `pointsman status` names them."
       - {eval_time: 0m, alertname: PointsmanZoneNotServed, exp_alerts: []}
       - eval_time: 1m
         alertname: PointsmanZoneNotServed

@@ -62,6 +62,7 @@ mod starts;
 mod streams;
 mod traces;
 mod transfer;
+mod update_cases;
 mod updates;
 mod upgrade;
 mod upgrade_stages;

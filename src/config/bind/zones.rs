@@ -39,6 +39,14 @@ impl Binder<'_> {
                 self.mistakes.error(&name.place, format!("key {parsed} is listed twice"));
                 continue;
             }
+            if key.algorithm == crate::config::TsigAlgorithm::Md5 {
+                self.mistakes
+                    .warn(
+                        &name.place,
+                        format!("key {parsed} uses hmac-md5, which RFC 8945 forbids for new keys"),
+                    )
+                    .help("use hmac-sha256 if the client supports it");
+            }
             let secret = self.secret(key.secret);
             bound.push(TsigKey { name: parsed, algorithm: key.algorithm, secret, place: name.place });
         }
@@ -155,7 +163,7 @@ impl Binder<'_> {
             if updates && sites.len() > 1 && store.etcd.is_none() {
                 self.mistakes
                     .error(
-                        &zone.updates.allow[0].key.place,
+                        &zone.updates.allow[0].place,
                         "with several sites one of them has to take the updates",
                     )
                     .help(format!(
@@ -191,7 +199,16 @@ impl Binder<'_> {
                 .help("say from where, or with which key: `{prefix: 192.0.2.0/24, key: NAME}`");
             return None;
         }
-        let from = match &who.prefix {
+        self.client(who.prefix.as_ref(), who.key.as_ref(), keys)
+    }
+
+    fn client(
+        &mut self,
+        prefix: Option<&Placed<String>>,
+        key: Option<&Placed<String>>,
+        keys: &[TsigKey],
+    ) -> Option<Permission> {
+        let from = match prefix {
             None => None,
             Some(prefix) => match prefix.value.parse::<Prefix>() {
                 Ok(parsed) => Some(parsed),
@@ -201,14 +218,20 @@ impl Binder<'_> {
                 }
             },
         };
-        let key = match &who.key {
+        let key = match key {
             None => None,
             Some(key) => Some(self.key(key, keys)?),
         };
         Some(Permission { from, key })
     }
 
-    fn update_rule(&mut self, rule: &spec::UpdateRule, keys: &[TsigKey]) -> Option<UpdateRule> {
+    fn update_rule(&mut self, rule: &Placed<spec::UpdateRule>, keys: &[TsigKey]) -> Option<UpdateRule> {
+        if rule.prefix.is_none() && rule.key.is_none() {
+            self.mistakes.error(&rule.place, "this would let everybody change the zone").help(
+                "name a key, `{key: NAME}`, or the network of clients that use TCP, `{prefix: 192.0.2.0/24}`",
+            );
+            return None;
+        }
         let mut types = Vec::new();
         for text in &rule.types {
             match RecordType::parse(text.value.as_bytes()) {
@@ -231,7 +254,8 @@ impl Binder<'_> {
             }
         }
         let names = rule.names.iter().map(|name| name.value.clone()).collect();
-        Some(UpdateRule { key: self.key(&rule.key, keys)?, names, types })
+        let Permission { from, key } = self.client(rule.prefix.as_ref(), rule.key.as_ref(), keys)?;
+        Some(UpdateRule { key, from, names, types })
     }
 
     fn notify_target(&mut self, who: &spec::NotifyTarget, keys: &[TsigKey]) -> Option<NotifyTarget> {

@@ -243,8 +243,10 @@ pub struct ViewFile {
 /// What one key may change in a zone by dynamic updates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UpdateRule {
-    /// The TSIG key that signs the updates.
-    pub key: Name,
+    /// The TSIG key that signs the updates; `None`: they need no signature.
+    pub key: Option<Name>,
+    /// The network that they come from; `None`: any.
+    pub from: Option<Prefix>,
     /// Patterns of names, in full or relative to the zone: `*` stands for any letters and dots. Empty: all names.
     pub names: Vec<String>,
     /// Types of records. Empty: all but SOA, NS and DS.
@@ -372,6 +374,12 @@ pub struct TsigKey {
 /// The algorithm of a TSIG key; older ones are not offered (RFC 8945 §6).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub enum TsigAlgorithm {
+    /// HMAC over MD5, for clients that know nothing else.
+    #[serde(rename = "hmac-md5")]
+    Md5,
+    /// HMAC over SHA-1.
+    #[serde(rename = "hmac-sha1")]
+    Sha1,
     /// HMAC over SHA-256.
     #[serde(rename = "hmac-sha256")]
     Sha256,

@@ -220,13 +220,14 @@ pub struct Zone {
 #[derive(Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields, default)]
 pub struct Updates {
-    pub allow: Vec<UpdateRule>,
+    pub allow: Vec<Placed<UpdateRule>>,
 }
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateRule {
-    pub key: Placed<String>,
+    pub key: Option<Placed<String>>,
+    pub prefix: Option<Placed<String>>,
     #[serde(default)]
     pub names: Vec<Placed<String>>,
     #[serde(default)]

@@ -97,7 +97,10 @@ impl Content {
             let key = match StateKey::parse(key) {
                 StateKey::Region(region) => StateKey::Health(region),
                 StateKey::Service(service) if value.get("dial").is_some() => StateKey::Dial(service),
-                key @ (StateKey::Override(_) | StateKey::Automation | StateKey::Update(_)) => key,
+                key @ (StateKey::Override(_)
+                | StateKey::Automation
+                | StateKey::Update(_)
+                | StateKey::Records(_)) => key,
                 StateKey::Other(key)
                     if [Mark::PREFIX, PROMOTION_KEY, LOSS_KEY]
                         .iter()
@@ -118,9 +121,11 @@ impl Content {
         self.0.iter()
     }
 
-    /// The keys of the state with their values.
+    /// The keys of the state with their values, apart from updated record sets: there can be very many of those.
     pub(super) fn states(&self) -> impl Iterator<Item = (StateKey<'_>, &str)> {
-        let states = self.0.range(STATE.to_owned()..);
+        let sets = StateKey::Records("").shared();
+        let after = format!("{sets}{}", char::MAX);
+        let states = self.0.range(STATE.to_owned()..sets).chain(self.0.range(after..));
         states.map_while(|(key, text)| Some((StateKey::parse(key.strip_prefix(STATE)?), text.as_str())))
     }
 

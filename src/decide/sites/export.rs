@@ -20,9 +20,9 @@ use crate::base::Timestamp;
 use crate::decide::ServiceMemory;
 use crate::decide::dial_book::StoredDial;
 use crate::decide::keys::StateKey;
+use crate::decide::updates::ZoneHead;
 use crate::region::Known;
 use crate::transfer::Serial;
-use crate::update::ZoneUpdates;
 use crate::workflow::{Mark, Replayed};
 
 /// Local state key of the site's [`last_single_write`] at the time when it began to share a store.
@@ -130,8 +130,8 @@ pub fn convert(
 /// The time of the newest workflow record or dynamic update.
 fn last_single_write(state: &Values, records: &[Replayed]) -> Option<Timestamp> {
     let zones = state.iter().filter(|(key, _)| matches!(StateKey::parse(key), StateKey::Update(_)));
-    let zones = zones.filter_map(|(key, text)| parse::<ZoneUpdates>(key, text).ok());
-    let updates = zones.flat_map(|zone| zone.sets).map(|set| set.at);
+    let zones = zones.filter_map(|(key, text)| parse::<ZoneHead>(key, text).ok());
+    let updates = zones.filter_map(|zone| zone.last_update());
     updates.chain(records.iter().map(|record| record.stamp.at)).max()
 }
 
@@ -166,9 +166,10 @@ impl SharedCopy {
 
     fn export(self, local: &Values, epoch: u64, changes: &mut Changes) -> Result<SharedJournal, String> {
         // These date from before the site shared a store. Marks count flips in a numbering that is replaced below.
-        let outdated = local
-            .keys()
-            .filter(|key| key.starts_with(Mark::PREFIX) || StateKey::parse(key) == StateKey::Disarmed);
+        let outdated = local.keys().filter(|key| {
+            key.starts_with(Mark::PREFIX)
+                || matches!(StateKey::parse(key), StateKey::Disarmed | StateKey::Records(_))
+        });
         changes.extend(outdated.map(|key| (key.clone(), None)));
         for (key, text) in &self.state {
             changes.extend(embedded_value(key, text, local)?.map(|(key, value)| (key, Some(value))));

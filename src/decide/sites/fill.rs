@@ -20,9 +20,9 @@ use crate::decide::dial_book::StoredDial;
 use crate::decide::journal::Limit;
 use crate::decide::keys::StateKey;
 use crate::decide::show::moment;
+use crate::decide::updates::ZoneHead;
 use crate::region::Override;
 use crate::transfer::Serial;
-use crate::update::ZoneUpdates;
 
 /// Etcd takes 128 operations and 1.5 MiB in one request.
 const BATCH_MAX: Limit = Limit { values: 100, octets: 512 << 10 };
@@ -56,7 +56,7 @@ impl Counters {
         for (key, floor) in &self.0 {
             let key = StateKey::parse(key);
             let empty = || match key {
-                StateKey::Update(_) => Some(json!(ZoneUpdates::default())),
+                StateKey::Update(_) => Some(json!(ZoneHead::default())),
                 StateKey::Zone(_) => Some(json!({"digest": 0})),
                 _ => None,
             };
@@ -210,7 +210,7 @@ pub(super) fn summary(content: &Content, now: Now) -> String {
         StateKey::Override(region) => Some(format!("{} of {region}", read::<Override>(text)?.kind.word())),
         StateKey::Automation => Some("automation off".to_owned()),
         StateKey::Update(zone) => {
-            Some(format!("{zone} updated to serial {}", read::<ZoneUpdates>(text)?.serial))
+            Some(format!("{zone} updated to serial {}", read::<ZoneHead>(text)?.serial))
         }
         _ => None,
     }));

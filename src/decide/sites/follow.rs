@@ -135,6 +135,9 @@ impl Daemon {
         if let Some(head) = head.filter(|_| !leads) {
             (self.epoch, self.head) = (head.epoch, head.next.saturating_sub(1));
         }
+        if !leads {
+            sites.follow_updates(&mut self.updates, changes);
+        }
         for (key, _) in changes {
             match Key::parse(key) {
                 // The leader too publishes a version only once it is written.
@@ -162,9 +165,6 @@ impl Daemon {
             self.take_over(StateKey::Health(region), now);
         }
         config.services.ids().for_each(|service| self.take_over_dial(service));
-        for zone in config.zones.iter().filter(|zone| !zone.updates.is_empty()) {
-            self.take_over(StateKey::Update(&zone.name.to_string()), now);
-        }
         self.take_over(StateKey::Automation, now);
     }
 
@@ -214,7 +214,6 @@ impl Daemon {
                     sites.regions[region] = region_in(&sites.copy, name);
                 }
             }
-            StateKey::Update(zone) => self.take_over_updates(zone, text),
             StateKey::Zone(_) => self.publisher.zones.share(key.to_string(), sites.copy.get(key)),
             StateKey::Automation => self.take_over_automation(text.and_then(read)),
             StateKey::Other(key) => self.oversight.follow(key, text),

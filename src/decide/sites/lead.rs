@@ -8,13 +8,14 @@ use serde_json::Value;
 use super::content::{Content, head_change, text};
 use super::evidence::assess;
 use super::journal::Journal;
-use super::{Head, LeaderWrite, Link, SharedWork, Sites};
+use super::{Head, LeaderWrite, Link, STATE, SharedWork, Sites};
 use crate::base::Now;
 use crate::decide::arming::{Ahead, Arming};
 use crate::decide::daemon::Daemon;
 use crate::decide::dial_book::{StoredDial, names_of};
 use crate::decide::journal::{Limit, Outbox};
 use crate::decide::keys::StateKey;
+use crate::decide::updates::Ledger;
 use crate::decide::{Event, Write};
 use crate::region::Known;
 use crate::workflow::Refusal;
@@ -23,6 +24,8 @@ use crate::workflow::Refusal;
 /// record is escaped once more when it is stored, and can be stored under two threads.
 const VALUES_MAX: Limit = Limit { values: 24, octets: 400 << 10 };
 const RECORDS_MAX: Limit = Limit { values: 24, octets: 256 << 10 };
+/// Dynamic updates fill a write up to this.
+const TRANSACTION_MAX: Limit = Limit { values: 120, octets: 1300 << 10 };
 
 impl Daemon {
     /// Starts to lead, if this process holds the key `leader` and can use the store. `resumed`: the leader before was
@@ -99,6 +102,8 @@ impl Daemon {
         self.triggers.abandon_starts();
         let Some(sites) = &mut self.sites else { return };
         let outbox = std::mem::take(&mut sites.outbox);
+        self.updates.abandon();
+        sites.spread.clear();
         (sites.link, sites.sent, sites.writing) = (Link::Follows, Content::default(), None);
         sites.orders.end_term(self.epoch, outbox, why);
         let (site, epoch, reason) = (sites.name.clone(), self.epoch, why.to_owned());
@@ -116,6 +121,8 @@ impl Daemon {
         let Some(sites) = &mut self.sites else { return };
         sites.outbox.trouble(None);
         let Some(written) = sites.outbox.stored() else { return };
+        self.updates.written();
+        sites.note_written(self.updates.durable(), now.mono);
         let first = self.head + 1;
         self.head += written.entries;
         if written.engine {
@@ -177,8 +184,8 @@ impl Daemon {
         let config = &self.setup.config;
         let Some(sites) = &mut self.sites else { return };
         sites.share(StateKey::Automation, self.off.as_ref());
-        for (key, version) in self.publisher.zones.uncounted(|key| sites.sent.get(StateKey::parse(key)), now)
-        {
+        let counted = |key: &str| sites.sent.get(StateKey::parse(key));
+        for (key, version) in self.publisher.zones.uncounted(counted, self.updates.newest(), now) {
             sites.share(StateKey::parse(&key), Some(&version));
         }
         if !self.traffic.take_ordered() {
@@ -224,10 +231,13 @@ impl Daemon {
         let stands = self.wants_to_lead(&report, now);
         let sites = self.sites.as_mut()?;
         let write = match sites.leads() {
-            true => sites.outbox.next(now.mono).and_then(|write| sites.compose(self.epoch, write, now)),
+            true => {
+                let write = sites.outbox.next(now.mono, self.updates.waiting() > 0);
+                write.and_then(|write| sites.compose(self.epoch, write, &mut self.updates, now))
+            }
             false => sites.continue_fill(&self.setup.config, &mut self.rng, now).filter(|_| stands),
         };
-        let own = sites.take_own(report, now);
+        let own = sites.take_own(report, self.updates.served.head, now);
         Some(SharedWork { write, own, stands, answers: sites.orders.take_answers() })
     }
 }
@@ -245,7 +255,7 @@ impl Sites {
     }
 
     /// Puts a write into the form of the store.
-    fn compose(&mut self, epoch: u64, write: Write, now: Now) -> Option<LeaderWrite> {
+    fn compose(&mut self, epoch: u64, write: Write, updates: &mut Ledger, now: Now) -> Option<LeaderWrite> {
         let mut changes: BTreeMap<String, Option<String>> =
             self.journal.append(epoch, &write.entries).into_iter().collect();
         for mark in write.entries.iter().filter_map(|entry| entry.mark.as_ref()) {
@@ -253,6 +263,16 @@ impl Sites {
         }
         changes
             .extend(write.state.into_iter().map(|(key, value)| (key, value.as_ref().map(Value::to_string))));
+        let octets: usize =
+            changes.iter().map(|(key, text)| key.len() + text.as_ref().map_or(0, String::len)).sum();
+        let room = Limit {
+            values: TRANSACTION_MAX.values.saturating_sub(changes.len()),
+            octets: TRANSACTION_MAX.octets.saturating_sub(octets),
+        };
+        let updates = updates.next_write(self.outbox.writes_until(), Some(room)).into_iter();
+        changes.extend(
+            updates.map(|(key, value)| (format!("{STATE}{key}"), value.as_ref().map(Value::to_string))),
+        );
         let written = self.head().filter(|head| head.epoch == epoch).map_or(0, |head| head.write);
         let head = Head { epoch, write: written + 1, next: self.journal.next };
         self.writing = Some(head);

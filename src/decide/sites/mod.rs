@@ -41,8 +41,9 @@ mod orders;
 mod recovery;
 mod report;
 mod show;
+mod updates;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -195,6 +196,9 @@ pub struct SiteReport {
     /// Why workflows are held; only the leader says so.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held: Vec<String>,
+    /// Whether its release reads updated record sets from keys of their own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    reads_set_keys: bool,
     /// Whether it is fit to lead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     eligible: bool,
@@ -254,6 +258,10 @@ pub(super) struct Sites {
     /// The head of the leader's write that is under way.
     writing: Option<Head>,
     orders: Orders,
+    /// At the leader: the writes with updates that a connected site does not serve yet.
+    spread: VecDeque<updates::Spreading>,
+    /// The number of commits that all connected sites have served.
+    spread_done: u64,
     clocks: Clocks,
     peers: Peers,
     /// What this site can run.
@@ -316,6 +324,8 @@ impl Sites {
             sent: Content::default(),
             writing: None,
             orders: Orders::new(read(&local(OWED)).unwrap_or_default()),
+            spread: VecDeque::new(),
+            spread_done: 0,
             clocks: Clocks::new(read(&local(CLOCKS)).unwrap_or_default()),
             peers: Peers::default(),
             offers: Offers::default(),
@@ -329,6 +339,16 @@ impl Sites {
         sites.keep(&Content::default().changes_to(&copy));
         sites.reconfigured(setup);
         sites
+    }
+
+    /// Whether a local state key belongs to the copy of the shared state.
+    pub(super) fn is_copy_key(key: &str) -> bool {
+        key.starts_with(COPY)
+    }
+
+    /// The key of the shared state that a local key of the copy stands for.
+    pub(super) fn state_key_of_copy(key: &str) -> Option<&str> {
+        key.strip_prefix(COPY)?.strip_prefix(STATE)
     }
 
     /// Whether this site leads.

@@ -34,6 +34,8 @@ pub struct Ticket {
     is_owed: bool,
     /// A hash of the name of the service that it dials.
     service: Option<u64>,
+    /// For a dynamic update: the number of commits that must be served before it is answered.
+    pub(super) commits: Option<u64>,
 }
 
 /// An order on its way to the leader.
@@ -275,6 +277,7 @@ impl Daemon {
             epoch: shared.map(|_| self.epoch),
             round: shared.map_or(&self.outbox, |sites| &sites.outbox).ticket(),
             is_owed: may_be_owed(what),
+            commits: None,
             service: if let What::Dial { service, .. } = what {
                 Some(stable_hash(service.as_bytes()))
             } else {
@@ -287,16 +290,17 @@ impl Daemon {
     pub fn answer(&mut self, words: &str, ticket: Ticket, now: Mono) -> Option<Result<String, String>> {
         let Some((sites, epoch)) = self.sites.as_mut().zip(ticket.epoch) else {
             let Some(why) = self.storeless.as_deref().or(self.outbox.failing()) else {
-                return self.outbox.has_written(ticket.round).then(|| Ok(words.to_owned()));
+                let is_served = ticket.commits <= Some(self.updates.served.commits);
+                return (is_served && self.outbox.has_written(ticket.round)).then(|| Ok(words.to_owned()));
             };
             let (words, more) = words.split_at(words.find('\n').unwrap_or(words.len()));
             return Some(Ok(format!("{words}; not written down: a restart forgets it ({why}){more}")));
         };
         if sites.leads() && epoch == self.epoch {
-            return sites.confirm(words, epoch, ticket, now).map(Ok);
+            return self.confirm(words, ticket, now);
         }
         let ended = sites.orders.ended.as_ref().filter(|(ended, ..)| *ended == epoch);
-        if ended.is_some_and(|(_, outbox, _)| outbox.has_written(ticket.round)) {
+        if ticket.commits.is_none() && ended.is_some_and(|(_, outbox, _)| outbox.has_written(ticket.round)) {
             return Some(Ok(words.to_owned()));
         }
         let why = ended.map_or("", |(.., why)| why);
@@ -311,6 +315,16 @@ impl Daemon {
                 Some(Ok(format!("{words}; not written down: a restart forgets it ({why})\n{remark}")))
             }
             None => is_kept.then(|| Ok(format!("{words}\n{remark}; the next leader gets it"))),
+        }
+    }
+
+    /// The leader's answer to an order; `None` until the order is written and in force at the connected sites.
+    fn confirm(&mut self, words: &str, ticket: Ticket, now: Mono) -> Option<Result<String, String>> {
+        match ticket.commits {
+            Some(commits) => {
+                self.confirm_updates(commits, now).map(|served| served.map(|()| words.to_owned()))
+            }
+            None => self.sites.as_mut()?.confirm(words, self.epoch, ticket, now).map(Ok),
         }
     }
 
@@ -471,11 +485,14 @@ impl Daemon {
         let is_unread = |key: &str, _: &String| matches!(Key::parse(key), Key::Answer(site) if !peers.reports.contains_key(site));
         take_where(&mut orders.mail, is_unread).into_keys().for_each(|key| outbox.remove(key));
         for (key, words, ticket) in std::mem::take(&mut sites.orders.answering) {
-            match sites.confirm(&words, self.epoch, ticket, now) {
-                Some(words) => sites.outbox.put(key, &Ok::<_, String>(words)),
+            let result = self.confirm(&words, ticket, now);
+            let Some(sites) = &mut self.sites else { return };
+            match result {
+                Some(result) => sites.outbox.put(key, &result),
                 None => sites.orders.answering.push((key, words, ticket)),
             }
         }
+        let Some(sites) = &mut self.sites else { return };
         self.replies.retain(|(receipt, result)| {
             sites.orders.receipts.remove(receipt).map(|key| sites.outbox.put(key, result)).is_none()
         });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::content::{read, text};
 use super::election::Candidate;
 use super::evidence::Sighting;
-use super::{CLOCKS, Changes, SiteReport, Sites};
+use super::{CLOCKS, Changes, Head, SiteReport, Sites};
 use crate::base::{Generation, Mono, Now};
 use crate::config::Mode;
 use crate::decide::event::SitesEvent;
@@ -54,6 +54,7 @@ impl Daemon {
             answers: answers.collect(),
             triggers: if leads { self.trigger_report() } else { BTreeMap::new() },
             held: if leads { self.automation().because } else { Vec::new() },
+            reads_set_keys: true,
             eligible: self.is_eligible(),
             due: self.contested_triggers(),
             stalled: self.stalled_triggers().take(LISTED_MAX).collect(),
@@ -149,8 +150,8 @@ impl Daemon {
 }
 
 impl Sites {
-    /// The keys of this site's own that must be written now.
-    pub(super) fn take_own(&mut self, report: SiteReport, now: Now) -> Changes {
+    /// The keys of this site's own that must be written now. `served`: the newest write whose updates are served.
+    pub(super) fn take_own(&mut self, report: SiteReport, served: Option<Head>, now: Now) -> Changes {
         if self.alone().is_some() {
             return Changes::new();
         }
@@ -169,7 +170,7 @@ impl Sites {
             put("sites", text(&report));
             self.told = Some((report, now.mono));
         }
-        let head = self.head().unwrap_or_default();
+        let head = served.unwrap_or_default();
         if !self.leads()
             && self.recovery.is_none()
             && self.peers.applied.insert(self.name.clone(), head) != Some(head)

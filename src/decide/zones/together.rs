@@ -4,34 +4,53 @@
 //! was reloaded before the others, or sees a region otherwise. The site that leads counts a version for the records that
 //! it has itself, and writes its serial with a digest of them. Every site, the leader included, publishes that version
 //! once it has the same records. Until then nobody may fetch the zone there, so that a serial never has two contents.
+//!
+//! Dynamic updates are the same at all sites, and get their serials from the same leader when they are accepted. So the
+//! digest leaves them out, and a site publishes the newer one of the two serials. An update then needs no second write.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Count, Life, Pending, SERIALS_RESERVED, ToldVersions, ZoneKeeper, change_counts, extended, key,
-    next_serial, serial_of, told, whole,
+    Life, Pending, SERIALS_RESERVED, ToldVersions, ZoneKeeper, change_counts, extended, key, next_serial,
+    serial_of, told, whole,
 };
 use crate::base::Now;
+use crate::config::SerialPolicy;
 use crate::decide::Event;
 use crate::table::Change;
-use crate::transfer::{Serial, difference};
+use crate::transfer::{Serial, difference, soa_with_serial};
+use crate::update::{Format, Updates};
 
 /// A version that the leader has counted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in crate::decide) struct SharedVersion {
-    serial: Serial,
+    pub serial: Serial,
     /// The digest of its records without the serial.
     digest: u64,
+    /// The serial of the newest update before this version, which a site must have in order to publish it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    updates: Option<Serial>,
+}
+
+/// The records that the sites count versions of.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Basis {
+    /// Their digest without the SOA record.
+    pub digest: u64,
+    pub soa: Vec<u8>,
+    /// The serial of the updates that are left out; `None` if none are.
+    pub updates: Option<Serial>,
 }
 
 /// The records that this site has now.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Together {
     soa: Vec<u8>,
-    /// The digest of the records in the zone's file.
-    file: u64,
+    basis: Basis,
+    /// Whether the shared version is published here, and the file asks for no newer serial.
+    pub is_agreed: bool,
     dynamic: Vec<u8>,
     /// The digest of all records; `None` before the first conclusion.
     digest: Option<u64>,
@@ -51,17 +70,17 @@ impl Together {
         let mut change = Change::Records { deleted, added };
         if let Some(pending) = pending {
             change = joined(change, pending.change);
-            (self.soa, self.file) = (pending.soa, pending.digest);
+            (self.soa, self.basis) = (pending.soa, pending.basis);
         }
         self.since = self.since.take().map(|since| joined(since, change));
-        let digest = whole(self.file, &self.soa, &self.dynamic);
+        let digest = whole(self.basis.digest, &self.basis.soa, &self.dynamic);
         self.digest = Some(digest);
         digest
     }
 }
 
 /// Two changes as one.
-fn joined(first: Change, second: Change) -> Change {
+pub(super) fn joined(first: Change, second: Change) -> Change {
     match (first, second) {
         (Change::Whole, _) | (_, Change::Whole) => Change::Whole,
         (Change::None, change) | (change, Change::None) => change,
@@ -93,27 +112,56 @@ impl ZoneKeeper {
     }
 
     /// What the leader has to write: the next version of each zone whose records are not those of the newest one.
-    /// `newest`: the version that was handed to the store last, by the zone's state key.
+    /// `newest`: the version that was handed to the store last, by the zone's state key. `updates`: all that were
+    /// accepted.
     pub(in crate::decide) fn uncounted(
         &self,
         newest: impl Fn(&str) -> Option<SharedVersion>,
+        updates: &Updates,
         now: Now,
     ) -> Vec<(String, SharedVersion)> {
-        let together = self.lives.iter().filter(|life| life.count == Count::Together);
-        let next = together.filter_map(|life| {
+        let disagreeing = self.disagreeing.iter().filter_map(|zone| self.lives.get(usize::from(*zone)));
+        let next = disagreeing.filter_map(|life| {
             let key = key(&life.state.name);
             let digest = life.together.digest?;
-            let wanted = serial_of(&life.together.soa).unwrap_or_default();
+            let updates =
+                updates.get(life.state.name.as_wire()).filter(|zone| zone.format == Format::KeyPerSet);
+            let updates = updates.map(|zone| zone.serial);
+            let with_updates = |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
+            let wanted = serial_of(&life.together.basis.soa).unwrap_or_default();
+            let stored = newest(&key);
             // A store that has lost its newest content must not bring back serials that were published.
-            let newest = newest(&key).filter(|newest| !life.has_published_after(newest.serial));
-            if newest.is_some_and(|newest| newest.digest == digest && !wanted.is_newer_than(newest.serial)) {
-                return None;
-            }
-            let last = newest.map_or(life.told.ceiling, |newest| newest.serial);
-            let serial = next_serial(life.policy, wanted, last, now);
-            Some((key, SharedVersion { serial, digest }))
+            let newest = stored.filter(|newest| !life.has_published_after(with_updates(newest.serial)));
+            let is_current = |newest: SharedVersion| {
+                newest.digest == digest
+                    && newest.is_reached_by(updates)
+                    && !wanted.is_newer_than(with_updates(newest.serial))
+            };
+            let first = with_updates(wanted);
+            let serial = match newest {
+                Some(newest) if is_current(newest) => return None,
+                // The first update of a zone has made this version.
+                None if stored.is_none()
+                    && life.policy == SerialPolicy::Keep
+                    && !life.has_published_after(first) =>
+                {
+                    first
+                }
+                _ => {
+                    let last = newest.map_or(life.told.ceiling, |newest| newest.serial);
+                    next_serial(life.policy, wanted, with_updates(last), now)
+                }
+            };
+            Some((key, SharedVersion { serial, digest, updates }))
         });
         next.collect()
+    }
+}
+
+impl SharedVersion {
+    /// Whether updates up to this serial include all that the version has.
+    fn is_reached_by(&self, updates: Option<Serial>) -> bool {
+        self.updates.is_none_or(|needed| updates.is_some_and(|updates| !needed.is_newer_than(updates)))
     }
 }
 
@@ -131,35 +179,50 @@ impl Life {
         shared: Option<SharedVersion>,
         events: &mut Vec<Event>,
     ) -> bool {
+        let by_update = pending.as_ref().is_some_and(|pending| pending.by_update);
         let digest = self.together.take_in(pending, dynamic);
-        let agreed = shared.filter(|version| version.digest == digest);
-        let Some(version) = agreed.filter(|version| !self.has_published_after(version.serial)) else {
+        let updates = self.together.basis.updates;
+        let with_updates = |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
+        let agreed = shared.filter(|version| version.digest == digest && version.is_reached_by(updates));
+        let agreed = agreed
+            .map(|version| with_updates(version.serial))
+            .filter(|serial| !self.has_published_after(*serial));
+        let wanted = serial_of(&self.together.basis.soa).unwrap_or_default();
+        self.together.is_agreed = agreed.is_some_and(|serial| !wanted.is_newer_than(serial));
+        let Some(serial) = agreed else {
             let why = match shared {
                 None => "no site has counted its serial yet".to_owned(),
                 Some(shared) => {
                     format!("its records are not those that the sites share under serial {}", shared.serial)
                 }
             };
-            let is_news = self.state.withheld.as_ref() != Some(&why);
-            Arc::make_mut(&mut self.state).withheld = Some(why);
+            let (why, serial) = (self.barred.clone().or(Some(why)), with_updates(self.state.serial));
+            let is_news = self.state.withheld != why || self.state.serial != serial;
+            let state = Arc::make_mut(&mut self.state);
+            state.withheld = why;
+            // Answers show the serial of each update, although no server may fetch that version here.
+            if state.serial != serial {
+                (state.serial, state.soa) = (serial, soa_with_serial(&state.soa, serial));
+                self.together.since = None;
+            }
             return is_news;
         };
         let old = Arc::clone(&self.state);
-        Arc::make_mut(&mut self.state).withheld = None;
+        Arc::make_mut(&mut self.state).withheld.clone_from(&self.barred);
         let since = self.together.since.replace(Change::None);
-        if since.is_some() && old.serial == version.serial {
-            return old.withheld.is_some();
+        if since.is_some() && old.serial == serial {
+            return old.withheld != self.barred;
         }
         let (soa, dynamic) = (self.together.soa.clone(), self.together.dynamic.clone());
-        let ceiling = version.serial.plus(SERIALS_RESERVED);
-        self.tell(ToldVersions { serial: version.serial, ceiling, digest, sealed: false }, &soa, dynamic);
+        let ceiling = serial.plus(SERIALS_RESERVED);
+        self.tell(ToldVersions { serial, ceiling, digest, sealed: false }, &soa, dynamic);
         let records = since.as_ref().and_then(change_counts);
         let from = since.is_some().then_some(old.serial);
         if let Some(change) = since {
             let history = extended(&old, &self.state, change);
             Arc::make_mut(&mut self.state).history = Arc::new(history);
         }
-        events.push(told(&self.state, from, records, None));
+        events.push(told(&self.state, from, records, None, by_update));
         true
     }
 }

@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::common::daemon::{Daemon, Said, at_time, binary, tested};
 use crate::common::etcd::Etcd;
 use crate::common::postgres::Postgres;
+use crate::common::update::Update;
 use crate::common::{Scratch, until};
 use crate::failovers::world::{
     PATIENCE, has_succeeded, insert, is_fenced, is_standby, obligations, question,
@@ -243,6 +244,13 @@ fn opens_whole(store: Store) {
     let Some(mut site) = Site::restore(store) else { return };
     site.start(5);
     site.is_whole();
+    // The next update moves the zone's sets to keys of their own.
+    let mut updater = crate::update_cases::client(&site.daemon);
+    updater.skew = site.time().as_second() - pointsman::io::Clock.now().wall.as_second();
+    assert_eq!(
+        updater.send(&Update::of("gtm.test").with("next 60 A 192.0.2.103")),
+        pointsman::wire::Rcode::NOERROR
+    );
     // The same from the store that this version has written.
     site.daemon.stop();
     site.start(60);

@@ -13,6 +13,7 @@ mod single;
 mod stalls;
 mod store;
 mod trio;
+mod updates;
 mod world;
 mod zones;
 

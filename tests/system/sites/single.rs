@@ -34,7 +34,7 @@ async fn going_back_keeps_updates_orders_and_history() {
     trio.until_succeeded(2);
     trio.sites[LAST].start();
     trio.add(0, "shared");
-    let (executions, serial_before) = (trio.sites[LAST].executions(), serial(&trio.sites[LAST]));
+    let (executions, mut serial_before) = (trio.sites[LAST].executions(), serial(&trio.sites[LAST]));
     trio.links[LAST].set(LinkState::Cut);
     until("the site to be alone", PATIENCE, || !is_store_healthy(&trio.sites[LAST]));
     trio.order(LAST, "dial www us=100 --expires 1h");
@@ -43,7 +43,9 @@ async fn going_back_keeps_updates_orders_and_history() {
     for _ in 0..2 {
         trio.sites[LAST].start();
         trio.assert_answers(&[("shared", ADDED), ("shop", EU), ("www", US)]);
-        assert_eq!(serial(&trio.sites[LAST]), serial_before);
+        // A site that counts alone continues above every serial that it or another site may have published.
+        let serial_now = serial(&trio.sites[LAST]);
+        assert!(serial_now > std::mem::replace(&mut serial_before, serial_now));
         let ids = |views: &[pointsman::workflow::ExecutionView]| {
             views.iter().map(|it| it.id.clone()).collect::<Vec<_>>()
         };
