@@ -18,6 +18,8 @@ const NEW: &str = "pointsman.redb.new";
 const LOCK_TRIES: u32 = 20;
 /// … with this pause between two tries.
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
+/// How many times an owner starts over while only readers hold the lock, which comes to about half a minute.
+const READER_WAITS: u32 = 150;
 /// The process that has locked this file owns the store. The file contains that process's number.
 const LOCK: &str = "pointsman.lock";
 /// The journal records who did what and why, so only the owner may read it.
@@ -56,7 +58,7 @@ impl Disk {
             .map_err(io("make the directory", directory))?;
         let lock_path = directory.join(LOCK);
         let mut lock = writable(&lock_path)?;
-        own(&lock, patiently(|| lock.try_lock()), directory)?;
+        own(&lock, after_readers(&lock), directory)?;
         // Only a hint for operators, so a failure does not matter.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "process {}", std::process::id()));
         let path = path(directory);
@@ -130,6 +132,21 @@ fn patiently(mut lock: impl FnMut() -> Result<(), TryLockError>) -> Result<(), T
         }
     }
     lock()
+}
+
+/// Takes the lock as the owner. Readers such as `pointsman check` finish within seconds, and must not make the start of
+/// a daemon fail, so they are waited for. Another owner is not.
+fn after_readers(lock: &File) -> Result<(), TryLockError> {
+    for _ in 1..READER_WAITS {
+        match patiently(|| lock.try_lock()) {
+            Err(TryLockError::WouldBlock) => {
+                lock.try_lock_shared()?;
+                lock.unlock().map_err(TryLockError::Error)?;
+            }
+            locked => return locked,
+        }
+    }
+    lock.try_lock()
 }
 
 fn own(lock: &File, locked: Result<(), TryLockError>, directory: &Path) -> Result<(), StoreError> {

@@ -55,12 +55,16 @@ fn a_second_owner_is_told_who_the_first_is() {
         assert!(text.contains(&format!("process {}", std::process::id())), "{text}");
     }
     drop(owner);
-    // Readers share the store, and keep a writer out while they read.
+    // Readers share the store, and a writer waits while they read.
     let one = Reader::open(&scratch).unwrap();
     let other = Reader::open(&scratch).unwrap();
-    assert!(matches!(Owner::open(&scratch).err(), Some(StoreError::InUse { .. })));
-    drop((one, other));
-    assert_eq!(Owner::open(&scratch).unwrap().store.epoch(), 2);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| Owner::open(&scratch).unwrap().store.epoch());
+        std::thread::sleep(std::time::Duration::from_millis(600));
+        assert!(!writer.is_finished());
+        drop((one, other));
+        assert_eq!(writer.join().unwrap(), 2);
+    });
 }
 
 #[test]
