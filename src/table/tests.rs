@@ -283,7 +283,7 @@ fn an_alias_record_is_answered_by_a_service_of_its_own() {
         let types: Vec<_> = apex.sets().map(|set| set.rtype).collect();
         assert_eq!(types, [RecordType::NS, RecordType::SOA, RecordType::MX]);
         let texts: String = image.texts(0).collect();
-        assert!(texts.contains("\nx. 300 ALIAS lb.y.\nw.x. 60 ALIAS a.x.\n"), "{texts}");
+        assert!(texts.contains("\nw.x. 60 ALIAS a.x.\nx. 300 ALIAS lb.y.\n"), "{texts}");
         assert_eq!(image.addresses(&name("a.x")), Some((vec!["192.0.2.1".parse().unwrap()], 300)));
         assert_eq!(image.addresses(&name("s.x")), None);
     }

@@ -135,7 +135,22 @@ pub fn evaluate(
             at_once(handler.update_records(&[record], false)).map_err(code)?;
         }
     }
+    // A DS record exists only at a delegation (RFC 4035 §2.4).
+    let about_cuts = request.0.updates().iter();
+    for record in about_cuts.filter(|it| matches!(it.record_type(), HickoryType::NS | HickoryType::DS)) {
+        let servers = RrKey::new((&record.name).into(), HickoryType::NS);
+        if record.name == origin || !at_once(handler.records()).contains_key(&servers) {
+            at_once(handler.update_records(&[deletion(record, HickoryType::DS)], false)).map_err(code)?;
+        }
+    }
     changed(&handler, before)
+}
+
+/// The change that deletes a set at the name of a record.
+fn deletion(record: &Record, rtype: HickoryType) -> Record {
+    let mut all = Record::update0(record.name.clone(), 0, rtype);
+    all.dns_class = DNSClass::ANY;
+    all
 }
 
 /// Checks each prerequisite against a copy that has only what the prerequisite is about: hickory's lookup would also find
@@ -169,19 +184,16 @@ fn prerequisites(apex: &Name, request: &Request, known: &BTreeMap<Name, Known>) 
 /// Puts a change in words that hickory carries out as RFC 2136 §3.4.2 wants it.
 fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Record> {
     let at_apex = record.name == *origin;
-    let delete_set = |rtype: HickoryType| {
-        let mut all = Record::update0(record.name.clone(), 0, rtype);
-        all.dns_class = DNSClass::ANY;
-        all
-    };
+    let delete_set = |rtype: HickoryType| deletion(record, rtype);
     let records = at_once(handler.records());
     let first = RrKey::new((&record.name).into(), HickoryType::ZERO);
     let here = records.range(first..).map(|(_, set)| set).take_while(|set| *set.name() == record.name);
     match (record.dns_class, record.record_type()) {
-        // Hickory would delete the SOA and NS records of the zone.
-        (DNSClass::ANY, HickoryType::ANY) if at_apex => {
+        // Hickory would delete the SOA and NS records of the zone, and keep those of a delegation.
+        (DNSClass::ANY, HickoryType::ANY) => {
             let types = here.map(|set| set.record_type());
-            let types = types.filter(|rtype| !matches!(rtype, HickoryType::SOA | HickoryType::NS));
+            let types =
+                types.filter(|rtype| !(at_apex && matches!(rtype, HickoryType::SOA | HickoryType::NS)));
             types.map(delete_set).collect()
         }
         (DNSClass::NONE, HickoryType::SOA) => Vec::new(),

@@ -194,14 +194,15 @@ impl Control {
                     reply.send(Ok(format!("process {id} has taken over; the store changed hands in {took}")));
                 let server = self.server.take();
                 let mut ending = tokio::spawn(async move {
-                    tokio::time::sleep(LAST_WORDS).await;
-                    // Dropping the server joins its threads, which would block this one.
-                    tokio::task::spawn_blocking(move || {
+                    // At once, because this table misses the updates that the successor acknowledges. Dropping the
+                    // server joins its threads, which would block this one.
+                    let stopped = tokio::task::spawn_blocking(move || {
                         drop(server);
                         // Tells the successor that it may read QUIC packets now.
                         drop(successor);
-                    })
-                    .await
+                    });
+                    tokio::time::sleep(LAST_WORDS).await;
+                    stopped.await
                 });
                 self.stop_probes().await;
                 // Control clients that have connected to this process are still answered.

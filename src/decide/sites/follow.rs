@@ -35,7 +35,7 @@ impl Daemon {
                     sites.peers.reports.clear();
                     (sites.link, sites.usage) = (Link::Alone { why }, None);
                 }
-                self.withdraw_orders(|_| true, now);
+                self.withdraw_orders(|_, _| true, now);
             }
         }
     }
@@ -115,7 +115,8 @@ impl Daemon {
                     if matches!(kind, Key::Order(_)) {
                         orders.extend(text.clone().map(|text| (key.clone(), text)));
                     }
-                    sites.orders.note_mail(key, text);
+                    let epoch = sites.head().map_or(0, |head| head.epoch);
+                    sites.orders.note_mail(key, text, epoch);
                 }
                 _ => {}
             }

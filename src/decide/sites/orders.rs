@@ -59,6 +59,8 @@ pub(super) struct Orders {
     asked: u64,
     /// Orders that were handed to a leader, by their key, and when.
     asking: BTreeMap<String, (Handed, Mono)>,
+    /// Those of them that a leader has taken from the store, and its epoch. No other leader will answer them.
+    taken: BTreeMap<String, u64>,
     owed: Vec<Handed>,
     /// This site's orders that it has carried out as the leader and may not have written yet, with their round.
     unwritten: Vec<(u64, Handed)>,
@@ -122,7 +124,11 @@ impl Orders {
         !self.owed.is_empty()
     }
 
-    pub(super) fn note_mail(&mut self, key: String, text: Option<String>) {
+    /// Takes in a change of an order or an answer in the store. `epoch`: that of the newest write of a leader.
+    pub(super) fn note_mail(&mut self, key: String, text: Option<String>, epoch: u64) {
+        if text.is_none() && self.asking.contains_key(&key) {
+            self.taken.insert(key.clone(), epoch);
+        }
         match text {
             Some(text) => self.mail.insert(key, text),
             None => self.mail.remove(&key),
@@ -222,11 +228,11 @@ impl Daemon {
         }
     }
 
-    /// Stops waiting for the leader's answers to orders that were handed over at these times. Nobody can tell whether
+    /// Stops waiting for the leader's answers to orders, chosen by their key and the time of the handover. Nobody can tell whether
     /// a leader has them, so those on traffic are applied here at least.
-    pub(super) fn withdraw_orders(&mut self, is_withdrawn: impl Fn(Mono) -> bool, now: Now) {
+    pub(super) fn withdraw_orders(&mut self, is_withdrawn: impl Fn(&str, Mono) -> bool, now: Now) {
         let Some(sites) = &mut self.sites else { return };
-        let withdrawn = take_where(&mut sites.orders.asking, |_, (_, at)| is_withdrawn(*at));
+        let withdrawn = take_where(&mut sites.orders.asking, |key, (_, at)| is_withdrawn(key, *at));
         sites.own.extend(withdrawn.keys().map(|key| (key.clone(), None)));
         for (key, (handed, _)) in
             withdrawn.into_iter().filter(|(_, (handed, _))| handed.alone_since.is_none())
@@ -242,10 +248,20 @@ impl Daemon {
         }
     }
 
-    /// Withdraws the orders that no leader has answered in time, and hands over again what is owed.
+    /// Withdraws the orders that no leader has answered in time or will answer, and hands over again what is owed.
     pub(super) fn withdraw_unanswered(&mut self, now: Now) {
         let lease = self.setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease);
-        self.withdraw_orders(|at| now.mono.since(at) >= lease + LEADER_WAIT, now);
+        let Some(sites) = &mut self.sites else { return };
+        let (epoch, orders) = (sites.head().map_or(0, |head| head.epoch), &mut sites.orders);
+        // An order on traffic waits on: withdrawing it would apply it a second time.
+        orders
+            .taken
+            .retain(|key, _| orders.asking.get(key).is_some_and(|(it, _)| !may_be_owed(&it.order.what)));
+        let orphans = take_where(&mut orders.taken, |_, taken| *taken < epoch);
+        self.withdraw_orders(
+            |key, at| orphans.contains_key(key) || now.mono.since(at) >= lease + LEADER_WAIT,
+            now,
+        );
         self.ask_for_owed(now);
     }
 

@@ -263,7 +263,7 @@ impl Daemon {
         self.update_alarm();
         if is_first {
             self.cease_to_lead("the store has lost shared state", now);
-            self.withdraw_orders(|_| true, now);
+            self.withdraw_orders(|_, _| true, now);
         }
     }
 

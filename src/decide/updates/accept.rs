@@ -27,6 +27,8 @@ const WAITING_MAX: usize = 1024;
 const RESET_MAX: usize = 20_000;
 /// Most sets in one commit of such an order. With the longest names they fit into one value.
 const RESET_COMMIT_MAX: usize = 500;
+/// Versions that must fit after a serial that an update sets, before it is half the number space ahead of the file's.
+const SERIAL_ROOM: u32 = 1 << 24;
 
 struct Capacity {
     records: usize,
@@ -110,8 +112,10 @@ impl Daemon {
         let (config, image) = (Arc::clone(&self.setup.config), Arc::clone(self.image()));
         let number = Name::parse(zone).ok().and_then(|name| image.zone(name.as_wire()));
         let file = number.and_then(|number| Some((number, config.zones.get(usize::from(number))?)));
-        let (number, ZoneFile { name: apex, updates: rules, primary, .. }) =
-            file.ok_or_else(|| refusal(Rcode::NOTAUTH, format!("{zone} is not a zone of this server")))?;
+        // The site that took the message has the zone, so the client should try again after the reloads.
+        let (number, ZoneFile { name: apex, updates: rules, primary, .. }) = file.ok_or_else(|| {
+            refusal(Rcode::SERVFAIL, format!("the configuration at {} has no zone {zone}", config.site.name))
+        })?;
         if let Some(primary) =
             primary.as_ref().filter(|primary| self.sites.is_none() && **primary != config.site.name)
         {
@@ -157,6 +161,14 @@ impl Daemon {
             }
         }
         let wanted = changes.iter().find_map(|(_, set)| set.serial());
+        let of_file =
+            image.file_sets(number, apex.as_wire()).iter().find_map(Rrset::serial).unwrap_or(serial);
+        if let Some(wanted) = wanted.filter(|wanted| !wanted.plus(SERIAL_ROOM).is_newer_than(of_file)) {
+            let why = format!(
+                "the serial {wanted} is so far ahead that {of_file} in the zone's file would count as newer: raise that first"
+            );
+            return Err(refusal(Rcode::REFUSED, why));
+        }
         for (name, set) in changes {
             draft.change(name.as_wire(), UpdatedSet { set, by: Arc::clone(&by), at: now.wall });
         }
@@ -233,7 +245,10 @@ impl Daemon {
             sets: Vec::new(),
         });
         let rest = if sets.next().is_some() { "; more are left: repeat the command" } else { "" };
-        Ok(format!("{apex} has {} record sets of its file again{rest}", gone.len()))
+        Ok(format!(
+            "{} updated record sets of {apex} are removed, so that its file applies{rest}",
+            gone.len()
+        ))
     }
 
     fn draft<'d>(&self, image: &'d Image, number: u16, apex: &Name, format: Format, now: Now) -> Draft<'d> {

@@ -193,7 +193,8 @@ impl Life {
             let why = match shared {
                 None => "no site has counted its serial yet".to_owned(),
                 Some(shared) => {
-                    format!("its records are not those that the sites share under serial {}", shared.serial)
+                    let serial = with_updates(shared.serial);
+                    format!("its records are not those that the sites share under serial {serial}")
                 }
             };
             let (why, serial) = (self.barred.clone().or(Some(why)), with_updates(self.state.serial));

@@ -92,6 +92,23 @@ async fn an_update_waits_for_a_connected_site_until_its_lease_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_update_that_a_leader_took_is_answered_when_its_term_ends() {
+    let Some(mut trio) = Trio::prepare() else { return };
+    // So long that the client gives up before any timeout of the daemon.
+    trio.edit_all("lease: 2s", "lease: 60s");
+    trio.start_all();
+    let leader = trio.leader().unwrap();
+    let (slow, asked) = (&trio.sites[(leader + 1) % 3], &trio.sites[(leader + 2) % 3]);
+    slow.pause();
+    let mut client = client(asked);
+    let answered = std::thread::spawn(move || client.try_send(&adding(["open".to_owned()])));
+    until("the update to be stored", PATIENCE, || answer(asked, "open") == ADDED);
+    assert!(trio.sites[leader].cli(&["upgrade"]).succeeded());
+    assert_eq!(answered.join().unwrap(), Some(Rcode::SERVFAIL));
+    slow.resume();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn messages_stay_whole_when_the_leader_dies() {
     let Some(mut trio) = Trio::running() else { return };
     let leader = trio.leader().unwrap();
