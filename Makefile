@@ -76,6 +76,7 @@ bench-peers:
 	cargo bench --bench peers -- zone dynamic --share
 	cargo bench --bench peers -- zone dynamic --share --sockets 100
 	cargo bench --bench peers -- zone dynamic --flood
+	cargo bench --bench updates
 
 # The program as people install it.
 dist:
