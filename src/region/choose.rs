@@ -213,16 +213,18 @@ fn dialled(
 /// Answers follow health, among the member regions. If the policy has none of them for a client, it chooses among
 /// regions that wait for failback, then among degraded ones, and only then does `all_down` decide.
 fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) -> (Pick, Rule) {
-    // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists.
-    let stays = |region: RegionId| {
-        scene.eligibility[region].known != Some(Health::Degraded) || scene.serving.has(class, region)
-    };
     let mut own = None;
     for among in [Among::Members, Among::Waiting, Among::Degraded] {
         let may = |region: RegionId| match among {
             Among::Members => scene.members.get(&region).is_none_or(Membership::is_in),
             Among::Waiting => scene.eligibility[region].fully_fit(),
             Among::Degraded => scene.eligibility[region].fit(),
+        };
+        // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists. The same holds
+        // for one that waits for failback, or else a flapping region would move all clients on every flap.
+        let stays = |region: RegionId| {
+            let proven = among == Among::Members && scene.eligibility[region].known != Some(Health::Degraded);
+            proven || scene.serving.has(class, region)
         };
         // For a service that follows health, a dial only changes shares: it never empties the answer, and never leads
         // clients to a region that their policy does not have.
@@ -323,12 +325,13 @@ fn weighed<P>(mut parts: Vec<P>, weight: impl Fn(&mut P) -> &mut u32) -> Vec<P> 
     parts
 }
 
-/// The regions to answer when none is fit. Quarantined regions are left out unless all are quarantined: they owe an
-/// obligation that must be fulfilled before they serve.
-pub fn last_resort(regions: Vec<RegionId>, eligibility: &Named<RegionId, Eligibility>) -> Vec<RegionId> {
-    let free: Vec<RegionId> =
-        regions.iter().copied().filter(|region| !eligibility[*region].quarantined).collect();
-    if free.is_empty() { regions } else { free }
+/// The regions to answer when none is fit. Drained and quarantined regions are left out as long as any other is left.
+/// A drained one comes first then, because a quarantined one may hold a second writer.
+pub fn last_resort(mut regions: Vec<RegionId>, eligibility: &Named<RegionId, Eligibility>) -> Vec<RegionId> {
+    let barred = |region: &RegionId| (eligibility[*region].quarantined, eligibility[*region].drained);
+    let least = regions.iter().map(barred).min();
+    regions.retain(|region| Some(barred(region)) == least);
+    regions
 }
 
 /// The answer when no region is fit.
@@ -420,7 +423,7 @@ mod tests {
             };
             regions.push(name, region).ok();
             let known = match state {
-                'h' | 'u' | 'w' | 'q' => Some(Health::Healthy),
+                'h' | 'u' | 'w' | 'q' | 'x' => Some(Health::Healthy),
                 'd' | 'D' => Some(Health::Degraded),
                 '?' => None,
                 _ => Some(Health::NoQuorum),
@@ -428,7 +431,7 @@ mod tests {
             let own = Eligibility {
                 known,
                 unmeasured: matches!(state, 'u' | '?'),
-                drained: false,
+                drained: state == 'x',
                 forced: false,
                 held: false,
                 quarantined: state == 'q',
@@ -476,6 +479,10 @@ mod tests {
         assert_eq!(failover("???", &[]), [A]);
         // While a healthy region waits for failback, another one serves.
         assert_eq!(failover("whh", &[B]), [B]);
+        // Among regions that all wait, or are all degraded, the one that serves keeps serving.
+        assert_eq!(failover("wwn", &[B]), [B]);
+        assert_eq!(failover("DDn", &[B]), [B]);
+        assert_eq!(failover("wwn", &[C]), [A]);
     }
 
     #[test]
@@ -494,6 +501,10 @@ mod tests {
         // Quarantined regions are left out as long as any other is left.
         assert_eq!(failover("qnn", &[]), [B, C]);
         assert_eq!(failover("qqq", &[]), [A, B, C]);
+        // So are drained ones (`x`), but they come before the quarantined.
+        assert_eq!(failover("xnn", &[]), [B, C]);
+        assert_eq!(failover("xqn", &[]), [C]);
+        assert_eq!(failover("qxq", &[]), [B]);
         // Every combination of states answers something.
         let letters = "hdnuwDq?";
         for (a, b, c) in letters
