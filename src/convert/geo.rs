@@ -11,6 +11,11 @@ use crate::base::{Mistakes, Prefix};
 
 /// Longest label of a network in Pointsman's lists.
 const LABEL_MAX: usize = 63;
+/// gdnsd compares the codes of areas without regard to case. Longer keys are names of cities, or `default`.
+fn code(key: &str) -> String {
+    if key.len() <= 3 { key.to_ascii_uppercase() } else { key.to_owned() }
+}
+
 /// Countries whose parts have no parts in MaxMind's databases. Pointsman knows the widest part that a client is in.
 const FLAT: [&str; 8] = ["US", "CA", "AU", "BR", "MX", "DE", "CH", "JP"];
 /// How many datacenters `auto` tries by default.
@@ -122,7 +127,7 @@ impl Reader {
         };
         if let Some(areas) = map.get("map") {
             for entry in &areas.map()?.entries {
-                match (entry.key.as_str(), &entry.value.kind) {
+                match (code(&entry.key).as_str(), &entry.value.kind) {
                     ("default", _) => default = reader.order(&entry.value)?.unwrap_or(default),
                     (continent, Kind::Map(countries)) => reader.countries(continent, countries)?,
                     (continent, _) => reader.area("continents", continent, &entry.value)?,
@@ -182,7 +187,7 @@ impl Reader {
 
     fn countries(&mut self, continent: &str, countries: &Map) -> Read<()> {
         for entry in &countries.entries {
-            match (entry.key.as_str(), &entry.value.kind) {
+            match (code(&entry.key).as_str(), &entry.value.kind) {
                 ("default", _) => self.area("continents", continent, &entry.value)?,
                 (country, Kind::Map(parts)) => self.parts(country, parts)?,
                 (country, _) => self.area("countries", country, &entry.value)?,
@@ -194,7 +199,7 @@ impl Reader {
     /// The parts of a country: their codes of ISO 3166-2, or names of cities, which Pointsman does not know.
     fn parts(&mut self, country: &str, parts: &Map) -> Read<()> {
         for entry in &parts.entries {
-            let key = entry.key.as_str();
+            let key = &*code(&entry.key);
             let is_code = key.len() <= 3
                 && key.bytes().all(|octet| octet.is_ascii_uppercase() || octet.is_ascii_digit());
             let (code, value) = match &entry.value.kind {

@@ -94,6 +94,7 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Mi
         notes.extend(more.clone());
     }
     notes.extend(services.left_out.clone());
+    notes.extend(forced_states(files, config.get("options"))?);
     let config = write::Config {
         home,
         site,
@@ -107,6 +108,28 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Mi
     let mut new = config.files();
     new.extend(texts.into_iter().map(|(path, text)| (Path::new("zones").join(path), text)));
     Ok(Converted { files: new, notes: notes.sorted(), counts })
+}
+
+/// A warning for each state that gdnsd's `admin_state` forces. Orders are no part of a configuration, so without one
+/// a datacenter that was taken out would get clients again.
+fn forced_states(files: &dyn Files, options: Option<&Value>) -> Read<Mistakes> {
+    let directory = options.map(Value::map).transpose()?.and_then(|options| options.get("state_dir"));
+    let path = Path::new(directory.map_or(Ok("/var/lib/gdnsd"), Value::text)?).join("admin_state");
+    let mut notes = Mistakes::default();
+    if !files.exists(&path) {
+        return Ok(notes);
+    }
+    for entry in &vscf::read(files, &path)?.entries {
+        let state = entry.value.text()?;
+        let order = if state.to_ascii_uppercase().starts_with("DOWN") { "drain" } else { "force" };
+        notes
+            .warn(
+                &entry.place,
+                format!("`{}` is forced {state} in gdnsd, and not in the new configuration", entry.key),
+            )
+            .help(format!("before you delegate the zone, run `pointsman region {order}` for its regions"));
+    }
+    Ok(notes)
 }
 
 /// What a resource answers with.

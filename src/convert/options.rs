@@ -55,6 +55,29 @@ const NO_COUNTERPART: [(&str, &str); 23] = [
         "an answer with a CNAME brings the records of its target along, if that is in the zone",
     ),
 ];
+/// Options of gdnsd 2, which gdnsd 3 ignores with a warning.
+const RETIRED: [&str; 20] = [
+    "any_mitigation",
+    "http_listen",
+    "http_port",
+    "http_timeout",
+    "include_optional_ns",
+    "log_stats",
+    "max_addtl_rrsets",
+    "max_cname_depth",
+    "max_http_clients",
+    "max_response",
+    "plugin_search_path",
+    "priority",
+    "realtime_stats",
+    "udp_recv_width",
+    "username",
+    "weaker_security",
+    "zones_rfc1035_auto",
+    "zones_rfc1035_auto_interval",
+    "zones_rfc1035_quiesce",
+    "zones_strict_startup",
+];
 /// Limits of `dns: unverified_udp_max`.
 const UNVERIFIED: std::ops::RangeInclusive<u32> = 512..=1232;
 
@@ -83,7 +106,8 @@ impl Options {
         let none = Map::default();
         let map = options.map(Value::map).transpose()?.unwrap_or(&none);
         let mut notes = Mistakes::default();
-        let names: Vec<_> = KNOWN.into_iter().chain(NO_COUNTERPART.map(|(name, _)| name)).collect();
+        let names: Vec<_> =
+            KNOWN.into_iter().chain(NO_COUNTERPART.map(|(name, _)| name)).chain(RETIRED).collect();
         map.only(&names, "gdnsd")?;
         map.entries.iter().for_each(|entry| note(entry, &mut notes));
         let min = map.number("min_ttl", 0..=86400, 5)?;
@@ -111,6 +135,8 @@ impl Options {
 fn note(Entry { key, place, .. }: &Entry, notes: &mut Mistakes) {
     if let Some((_, instead)) = NO_COUNTERPART.iter().find(|(name, _)| name == key) {
         notes.warn(place, format!("`{key}` has no counterpart")).help(*instead);
+    } else if RETIRED.contains(&key.as_str()) {
+        notes.warn(place, format!("`{key}` is left out")).help("gdnsd 3 ignores it too");
     }
 }
 

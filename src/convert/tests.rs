@@ -86,6 +86,37 @@ fn an_address_depends_on_the_others_where_it_is_not_enough_by_itself() {
 }
 
 #[test]
+fn what_gdnsd_tolerates_is_converted() {
+    let long = "k".repeat(253);
+    let zone = format!(
+        "{}sub NS ns.example.net.\nns.example.net. A 192.0.2.9\n  AAAA ::9\nkey TXT \"\\\"{long}\\059rest\"\nwww DYNA geoip!r\n",
+        ZONE.replace(" h 1 ", " h 20260101000001 ")
+    );
+    let config = "options => { http_listen => 127.0.0.1, state_dir => s }
+        plugins => { geoip => {
+          maps => { m => { geoip2_db => db, datacenters => [a, b], map => { eu => { default => [b, a], gb => [a] } } } }
+          resources => { r => { map => m, dcmap => { a => 192.0.2.1, b => 192.0.2.2 } } } } }";
+    let state = "geoip/m/a => DOWN";
+    let files =
+        [("g/config", config), ("g/zones/example.com", &zone), ("g/geoip/db", ""), ("s/admin_state", state)];
+    let converted = gdnsd(&Texts(&files), Path::new("g"), "a").unwrap_or_else(|why| panic!("{why}"));
+    let file = |name: &str| String::from_utf8(converted.files[Path::new(name)].clone()).unwrap();
+    let all = file("zones/example.com") + &file("pointsman.yaml") + &converted.notes.to_string();
+    for part in [
+        " h 740264769 ",
+        "\n; ns.example.net. A 192.0.2.9\n",
+        "\n;   AAAA ::9\n",
+        &format!("{long}\\059\" \"rest\"\n"),
+        "countries: [GB]",
+        "continents: [EU]",
+        "`http_listen` is left out",
+        "`geoip/m/a` is forced DOWN",
+    ] {
+        assert!(all.contains(part), "{part}: {all}");
+    }
+}
+
+#[test]
 fn zones_keep_all_but_what_only_gdnsd_understands() {
     let records = "\
 ; a comment

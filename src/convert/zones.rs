@@ -14,6 +14,8 @@ use crate::wire::{Name, seconds};
 
 /// How deep files may include each other.
 const DEPTH_MAX: usize = 8;
+/// Octets in one string of a TXT record (RFC 1035 §3.3).
+const TEXT_MAX: usize = 255;
 
 /// Rewrites all zones of a configuration.
 pub struct Zones<'c> {
@@ -270,19 +272,60 @@ impl Scope {
         if ["DYNA", "DYNC"].contains(&rtype.as_str()) {
             return self.dynamic(entry, at, ttl, &owner, ttls, services);
         }
+        if !owner.is_at_or_under(&self.apex) {
+            self.comment_out(entry, "; left out: resolvers ignore glue from outside the zone\n");
+            return Ok(());
+        }
         if let Some(ttl) = ttl {
             self.clamp(entry, ttl, ttls.min, ttls.max)?;
         }
         if rtype == "SOA" && entry.words.len() > at + 7 {
             self.clamp(entry, at + 7, ttls.min, ttls.max_ncache)?;
+            // gdnsd serves the lowest 32 bits.
+            if let Ok(serial @ 0x1_0000_0000..) = self.word(entry, at + 3).parse::<u64>() {
+                self.edit(entry.words[at + 3].clone(), (serial as u32).to_string());
+            }
         }
-        if rtype != "TXT" {
-            (at + 1..entry.words.len()).for_each(|word| self.restate(entry, word));
+        for word in at + 1..entry.words.len() {
+            if rtype == "TXT" {
+                self.split_text(entry.words[word].clone())
+            } else {
+                self.restate(entry, word)
+            }
         }
         if std::mem::take(&mut self.owner_is_gone) {
             self.edit(entry.range.start..entry.range.start, owner.to_string());
         }
         Ok(())
+    }
+
+    /// Cuts a text into strings of at most 255 octets, as gdnsd does.
+    fn split_text(&mut self, word: Range<usize>) {
+        let source = Arc::clone(&self.source);
+        let is_quoted = source.octets()[word.start] == b'"';
+        let (mut at, end) = (word.start + usize::from(is_quoted), word.end - usize::from(is_quoted));
+        for count in 0_usize.. {
+            if at >= end {
+                break;
+            }
+            if count > 0 && count % TEXT_MAX == 0 {
+                self.edit(at..at, if is_quoted { "\" \"" } else { " " }.to_owned());
+            }
+            at += match source.octets()[at..end] {
+                [b'\\', b'0'..=b'9', ..] => 4,
+                [b'\\', ..] => 2,
+                _ => 1,
+            };
+        }
+    }
+
+    /// Turns a record into a comment, below the lines of `note`.
+    fn comment_out(&mut self, entry: &Entry, note: &str) {
+        let lines = self.source.text()[entry.range.clone()].replace('\n', "\n; ");
+        // Nothing else of the line is changed.
+        while self.edits.pop_if(|(range, _)| range.start >= entry.range.start).is_some() {}
+        self.edit(entry.range.clone(), format!("{note}; {lines}"));
+        self.owner_is_gone = true;
     }
 
     /// Takes a dynamic record out, or writes what it always answers in its place. `at`: the word with its type.
@@ -317,15 +360,8 @@ impl Scope {
             self.fixed(entry, at, ttl.map(|ttl| (ttl, max)), owner, &targets);
             return Ok(());
         }
-        let lines = self.source.text()[entry.range.clone()].replace('\n', "\n; ");
-        let new = match services.add(owner, (plugin, resource), (max, min), &place)? {
-            Ok(()) => format!("; {lines}"),
-            Err(why) => format!("; left out: {why}\n; {lines}"),
-        };
-        // Nothing else of the line is changed.
-        while self.edits.pop_if(|(range, _)| range.start >= entry.range.start).is_some() {}
-        self.edit(entry.range.clone(), new);
-        self.owner_is_gone = true;
+        let added = services.add(owner, (plugin, resource), (max, min), &place)?;
+        self.comment_out(entry, &added.err().map(|why| format!("; left out: {why}\n")).unwrap_or_default());
         Ok(())
     }
 
