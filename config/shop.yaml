@@ -8,7 +8,7 @@ version: 1
 mode: act
 site: {name: fra1}
 listen: {dns: ["0.0.0.0:53", "[::]:53"], http: "127.0.0.1:8053"}
-zones: [{name: gtm.example.com, file: ../zones/gtm.example.com.zone}]
+zones: [{name: gtm.example.com, file: zones/gtm.example.com.zone}]
 store: {embedded: {path: state}}
 
 clusters:

@@ -17,6 +17,7 @@ use super::{EvenIf, Event, OVERRIDE_SPAN_MAX, Order, What};
 use crate::base::{Now, RegionId, ServiceId, Timestamp, Token, listed};
 use crate::config::{DRILL_PERCENT_MAX, SwitchedBy};
 use crate::region::Dial;
+use crate::region::{Outcome, Pick};
 use crate::workflow::{
     By, DialOp, Drill, ExecutionId, ExecutionView, Moved, OnFailure, Op, Plan, PlannedStage, RetryPolicy,
     StagePolicy, State, Subject, Until, WaitOp, Word,
@@ -129,12 +130,20 @@ impl Daemon {
         };
         let from = self.view().region(&plan.deactivate)?;
         let refused: Vec<String> =
-            services.iter().filter_map(|service| self.may_not_drill(service, from, &plan.activate)).collect();
+            services.iter().filter_map(|service| self.may_not_drill(service, &plan.activate)).collect();
         if !refused.is_empty() {
             return Err(refused.join("\n"));
         }
-        let shares =
-            BTreeMap::from([(plan.deactivate.clone(), 100 - percent), (plan.activate.clone(), percent)]);
+        let mut shares = self.percentages(first, from, percent)?;
+        for other in rest {
+            if self.percentages(other, from, percent)? != shares {
+                return Err(format!(
+                    "`{first}` and `{other}` have different shares, and a drill sets one for all"
+                ));
+            }
+        }
+        shares.entry(plan.deactivate.clone()).and_modify(|share| *share -= percent);
+        *shares.entry(plan.activate.clone()).or_default() += percent;
         let with = rest.iter().map(|service| (*service).to_owned()).collect();
         let dial = DialOp { with, lasts: Some(lasts), ..DialOp::of(first, shares) };
         let wait = WaitOp {
@@ -168,7 +177,7 @@ impl Daemon {
     }
 
     /// Why clients of a service cannot try another region; `None` if they can.
-    fn may_not_drill(&self, name: &str, from: RegionId, to: &str) -> Option<String> {
+    fn may_not_drill(&self, name: &str, to: &str) -> Option<String> {
         let config = &self.setup.config;
         let id = config.services.id(name)?;
         if config.services[id].switched_by == SwitchedBy::Workflow {
@@ -181,19 +190,36 @@ impl Daemon {
                 ),
             });
         }
-        if let Some(why) = self.is_dialled_by_somebody(id) {
-            return Some(why);
-        }
-        let served = self.traffic.choice(id).map(|choice| choice.regions()).unwrap_or_default();
-        if served != [from] {
+        self.is_dialled_by_somebody(id)
+    }
+
+    /// The percentage of a service's clients that each region has now.
+    ///
+    /// # Errors
+    /// A dial cannot reproduce the service's answers, or `from` has less than `percent` to give.
+    fn percentages(&self, name: &str, from: RegionId, percent: u32) -> Result<BTreeMap<String, u32>, String> {
+        let config = &self.setup.config;
+        let choice = config.services.id(name).and_then(|id| self.traffic.choice(id));
+        let served = choice.map(|choice| choice.regions()).unwrap_or_default();
+        let shares = match choice.map(|choice| choice.outcomes.as_slice()) {
+            _ if served == [from] => vec![(from, 1.0)],
+            Some([Outcome { pick: pick @ Pick::One(_), .. }]) => pick.shares(),
+            _ => Vec::new(),
+        };
+        // Rounded up to 1, so that a region with a small weight keeps some clients.
+        let whole = |share: f64| ((share * 100.0).round() as u32).max(1);
+        if !shares.iter().any(|(region, share)| *region == from && whole(*share) >= percent) {
             let names: Vec<&str> = served.iter().map(|region| &**config.regions.name(*region)).collect();
-            let (now, from) = (
-                if names.is_empty() { "nowhere".to_owned() } else { listed(&names) },
-                config.regions.name(from),
-            );
-            return Some(format!("clients of `{name}` are sent to {now}, and not to {from} alone"));
+            let now = if names.is_empty() { "nowhere".to_owned() } else { listed(&names) };
+            return Err(format!(
+                "clients of `{name}` are sent to {now}: a drill needs {} to have all of them, or {percent} percent by weight",
+                config.regions.name(from)
+            ));
         }
-        None
+        Ok(shares
+            .iter()
+            .map(|(region, share)| (config.regions.name(*region).to_string(), whole(*share)))
+            .collect())
     }
 
     /// After a drill, the policy of a service that follows health decides again, so that a dial from before would be
