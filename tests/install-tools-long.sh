@@ -4,6 +4,7 @@
 #   - Vault, Nomad, TiKV's PD, Kubernetes, external-dns and new versions of etcd, built with Go (some forty minutes, and
 #     gigabytes in Go's caches)
 #   - octoDNS, from PyPI
+#   - MongoDB and Valkey, from conda-forge; without micromamba their tests are skipped
 #   - the released versions of Pointsman
 # Nothing is installed: the programs go to ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests, where the tests look for them.
 #
@@ -66,6 +67,10 @@ build_go otelcol . "" cp "$here/otel/go.mod" "$here/otel/main.go" .
 # A client of dynamic updates that keeps a zone like a Kubernetes cluster.
 dns=sigs.k8s.io/external-dns
 build_go external-dns "$dns" "" sh -c "go mod init pointsman.tests/external-dns && go get $dns@v0.20.0"
+if [ ! -x "$cache/conda/bin/mongod" ]; then
+    micromamba create -y -q -p "$cache/conda" --override-channels -c conda-forge mongodb valkey-server ||
+        echo "tests: MongoDB and Valkey could not be fetched with micromamba; their tests are skipped"
+fi
 # octoDNS and its provider for dynamic updates.
 if [ ! -x "$cache/octodns/bin/octodns-sync" ]; then
     echo "tests: fetching octoDNS"

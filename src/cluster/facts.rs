@@ -194,6 +194,12 @@ pub struct RaftFacts {
     /// Number of messages received from each other server, for systems where a follower may go on naming a
     /// leader that it has lost.
     pub heard: BTreeMap<String, u64>,
+    /// The probe that takes a quorum works only at the leader, and this member is not the leader.
+    pub cannot_prove: bool,
+    /// How many members its own configuration has, apart from hidden ones; 0 where the system does not tell.
+    pub listed: usize,
+    /// The other members do not list it.
+    pub hidden: bool,
     /// It votes, and never holds data.
     pub arbiter: bool,
     /// It votes, but its data does not count for now: it is being brought up to date.

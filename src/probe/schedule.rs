@@ -15,7 +15,7 @@ use tokio::task::{Id, JoinHandle, JoinSet};
 use super::timetable::{Pace, Phase, Slot, Timetable};
 use super::{Inbox, cluster};
 use crate::base::{CheckId, GroupId, Mono};
-use crate::cluster::{Linearizable, NodeView, Round};
+use crate::cluster::{Facts, Linearizable, NodeView, Round};
 use crate::config::{CheckKind, Config, Schedule};
 use crate::health::{Finding, Look, Sample, Target as Probed};
 use crate::io::{Clock, Net, show};
@@ -148,7 +148,7 @@ struct Linear {
     newest: Option<Linearizable>,
     /// The member that was probed last.
     turn: usize,
-    /// Members that answered in the last round.
+    /// Members that answered in the last round, and at which the probe can pass.
     answered: Vec<usize>,
 }
 
@@ -430,7 +430,10 @@ async fn round(net: &Net, config: &Config, id: GroupId, linear: &Mutex<Linear>, 
     lock(linear).answered = views
         .iter()
         .enumerate()
-        .filter(|(_, view)| matches!(view, NodeView::Answered(_)))
+        .filter(|(_, view)| match view {
+            NodeView::Answered(Facts::Raft(facts)) => !facts.cannot_prove,
+            view => matches!(view, NodeView::Answered(_)),
+        })
         .map(|(position, _)| position)
         .collect();
     let patience = Clock.deadline(took.clamp(*LINEARIZABLE_WAIT.start(), *LINEARIZABLE_WAIT.end()));

@@ -1,6 +1,6 @@
-//! Watches a MongoDB replica set in every state. MongoDB cannot be installed here, so the members are fakes that speak
-//! its protocol with the BSON code of MongoDB's own driver, and implement SCRAM logins themselves. The first test
-//! shows that this driver takes them for a replica set. What they report follows MongoDB's documentation.
+//! Watches a MongoDB replica set in every state, quickly; `mongodb_real` has the long tests with real servers. The members
+//! are fakes that speak the protocol with the BSON code of MongoDB's own driver, and implement SCRAM logins themselves.
+//! The first test shows that this driver takes them for a replica set. What they report follows MongoDB's documentation.
 #![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
 
 use std::path::PathBuf;
@@ -309,7 +309,7 @@ async fn a_primary_with_an_arbiter_alone() {
     let mut watcher = Watcher::new(set.config(LOGIN));
     let mut lenient = Watcher::new(set.config(&format!("{LOGIN}\n      majority_writes: false")));
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, judged.evidence.margin), (Standing::Degraded, 0), "{}", judged.reason);
+    assert_eq!((judged.verdict, judged.evidence.margin), (Standing::Quorum, 0), "{}", judged.reason);
     assert_eq!(lenient.settled().await.verdict, Standing::Quorum);
     assert_eq!(watcher.linearizable(0).await, LinearizableResult::Passed);
     let secondary = watcher.linearizable(1).await;

@@ -115,6 +115,19 @@ pub fn find_foreign(program: &str, package: &str) -> Option<PathBuf> {
     find(program, &format!("{package} (run tests/install-tools-long.sh)"), &[tools.to_str()?])
 }
 
+/// Finds a program from conda-forge. Without it the test is skipped, even where tools are required, because many
+/// machines have no micromamba.
+pub fn find_conda(program: &str) -> Option<PathBuf> {
+    let path = Some(cache().join("conda/bin").join(program)).filter(|path| path.exists());
+    if path.is_none() {
+        let _ = writeln!(
+            std::io::stderr(),
+            "ignored: needs {program} (install micromamba, then run make test-long)"
+        );
+    }
+    path
+}
+
 /// Directory that caches what was downloaded for the tests.
 pub fn cache() -> PathBuf {
     let home = std::env::var_os("HOME").unwrap_or_default();

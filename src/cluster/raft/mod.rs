@@ -3,7 +3,8 @@
 //! The rules, in order; each rests on answers of real clusters:
 //! 1. Only voters of one cluster count: a learner has no vote, and an answer from another cluster is rubbish.
 //!    Voters are the configured members, or those that the system lists itself, once a majority of that list
-//!    confirms it.
+//!    confirms it. If a leader has all members that it lists, and they are no majority of the configured ones, the
+//!    others were removed.
 //! 2. Votes are never summed over terms: the leader of the highest term counts, and two voters that both
 //!    claim to lead in the same term are a split brain. Where the system reports no terms, the leader that
 //!    most voters name counts; another one is an old leader that has not noticed yet.
@@ -20,7 +21,7 @@
 //!    of them is enough. If none of the members is a voter, the number of lost members proves nothing, as
 //!    long as one may be left.
 //! 5. If operations that take a quorum have hung for longer than the time to truth, at every answering voter
-//!    that names a leader, these voters are in no quorum, whatever they report about themselves.
+//!    that names a leader and can carry them out, these voters are in no quorum, whatever they report about themselves.
 //! 6. If a majority refuses connections, the quorum is lost, provided that the group was ever seen with one.
 //!    Half of an even number is enough if no voter answers. If some answer, it is not: where lost voters are
 //!    removed from the group one by one (Consul's autopilot), the rest may be complete, and electing.
@@ -42,7 +43,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::commit::{Stall, margin};
+use self::commit::{Stall, margin, spare_copies};
 use self::contacts::ContactHistory;
 use self::electorate::Electorate;
 use self::leader::{Leader, split};
@@ -85,6 +86,9 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     let read_passed = case.proof(1).filter(|read| read.result == LinearizableResult::Passed);
     let leader = Leader::of(&answered, read_passed.map(|read| read.member));
     notes.electorate.meet(&answered);
+    if let Some(leader) = &leader {
+        note_removed(case, notes, leader, &answered);
+    }
     if let Some(leader) = leader.as_ref().filter(|leader| leader.own_word.is_some()) {
         notes.electorate.confirm(&leader.electorate, &leader.followers);
     }
@@ -108,9 +112,10 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     let agreeing = voting.len();
     let agreed = agreeing >= majority;
 
-    notes.proofs.note(case, |member| answered.iter().any(|(position, _)| *position == member));
+    let proving = answered.iter().filter(|(_, facts)| !facts.cannot_prove);
+    notes.proofs.note(case, |member| proving.clone().any(|(position, _)| *position == member));
     // A voter that names no leader does not claim to be in a quorum.
-    let claiming = answered.iter().filter(|(_, facts)| facts.leader.is_some());
+    let claiming = proving.filter(|(_, facts)| facts.leader.is_some());
     let hanging = notes.proofs.fail_throughout(case, claiming.map(|(position, _)| *position));
 
     // A voter that is cut off from where the probe passes cannot make up for the loss of another.
@@ -146,7 +151,8 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
         (Standing::NoQuorum, format!("{words} at all that name a leader{}", absent.aside()))
     } else if (agreed && settled) || read_passed {
         // From now on a loss has the whole time to truth before it counts.
-        past.leaderless_since = None;
+        let lacks_copies = spare_copies(&answered, &voting, voters, majority) < 0;
+        let began = past.leaderless_since.take().filter(|_| lacks_copies).unwrap_or(case.now);
         if agreed && !own_word {
             notes.vouched = named;
         }
@@ -155,7 +161,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
             evidence.margin = 0;
         }
         let itself = leader.as_ref().and_then(|leader| leader.itself(&answered));
-        match notes.stall.since(itself, case.now).filter(|since| !read_passed && case.has_lasted(*since)) {
+        match notes.stall.since(itself, began).filter(|since| !read_passed && case.has_lasted(*since)) {
             Some(_) => {
                 evidence.margin = -1;
                 let who = evidence.leader.as_deref().unwrap_or("the leader");
@@ -225,6 +231,22 @@ fn answered<'a>(case: &Case<'a>, notes: &mut RaftHistory) -> Vec<Voter<'a>> {
     answers
 }
 
+/// Takes the vote from members that do not answer, if the leader's own configuration is complete without them and it
+/// could not lead otherwise (MongoDB after a forced reconfiguration). A member that answers as a voter gets it back.
+fn note_removed(case: &Case<'_>, notes: &mut RaftHistory, leader: &Leader, answered: &[Voter<'_>]) {
+    let Some(itself) = leader.itself(answered).filter(|facts| facts.listed > 0) else { return };
+    let following = case.answers(|facts| match facts {
+        Facts::Raft(facts) if !facts.hidden && leader.leads(facts) => Some(()),
+        _ => None,
+    });
+    let configured = case.group.members.len() - notes.learners.len();
+    if following.len() >= itself.listed && leader.followers.len() <= configured / 2 {
+        let views = case.round.views.iter().enumerate();
+        let absent = views.filter(|(_, view)| !matches!(view, super::NodeView::Answered(_)));
+        notes.learners.extend(absent.map(|(position, _)| position));
+    }
+}
+
 /// Standing of a group with a quorum: how many voters it can spare, and whether it has caught up.
 fn committing(
     past: &mut Past,
@@ -263,7 +285,13 @@ fn committing(
         ),
         None => "a linearizable read succeeded".to_owned(),
     };
-    absent.beside(evidence.margin, who)
+    // A set with an arbiter may have no copy to spare by design. If it stayed degraded, it would never get clients back.
+    let is_complete =
+        evidence.agreeing == evidence.voters && answered.iter().all(|(_, facts)| !facts.syncing);
+    match is_complete && answered.iter().any(|(_, facts)| facts.arbiter) {
+        true => (Standing::Quorum, who),
+        false => absent.beside(evidence.margin, who),
+    }
 }
 
 /// Standing of a group where voters answer, but no majority stands behind a leader.

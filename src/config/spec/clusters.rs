@@ -40,6 +40,7 @@ pub enum Cluster {
     MysqlGr(Framed<MysqlGr>),
     Mysql(Framed<Mysql>),
     RedisSentinel(Framed<RedisSentinel>),
+    RedisCluster(Framed<RedisCluster>),
     Patroni(Framed<Patroni>),
     Cassandra(Framed<Cassandra>),
     Elasticsearch(Framed<Search>),
@@ -302,6 +303,15 @@ pub struct Mysql {
     pub maximum_lag_time_on_failover: Option<Span>,
     pub proof: Option<Proof>,
     pub replication: Option<Proof>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct RedisCluster {
+    pub user: Option<Placed<String>>,
+    pub password: Option<SecretRef>,
+    pub tls: Option<Tls>,
+    pub parts_lost_max: Option<LostMax>,
 }
 
 #[derive(Deserialize, Debug)]

@@ -24,6 +24,7 @@ mod postgres;
 mod rabbitmq;
 mod raft_http;
 mod redis;
+mod redis_cluster;
 mod search;
 mod tikv;
 mod vault;
@@ -138,6 +139,7 @@ fn probes<'a>(
             .and_linearizable(mysql_gr::linearizable(net, of, at.port()?)),
         ClusterKind::Mysql(of) => Probes::status(mysql::status(net, of, at.port()?, timeout)),
         ClusterKind::RedisSentinel(of) => Probes::status(redis::status(net, of, at.redis()?, timeout)),
+        ClusterKind::RedisCluster(of) => Probes::status(redis_cluster::status(net, of, at.port()?, timeout)),
         ClusterKind::Patroni(of) => Probes::status(patroni::status(net, of, at.url()?, timeout)),
         ClusterKind::Cassandra(of) => Probes::status(cassandra::status(net, of, at.port()?, timeout))
             .and_linearizable(cassandra::linearizable(net, of, at.port()?)),

@@ -6,7 +6,6 @@
 //! the older one is known (as in drivers: "Server Discovery and Monitoring", "Using electionId and setVersion to detect
 //! stale primaries"). A secondary does not report its term without a login; then the term of its last write is used
 //! instead.
-//! then the term of the last write that it has stands in.
 //!
 //! A primary needs votes, and arbiters have votes but no data: when a secondary is gone, the primary may stay in office
 //! while nothing that it writes reaches a majority of the members with data. So its commit point is compared with its
@@ -184,6 +183,7 @@ fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Resu
             cluster: set.unwrap_or_default().to_owned(),
             learner: true,
             outside: true,
+            cannot_prove: true,
             errors: vec!["was removed from its replica set, or not taken into one yet".to_owned()],
             ..RaftFacts::default()
         });
@@ -215,6 +215,9 @@ fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Resu
         committed: majority.filter(|_| primary && options.majority_writes).map(position),
         learner: options.without_vote.contains(address),
         electable: names(hello.array("hosts")).map(str::to_owned).collect(),
+        cannot_prove: !primary,
+        listed: ["hosts", "passives", "arbiters"].iter().map(|list| hello.array(list).len()).sum(),
+        hidden: hello.is("hidden"),
         arbiter: arbiter && options.majority_writes,
         syncing: !primary && !arbiter && !hello.is("secondary") && options.majority_writes,
         member,

@@ -4,6 +4,8 @@
 //! 1. How many more voters can be lost depends on both majorities: the smaller margin counts.
 //! 2. Whether the leader commits is taken from its own report, since it may reach voters that we do not: the
 //!    index that a majority has must not stand still for the time to truth while the leader's log grows.
+//! 3. A new leader has the whole time to truth. If too few members with data follow it, the time of its election
+//!    counts too, because nothing was committed then either.
 
 use std::collections::BTreeSet;
 
@@ -20,30 +22,41 @@ pub(super) fn margin(
     majority: usize,
 ) -> i64 {
     let votes = voting.len() as i64 - majority as i64;
-    let without = answered.iter().filter(|(_, facts)| !facts.has_data()).count();
-    if without == 0 {
-        return votes;
+    match answered.iter().all(|(_, facts)| facts.has_data()) {
+        true => votes,
+        false => votes.min(spare_copies(answered, voting, voters, majority).max(0)),
     }
-    let majority = majority.min(voters.saturating_sub(without));
-    let with =
-        answered.iter().filter(|(position, facts)| voting.contains(position) && facts.has_data()).count();
-    votes.min((with as i64 - majority as i64).max(0))
+}
+
+/// How many more members with data follow the leader than a write needs; negative if too few do.
+pub(super) fn spare_copies(
+    answered: &[Voter<'_>],
+    voting: &BTreeSet<usize>,
+    voters: usize,
+    majority: usize,
+) -> i64 {
+    let without = answered.iter().filter(|(_, facts)| !facts.has_data()).count();
+    let with = answered.iter().filter(|(position, facts)| voting.contains(position) && facts.has_data());
+    with.count() as i64 - majority.min(voters.saturating_sub(without)) as i64
 }
 
 /// Whether what the leader writes reaches a majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Stall {
-    /// The index that a majority has, and since when it has stood still short of the end of the leader's log.
-    standing: Option<(u64, Mono)>,
+    /// The leader's term and the index that a majority has, and since when that has stood still short of the end of
+    /// the leader's log.
+    standing: Option<((u64, u64), Mono)>,
 }
 
 impl Stall {
-    /// Since when a leader that goes on writing has brought none of it to a majority.
-    pub(super) fn since(&mut self, leader: Option<&RaftFacts>, now: Mono) -> Option<Mono> {
-        let behind = leader.and_then(|facts| facts.committed.filter(|committed| *committed < facts.index));
-        self.standing = behind.map(|committed| match self.standing {
-            Some((known, since)) if known == committed => (known, since),
-            _ => (committed, now),
+    /// Since when a leader that goes on writing has brought none of it to a majority. `began`: the moment that counts
+    /// if this is the first report of it.
+    pub(super) fn since(&mut self, leader: Option<&RaftFacts>, began: Mono) -> Option<Mono> {
+        let behind =
+            leader.and_then(|facts| Some((facts.term, facts.committed.filter(|at| *at < facts.index)?)));
+        self.standing = behind.map(|behind| match self.standing {
+            Some((known, since)) if known == behind => (known, since),
+            _ => (behind, began),
         });
         self.standing.map(|(_, since)| since)
     }

@@ -17,6 +17,8 @@ struct Bench {
     /// Followers report their current term, as they do with a login.
     terms: bool,
     read: Option<LinearizableResult>,
+    /// How many members the primary's own configuration has; 0 if it does not tell.
+    listed: usize,
 }
 
 fn place(n: usize) -> HostPort {
@@ -43,6 +45,7 @@ impl Bench {
             log: (50, 50),
             terms: false,
             read: None,
+            listed: 0,
         }
     }
 
@@ -85,6 +88,8 @@ impl Bench {
                 arbiter,
                 syncing: state == 'r',
                 learner: state == 'v',
+                cannot_prove: !matches!(state, 'P' | 'o'),
+                listed: self.listed,
                 ..RaftFacts::default()
             }))
         });
@@ -133,6 +138,7 @@ fn every_combination_of_three_and_five() {
             let with = count(&['P', 's']);
             let copies = majority.min(n - count(&['a', 'r']));
             let expected = match agreeing {
+                _ if agreeing == n && count(&['r']) == 0 => Standing::Quorum,
                 _ if agreeing > majority && with > copies => Standing::Quorum,
                 _ if agreeing > majority && count(&['a', 'r']) == 0 => Standing::Quorum,
                 _ if agreeing >= majority => Standing::Degraded,
@@ -153,9 +159,10 @@ fn every_combination_of_three_and_five() {
 
 #[test]
 fn a_primary_without_a_majority_of_copies_leads_on_and_is_lost() {
-    // A primary, a secondary, an arbiter: neither of the first two can be spared.
+    // A primary, a secondary, an arbiter: neither of the first two can be spared, and yet nothing is missing.
     let mut bench = Bench::new(3, &[]);
-    assert_eq!(bench.settled("Psa").verdict, Standing::Degraded);
+    let judged = bench.settled("Psa");
+    assert_eq!((judged.verdict, judged.evidence.margin), (Standing::Quorum, 0));
     // The secondary is gone; two votes of three go on. Nothing has been written yet.
     assert_eq!(bench.settled("Pxa").verdict, Standing::Degraded);
     // An idle primary writes a no-op entry now and then.
@@ -173,7 +180,43 @@ fn a_primary_without_a_majority_of_copies_leads_on_and_is_lost() {
     bench.read = None;
     // The secondary is back.
     bench.log = (70, 70);
-    assert_eq!(bench.settled("Psa").verdict, Standing::Degraded);
+    assert_eq!(bench.settled("Psa").verdict, Standing::Quorum);
+}
+
+#[test]
+fn a_primary_at_which_the_quorum_probe_hangs_is_lost_whatever_its_secondaries_say() {
+    let mut bench = well("Pss");
+    bench.read = Some(LinearizableResult::Hung);
+    assert_eq!(bench.round("Pss").verdict, Standing::Quorum);
+    assert_eq!(bench.settled("Pss").verdict, Standing::NoQuorum);
+}
+
+#[test]
+fn a_new_primary_has_the_whole_time_to_truth_unless_it_lacks_copies() {
+    let mut bench = well("oqq");
+    bench.log = (60, 50);
+    for states in ["oqq", "oqq", "oqq", "oqq", "nPs", "nPs", "nPs", "nPs", "nPs"] {
+        assert_ne!(bench.round(states).verdict, Standing::NoQuorum, "{states}");
+    }
+    let mut bench = well("Psa");
+    bench.log = (60, 50);
+    for states in ["xnb", "xnb", "xnb", "xnb", "xPa", "xPa"] {
+        assert_ne!(bench.round(states).verdict, Standing::NoQuorum, "{states}");
+    }
+    assert_eq!(bench.round("xPa").verdict, Standing::NoQuorum);
+}
+
+#[test]
+fn members_that_the_primary_does_not_list_have_no_vote_until_they_are_back() {
+    let mut bench = well("Pssss");
+    bench.listed = 5;
+    assert_eq!(bench.settled("xxxPs").verdict, Standing::NoQuorum);
+    bench.listed = 2;
+    let judged = bench.settled("xxxPs");
+    assert_eq!((judged.verdict, judged.evidence.voters), (Standing::Degraded, 2), "{}", judged.reason);
+    assert_eq!(bench.settled("xxxxn").verdict, Standing::NoQuorum);
+    bench.listed = 5;
+    assert_eq!(bench.settled("sssPs").evidence.voters, 5);
 }
 
 #[test]
@@ -249,5 +292,5 @@ fn a_set_of_a_few_with_data_and_more_arbiters_is_back_when_those_few_are() {
     let mut bench = well("Psaaa");
     bench.settled("nbbbb");
     assert_eq!(bench.settled("nbbbb").verdict, Standing::NoQuorum);
-    assert_eq!(bench.settled("Psaaa").verdict, Standing::Degraded);
+    assert_eq!(bench.settled("Psaaa").verdict, Standing::Quorum);
 }

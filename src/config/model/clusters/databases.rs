@@ -21,6 +21,17 @@ pub struct RedisSentinelOptions {
     pub tls: Option<Access>,
 }
 
+/// How to probe a Redis Cluster or a Valkey Cluster.
+#[derive(Clone, Debug)]
+pub struct RedisClusterOptions {
+    /// Login to the nodes.
+    pub login: RedisLogin,
+    /// TLS, with the nodes' names verified; clear text without it.
+    pub tls: Option<Access>,
+    /// How many slots may be lost.
+    pub parts_lost_max: LostMax,
+}
+
 /// How to log in to a Redis server or a Sentinel.
 #[derive(Clone, Debug, Default)]
 pub struct RedisLogin {

@@ -90,6 +90,8 @@ pub enum ClusterKind {
     Mysql(Box<MysqlOptions>),
     /// Redis under Sentinels.
     RedisSentinel(RedisSentinelOptions),
+    /// Redis Cluster or Valkey Cluster.
+    RedisCluster(RedisClusterOptions),
     /// PostgreSQL under Patroni.
     Patroni(PatroniOptions),
     /// Cassandra 3.0 and later, in its native protocol.

@@ -86,6 +86,14 @@ impl Voters<'_> {
 }
 
 impl ClusterKind {
+    /// Whether the probe was tested only against imitations of the system.
+    pub fn is_experimental(&self) -> bool {
+        match self {
+            Self::Canary(canary) => matches!(**canary, Canary::Spanner(_) | Canary::Dynamodb(_)),
+            other => matches!(other, Self::Cockroachdb(_) | Self::Yugabytedb(_) | Self::Tikv(_)),
+        }
+    }
+
     /// The system's row.
     pub fn profile(&self) -> Profile<'_> {
         match self {
@@ -230,6 +238,19 @@ impl ClusterKind {
                 linearizable_timeout: None,
                 misses_silence: Some(
                     "Sentinels miss them after `down-after-milliseconds`, 30s as Redis has it",
+                ),
+                has_one_endpoint: false,
+            },
+            Self::RedisCluster(options) => Profile {
+                name: "redis_cluster",
+                family: SystemFamily::Peers,
+                // Only masters vote, and the nodes report which those are.
+                voters: Voters::Uncounted,
+                lag: None,
+                parts: Some(("slots", options.parts_lost_max)),
+                linearizable_timeout: None,
+                misses_silence: Some(
+                    "the others wait for `cluster-node-timeout`, 15s by default, also if a master has died",
                 ),
                 has_one_endpoint: false,
             },

@@ -10,12 +10,14 @@ use super::{fresh, outcome};
 use crate::cluster::{CanaryFacts, Facts};
 use crate::config::{HostPort, RedisCanary};
 use crate::io::redis::{Login, Reply, ask};
-use crate::io::{Clock, Contact, Failure, Net, TrustFiles};
+use crate::io::{Class, Clock, Contact, Failure, Net, TrustFiles};
 
 /// Errors of a Redis that answers but cannot accept a write: too few replicas
 /// (`min-replicas-to-write`), it cannot save to disk, its cluster is down, its master is down, it is still
 /// loading, it has no memory, or a script blocks it (Redis, `server.c`, "shared objects").
 const FAILURES: [&str; 7] = ["NOREPLICAS", "MISCONF", "CLUSTERDOWN", "MASTERDOWN", "LOADING", "OOM", "BUSY"];
+/// Most redirections that are followed: one to the slot's owner, one more while the slot migrates, and a spare one.
+const REDIRECTIONS_MAX: usize = 3;
 
 /// Writes the value and reads it back.
 pub(in crate::probe::cluster) async fn status(
@@ -39,26 +41,52 @@ async fn write_and_read(
         .tls
         .as_ref()
         .map(|access| TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() });
-    let login = Login {
-        address,
-        user: canary.login.user.as_deref(),
-        password: canary.login.password.as_ref(),
-        tls: tls.as_ref(),
-    };
+    let (user, password) = (canary.login.user.as_deref(), canary.login.password.as_ref());
     let now = Clock.now().wall.as_millisecond();
     let (value, replicas) = (now.to_string(), canary.replicas.to_string());
     // After this time WAIT returns the replicas that it has counted so far; 0 would wait forever.
     let patience = (contact.budget().as_millis() / 2).max(1).to_string();
-    let mut commands: Vec<&[&str]> = Vec::new();
     let (set, wait, get) =
         (["SET", &canary.key, &value], ["WAIT", &replicas, &patience], ["GET", &canary.key]);
-    commands.push(&set);
-    if canary.replicas > 0 {
-        commands.push(&wait);
+    let (mut node, mut is_asking) = (address.clone(), false);
+    for hop in 0..=REDIRECTIONS_MAX {
+        // `ASKING` applies to the next command only.
+        let asking = is_asking.then_some(&["ASKING"][..]);
+        let commands =
+            [asking, Some(&set[..]), (canary.replicas > 0).then_some(&wait[..]), asking, Some(&get[..])];
+        let login = Login { address: &node, user, password, tls: tls.as_ref() };
+        let mut replies =
+            match ask(contact, net, &login, &Vec::from_iter(commands.into_iter().flatten())).await {
+                Err(failure) if hop > 0 && failure.class == Class::Refused => {
+                    return Ok(CanaryFacts::Failed(format!(
+                        "{address} redirects the write, and {}",
+                        failure.words
+                    )));
+                }
+                replies => replies?,
+            };
+        if is_asking {
+            replies.remove(replies.len() - 2);
+            replies.remove(0);
+        }
+        match replies.iter().find_map(|reply| redirection(reply, &node)) {
+            Some(next) => (node, is_asking) = next,
+            None => return judge(&node.to_string(), canary.replicas, now, &replies, contact.budget() / 2),
+        }
     }
-    commands.push(&get);
-    let replies = ask(contact, net, &login, &commands).await?;
-    judge(&address.to_string(), canary.replicas, now, &replies, contact.budget() / 2)
+    Ok(CanaryFacts::Failed(format!("{address} redirects the write more than {REDIRECTIONS_MAX} times")))
+}
+
+/// The node of a Redis Cluster that a reply refers to, and whether it is `ASK` rather than `MOVED`.
+fn redirection(reply: &Reply, from: &HostPort) -> Option<(HostPort, bool)> {
+    let Reply::Error(words) = reply else { return None };
+    let [kind @ ("MOVED" | "ASK"), _slot, node] = words.split(' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    // An IPv6 address has no brackets here, and an empty host is the same host.
+    let (host, port) = node.rsplit_once(':')?;
+    let host = if host.is_empty() { &from.host } else { host };
+    Some((HostPort { host: host.to_owned(), port: port.parse().ok()? }, kind == "ASK"))
 }
 
 fn judge(
@@ -75,7 +103,6 @@ fn judge(
             return match kind {
                 "READONLY" => Ok(CanaryFacts::ReadOnly(told)),
                 kind if FAILURES.contains(&kind) => Ok(CanaryFacts::Failed(told)),
-                // Including MOVED: the key belongs to another member, so this one cannot be judged by it.
                 _ => Err(Failure::rubbish(told)),
             };
         }
