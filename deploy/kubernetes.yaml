@@ -48,6 +48,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch    # otherwise each mount makes the DNSSEC keys group-writable, and so unusable
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: pointsman
@@ -61,8 +62,11 @@ spec:
             periodSeconds: 2
           livenessProbe:        # the daemon works; a region that is down changes nothing here
             httpGet: {path: /healthz, port: http}
-            initialDelaySeconds: 15
             timeoutSeconds: 3
+          startupProbe:         # large zones take minutes to load and sign, and HTTP starts after that
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 2
+            failureThreshold: 300
           resources:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {memory: 1Gi}

@@ -82,7 +82,7 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
     }
     let script = script(ready.iter().flat_map(|of| &of.findings));
     if !script.is_empty() {
-        out.push_str(&format!("\nto be pasted into psql:\n\n{script}"));
+        out.push_str(&format!("\nto be pasted into the database's SQL client:\n\n{script}"));
     }
     out
 }

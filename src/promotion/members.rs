@@ -53,12 +53,24 @@ impl Member {
         if !matches!(self.state.as_str(), "running" | "streaming") {
             return Some(format!("{name} is in state `{}`", self.state));
         }
-        if self.tags["nofailover"] == true || self.tags["failover_priority"] == 0 {
+        let priority = &self.tags["failover_priority"];
+        let priority = priority.as_i64().or_else(|| priority.as_str()?.trim().parse().ok());
+        // As in Patroni, `nofailover` decides if it is set at all.
+        let is_barred = match &self.tags["nofailover"] {
+            serde_json::Value::Null => priority.is_some_and(|priority| priority <= 0),
+            tag => is_true_in_python(tag),
+        };
+        if is_barred {
             return Some(format!("the tags of {name} forbid it"));
         }
         (synchronous && !self.is_synchronous())
             .then(|| format!("{name} is no synchronous standby (raise `synchronous_node_count`)"))
     }
+}
+
+/// Whether Patroni takes a value of its configuration for true.
+pub fn is_true_in_python(value: &serde_json::Value) -> bool {
+    !(value.is_null() || *value == false || *value == 0 || *value == "")
 }
 
 impl Members {
@@ -122,6 +134,8 @@ mod tests {
             (vec![("/members/2/lag", json!("unknown"))], "e1 to w2"),
             (vec![("/members/2/state", json!("starting"))], "e1 to w2"),
             (vec![("/members/2/tags", json!({"nofailover": true}))], "e1 to w2"),
+            (vec![("/members/2/tags", json!({"nofailover": "yes"}))], "e1 to w2"),
+            (vec![("/members/2/tags", json!({"failover_priority": -1}))], "e1 to w2"),
             (vec![("/members/3/role", json!("sync_standby"))], "e1 to w2"),
             (vec![("/members/1/role", json!("sync_standby"))], "w1 is no synchronous standby"),
             (vec![gone.clone()], "wait"),

@@ -33,7 +33,7 @@ mod verdict;
 
 pub use give_back::{give_back, shut_out};
 pub use loss::{Counted, Loss, amount};
-pub use members::Members;
+pub use members::{Members, is_true_in_python};
 pub use ready::readiness;
 pub use record::{Notes, Record, Stage, execution_of};
 pub use request::Request;

@@ -395,6 +395,8 @@ async fn a_mail_server_takes_the_message() {
 from aiosmtpd.handlers import Debugging
 class Handler(Debugging):
     async def handle_RCPT(self, server, session, envelope, address, options):
+        if session.host_name.startswith('[') or '.' not in session.host_name:
+            return '421 greet with a full host name'
         if address.startswith('left@'):
             return '550 no such user'
         envelope.rcpt_tos.append(address)

@@ -169,10 +169,11 @@ struct Configuration {
 }
 
 impl Configuration {
-    /// Whether the region follows another cluster. Patroni itself looks for these keys.
+    /// Whether the region follows another cluster. Patroni itself looks for a value under one of these keys.
     fn follows(&self) -> bool {
         let keys = ["host", "port", "restore_command"];
-        self.standby_cluster.as_ref().is_some_and(|cluster| keys.iter().any(|key| cluster.contains_key(*key)))
+        let values = keys.iter().filter_map(|key| self.standby_cluster.as_ref()?.get(*key));
+        values.into_iter().any(crate::promotion::is_true_in_python)
     }
 }
 
@@ -306,6 +307,7 @@ mod tests {
         assert!(follows(r#"{"standby_cluster": {"restore_command": "cp"}}"#));
         assert!(!follows(r#"{"standby_cluster": null}"#));
         assert!(!follows(r#"{"standby_cluster": {}}"#));
+        assert!(!follows(r#"{"standby_cluster": {"host": "", "port": null}}"#));
         assert!(!follows(r#"{"ttl": 30}"#));
     }
 }

@@ -5,6 +5,7 @@ use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 
 use super::super::{Step, applied, not_applied, unknown};
@@ -30,6 +31,7 @@ pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline:
     let mut server = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host)
         .port(mail.server.port)
         .tls(tls)
+        .hello_name(ClientId::Domain(own_name(&mail.from)))
         .timeout(Some(deadline.left()));
     if let Some((user, password)) = &mail.login {
         server = server.credentials(Credentials::new(user.clone(), text(password, deadline).await?));
@@ -58,6 +60,20 @@ pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline:
             let but = if refused.is_empty() { refused } else { format!(", but not for {refused}") };
             Ok(applied(format!("`{}` was told ({} took the mail{but})", op.channel, mail.server)))
         }
+    }
+}
+
+/// The name for EHLO. Some relays refuse the library's default, `[127.0.0.1]`, and others a name without a domain, so
+/// a short host name gets the domain of the sender.
+fn own_name(from: &str) -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let is_name = |host: &&str| {
+        !host.is_empty() && host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.".contains(&it))
+    };
+    let host = Some(host.trim()).filter(is_name).unwrap_or("pointsman");
+    match from.trim_end_matches('>').rsplit_once('@') {
+        Some((_, domain)) if !host.contains('.') && is_name(&domain) => format!("{host}.{domain}"),
+        _ => host.to_owned(),
     }
 }
 

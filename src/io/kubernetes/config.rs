@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use reqwest::Url;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -65,6 +65,11 @@ struct User {
     password: Option<String>,
     auth_provider: Option<serde_json::Value>,
     exec: Option<Exec>,
+    /// The user to impersonate.
+    r#as: Option<String>,
+    as_uid: Option<String>,
+    as_groups: Option<Vec<String>>,
+    as_user_extra: Option<BTreeMap<String, Vec<String>>>,
 }
 
 /// A program that issues credentials, as those of cloud providers do.
@@ -75,6 +80,8 @@ struct Exec {
     command: String,
     args: Option<Vec<String>>,
     env: Option<Vec<Variable>>,
+    #[serde(default)]
+    provide_cluster_info: bool,
 }
 
 #[derive(Deserialize)]
@@ -128,10 +135,6 @@ pub(super) async fn by_file(
         SecretRef::File(path) => path.parent().unwrap_or(Path::new("/")).to_owned(),
         SecretRef::Env(_) | SecretRef::Credential(_) => PathBuf::from("/"),
     };
-    let issued = match &user.exec {
-        Some(exec) => issue(exec, &home, deadline).await?,
-        None => Issued::default(),
-    };
     let pem = |data: &Option<String>, path: &Option<PathBuf>| match (data, path) {
         (Some(data), _) => {
             decoded(data).ok_or_else(|| wrong("certificate data are damaged".to_owned())).map(Some)
@@ -143,6 +146,10 @@ pub(super) async fn by_file(
         (None, None) => Ok(None),
     };
     let ca = pem(&cluster.certificate_authority_data, &cluster.certificate_authority)?;
+    let issued = match &user.exec {
+        Some(exec) => issue(exec, &cluster, ca.as_deref(), &home, deadline).await?,
+        None => Issued::default(),
+    };
     let certificate = match &issued.client_certificate_data {
         Some(text) => Some(text.clone().into_bytes()),
         None => pem(&user.client_certificate_data, &user.client_certificate)?,
@@ -154,10 +161,14 @@ pub(super) async fn by_file(
     let identity = certificate.as_deref().zip(key.as_deref());
     let scrutiny = if cluster.insecure_skip_tls_verify { Scrutiny::Nothing } else { Scrutiny::Name };
     let trust = Trust::of_pem(ca.as_deref(), identity, scrutiny).map_err(wrong)?;
-    let token = match (issued.token.or(user.token), user.token_file) {
-        (Some(token), _) => Some(Secret::new(token)),
-        (None, Some(path)) => Some(read_secret(&SecretRef::File(home.join(path)), deadline).await?),
-        (None, None) => None,
+    let impersonation = impersonation(&user).map_err(wrong)?;
+    let token = match (issued.token, user.token_file) {
+        // As with kubectl the file wins, because it is the one that is rotated.
+        (None, Some(path)) => match read_secret(&SecretRef::File(home.join(path)), deadline).await {
+            Err(_) if user.token.is_some() => user.token.map(Secret::new),
+            read => Some(read?),
+        },
+        (issued, _) => issued.or(user.token).map(Secret::new),
     };
     let authorization = match (token, user.username, user.password) {
         (Some(token), ..) => Some(format!("Bearer {}", token.reveal())),
@@ -176,11 +187,13 @@ pub(super) async fn by_file(
         }
         None => (server, None),
     };
+    let mut headers = headers(authorization.as_deref()).map_err(wrong)?;
+    headers.extend(impersonation);
     Ok(Api {
         server,
         connect,
         trust: Arc::new(trust),
-        headers: headers(authorization.as_deref()).map_err(wrong)?,
+        headers,
         namespace: namespace.unwrap_or_else(|| "default".to_owned()),
     })
 }
@@ -239,6 +252,22 @@ fn headers(authorization: Option<&str>) -> Result<HeaderMap, String> {
     Ok(headers)
 }
 
+/// The headers with which a user acts as another one.
+fn impersonation(user: &User) -> Result<HeaderMap, String> {
+    let mut pairs: Vec<(String, &String)> = Vec::new();
+    pairs.extend(user.r#as.iter().map(|name| ("user".to_owned(), name)));
+    pairs.extend(user.as_uid.iter().map(|uid| ("uid".to_owned(), uid)));
+    pairs.extend(user.as_groups.iter().flatten().map(|group| ("group".to_owned(), group)));
+    for (key, values) in user.as_user_extra.iter().flatten() {
+        pairs.extend(values.iter().map(|value| (format!("extra-{}", key.replace('/', "%2F")), value)));
+    }
+    let header = |(name, value): (String, &String)| {
+        Some((HeaderName::try_from(format!("impersonate-{name}")).ok()?, HeaderValue::from_str(value).ok()?))
+    };
+    let headers: Option<_> = pairs.into_iter().filter(|(_, value)| !value.is_empty()).map(header).collect();
+    headers.ok_or_else(|| "`as` or one of its companions cannot be sent in a header".to_owned())
+}
+
 /// The URL with the name that the server's certificate has, and the address to connect to.
 fn renamed(server: &Url, name: &str) -> Option<(Url, Option<HostPort>)> {
     let connect = http::authority(server)?;
@@ -250,17 +279,42 @@ fn renamed(server: &Url, name: &str) -> Option<(Url, Option<HostPort>)> {
 
 /// Has a program issue credentials
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins>).
-async fn issue(exec: &Exec, home: &Path, deadline: Deadline) -> Result<Issued, Failure> {
+async fn issue(
+    exec: &Exec,
+    cluster: &Cluster,
+    ca: Option<&[u8]>,
+    home: &Path,
+    deadline: Deadline,
+) -> Result<Issued, Failure> {
     let command = match exec.command.contains('/') {
         true => home.join(&exec.command).display().to_string(),
         false => exec.command.clone(),
     };
     let wrong = |why: String| Failure::unmeasured(format!("no credentials for Kubernetes: {why}"));
-    let about = serde_json::json!({
+    let mut about = serde_json::json!({
         "apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": false},
     });
+    if exec.provide_cluster_info {
+        let mut encoded = String::new();
+        let _ = crate::wire::write_base64(ca.unwrap_or_default(), &mut encoded);
+        about["spec"]["cluster"] = serde_json::json!({
+            "server": cluster.server,
+            "tls-server-name": cluster.tls_server_name,
+            "insecure-skip-tls-verify": cluster.insecure_skip_tls_verify,
+            "certificate-authority-data": encoded,
+        });
+    }
+    // Like kubectl, pass on the whole environment: it holds the identity on AWS, Azure and Google Cloud. Only systemd's
+    // variables are meant for this process alone.
+    let inherited = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter(|(name, _)| {
+            !["NOTIFY_SOCKET", "LISTEN_", "WATCHDOG_"].iter().any(|own| name.starts_with(own))
+        });
+    let inherited: Vec<(String, String)> = inherited.collect();
     let given = exec.env.iter().flatten().map(|variable| (variable.name.clone(), variable.value.clone()));
-    let environment = given.chain([("KUBERNETES_EXEC_INFO".to_owned(), about.to_string())]);
+    let environment =
+        inherited.into_iter().chain(given).chain([("KUBERNETES_EXEC_INFO".to_owned(), about.to_string())]);
     let arguments = exec.args.clone().unwrap_or_default();
     let ended = program::run_for(CREDENTIAL_BYTES_MAX, &command, &arguments, environment, deadline);
     let ended = ended.await.map_err(|why| match why {
@@ -274,4 +328,49 @@ async fn issue(exec: &Exec, home: &Path, deadline: Deadline) -> Result<Issued, F
     let said: Credential = serde_json::from_str(&ended.stdout)
         .map_err(|_| wrong(format!("`{command}` says no ExecCredential with a status")))?;
     Ok(said.status)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::io::Clock;
+
+    /// The headers that a kubeconfig with this user gives.
+    async fn headers_of(user: &str) -> Vec<String> {
+        let directory = std::env::temp_dir().join(format!("pointsman-kubeconfig-{:x}", fastrand::u64(..)));
+        std::fs::create_dir(&directory).unwrap();
+        let text = format!(
+            "current-context: c\ncontexts: [{{name: c, context: {{cluster: k, user: u}}}}]\n\
+             clusters: [{{name: k, cluster: {{server: 'https://127.0.0.1:1', insecure-skip-tls-verify: true}}}}]\n\
+             users: [{{name: u, user: {user}}}]\n"
+        );
+        let plugin = r#"case $KUBERNETES_EXEC_INFO in *127.0.0.1:1*) echo "{\"status\": {\"token\": \"$CARGO_MANIFEST_DIR\"}}"; esac"#;
+        for (name, text) in [("config", text.as_str()), ("token", "rotated"), ("plugin", plugin)] {
+            std::fs::write(directory.join(name), text.replace("HERE", directory.to_str().unwrap())).unwrap();
+        }
+        let place = SecretRef::File(directory.join("config"));
+        let api = by_file(&place, None, Clock.deadline(Duration::from_secs(30))).await;
+        std::fs::remove_dir_all(directory).unwrap();
+        api.unwrap()
+            .headers
+            .iter()
+            .map(|(name, value)| format!("{name}: {}", value.to_str().unwrap()))
+            .collect()
+    }
+
+    #[tokio::test]
+    async fn the_identity_is_the_one_that_kubectl_would_use() {
+        assert_eq!(headers_of("{token: old, tokenFile: token}").await, ["authorization: Bearer rotated"]);
+        assert_eq!(headers_of("{token: old, tokenFile: gone}").await, ["authorization: Bearer old"]);
+        assert_eq!(
+            headers_of("{as: ops, as-groups: [a, b]}").await,
+            ["impersonate-user: ops", "impersonate-group: a", "impersonate-group: b"]
+        );
+        // Any variable of this process that programs do not get by default will do.
+        let inherited = std::env::var("CARGO_MANIFEST_DIR").unwrap();
+        let exec = "{exec: {apiVersion: v1, command: sh, args: [HERE/plugin], provideClusterInfo: true}}";
+        assert_eq!(headers_of(exec).await, [format!("authorization: Bearer {inherited}")]);
+    }
 }

@@ -20,6 +20,9 @@ use crate::workflow::{HostedZone, Outcome, Retry};
 
 /// So few record sets are asked for at a time that an answer is short; most names have one or two.
 const SETS_AT_ONCE: &str = "20";
+/// How often a throttled question is sent, and the pause in which the account earns some more requests.
+const THROTTLED_MAX: usize = 6;
+const THROTTLED_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 /// How much of a refusal's words is quoted.
 const WORDS_CHARS_MAX: usize = 400;
 
@@ -103,7 +106,27 @@ impl<'a> Api<'a> {
         Ok(sets::change(&body).is_some_and(|(_, is_in_sync)| is_in_sync))
     }
 
+    /// Sends a request, and repeats a question that is throttled. A new attempt of the stage would begin with the first
+    /// name, and so never get to the last one of many.
     async fn ask(
+        &self,
+        action: &str,
+        path: &str,
+        query: Option<&str>,
+        body: Option<&str>,
+    ) -> Result<String, Refused> {
+        for _ in 1..THROTTLED_MAX {
+            match self.ask_once(action, path, query, body).await {
+                Err(refused) if body.is_none() && refused.code.starts_with("Throttling") => {
+                    self.deadline.sleep(THROTTLED_PAUSE).await.map_err(|_| refused)?;
+                }
+                answer => return answer,
+            }
+        }
+        self.ask_once(action, path, query, body).await
+    }
+
+    async fn ask_once(
         &self,
         action: &str,
         path: &str,

@@ -8,6 +8,9 @@ use crate::workflow::Weights;
 use crate::zone::Zone;
 
 const CNAME: &str = "CNAME";
+/// Route 53's limits for one batch: records, and characters in their values.
+const RECORDS_MAX: usize = 1000;
+const CHARACTERS_MAX: usize = 32_000;
 
 /// All record sets of some names, by name.
 pub(super) type Sets = BTreeMap<String, Vec<Present>>;
@@ -104,11 +107,37 @@ pub(super) fn of_weights(weights: &Weights, present: &Sets) -> Result<Vec<Change
 
 /// The batch that makes these changes.
 pub(super) fn apply(changes: &[Change], comment: &str) -> String {
+    batch(actions(changes), comment)
+}
+
+fn actions(changes: &[Change]) -> impl Iterator<Item = (&str, &String)> {
     let changes =
         || changes.iter().filter(|change| !change.exact || change.present.as_ref() != Some(&change.wanted));
     let deletes = changes().filter(|change| change.exact).filter_map(|change| change.present.as_ref());
     let sets = changes().map(|change| (if change.exact { "CREATE" } else { "UPSERT" }, &change.wanted));
-    batch(deletes.map(|set| ("DELETE", set)).chain(sets), comment)
+    deletes.map(|set| ("DELETE", set)).chain(sets)
+}
+
+/// Refuses a batch that is too large. Route 53 does so with the same code as for the trial batch of a readiness check,
+/// which would therefore pass.
+pub(super) fn check_size(changes: &[Change]) -> Result<(), String> {
+    let (mut records, mut characters) = (0, 0);
+    for (action, set) in actions(changes) {
+        let times = if action == "UPSERT" { 2 } else { 1 };
+        for (value, _) in set.split("<Value>").skip(1).filter_map(|rest| rest.split_once("</Value>")) {
+            // An entity such as `&quot;` is one character.
+            let entities = value.split('&').skip(1).filter_map(|rest| Some(rest.find(';')? + 1));
+            records += times;
+            characters += times * (value.len() - entities.sum::<usize>());
+        }
+    }
+    match records <= RECORDS_MAX && characters <= CHARACTERS_MAX {
+        true => Ok(()),
+        false => Err(format!(
+            "Route 53 takes {RECORDS_MAX} records and {CHARACTERS_MAX} characters at once, and counts this change as \
+             {records} and {characters}: split the stage"
+        )),
+    }
 }
 
 /// A batch for the same record sets that is refused whoever sends it: it creates what exists and deletes what does not.
@@ -132,4 +161,19 @@ fn batch<'a>(parts: impl Iterator<Item = (&'a str, &'a String)>, comment: &str) 
          <Comment>Pointsman: {comment}</Comment><Changes>{changes}</Changes>\
          </ChangeBatch></ChangeResourceRecordSetsRequest>"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_record_counts_twice_against_the_limits() {
+        let fits = |count: usize, value: &str| {
+            let wanted = format!("<ResourceRecord><Value>{value}</Value></ResourceRecord>").repeat(count);
+            check_size(&[Change { present: None, wanted, exact: false }]).is_ok()
+        };
+        assert!(fits(500, "192.0.2.1") && !fits(501, "192.0.2.1"));
+        assert!(fits(100, &"&lt;".repeat(160)) && !fits(100, &"a".repeat(161)));
+    }
 }

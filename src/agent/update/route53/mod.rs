@@ -24,6 +24,8 @@ const UNFIT: &str = "InvalidChangeBatch";
 /// Time between two questions whether all name servers have a change. An account may ask five times a second for all it
 /// does.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Names that are read side by side, because each takes a connection of its own to a distant endpoint.
+const NAMES_AT_ONCE: usize = 4;
 
 pub(super) async fn apply(
     net: &Net,
@@ -140,12 +142,13 @@ async fn changes(
         )));
     }
     let mut present = Sets::new();
-    for name in names {
-        let sets = api.sets(&name).await?;
-        present.insert(name, sets);
+    for names in Vec::from_iter(names).chunks(NAMES_AT_ONCE) {
+        let sets = futures_util::future::try_join_all(names.iter().map(|name| api.sets(name))).await?;
+        present.extend(names.iter().cloned().zip(sets));
     }
     let mut changes = vec![Change::of_fence(&fence_name(op), standing, text)];
     changes.extend(batch::of_records(&records, &present).map_err(never)?);
     changes.extend(batch::of_weights(weights, &present).map_err(never)?);
+    batch::check_size(&changes).map_err(never)?;
     Ok(changes)
 }

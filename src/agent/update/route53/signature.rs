@@ -12,9 +12,16 @@ use super::credentials::Keys;
 
 /// What is asked.
 const SERVICE: &str = "route53";
-/// Route 53 is one service for the whole world, and is signed for as in this region.
-const REGION: &str = "us-east-1";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+
+/// Route 53 has one endpoint in each of AWS's partitions, and each is signed for as in one region.
+fn region(host: &str) -> &'static str {
+    match host {
+        "route53.us-gov.amazonaws.com" => "us-gov-west-1",
+        "route53.amazonaws.com.cn" => "cn-northwest-1",
+        _ => "us-east-1",
+    }
+}
 
 /// The headers that sign a request at this time.
 ///
@@ -31,6 +38,7 @@ pub(super) fn sign(
 ) -> Result<HeaderMap, String> {
     let (day, moment) = (at.strftime("%Y%m%d").to_string(), at.strftime("%Y%m%dT%H%M%SZ").to_string());
     let host = url.host_str().unwrap_or_default();
+    let region = region(host);
     let host = url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     let mut signed = vec![("host", host), ("x-amz-date", moment.clone())];
     if let Some(token) = &keys.session_token {
@@ -41,11 +49,11 @@ pub(super) fn sign(
     let lines: String = signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
     let (path, query) = (url.path(), url.query().unwrap_or_default());
     let request = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{}", hash(body));
-    let scope = format!("{day}/{REGION}/{SERVICE}/aws4_request");
+    let scope = format!("{day}/{region}/{SERVICE}/aws4_request");
     let text = format!("{ALGORITHM}\n{moment}\n{scope}\n{}", hash(&request));
 
     let start = format!("AWS4{}", keys.secret_access_key.reveal()).into_bytes();
-    let key = [&day, REGION, SERVICE, "aws4_request"]
+    let key = [&day, region, SERVICE, "aws4_request"]
         .into_iter()
         .fold(start, |key, part| hmac(&key, part).as_ref().to_vec());
     let signature = hex(hmac(&key, &text).as_ref());
