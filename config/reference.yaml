@@ -66,7 +66,7 @@ dns:                            # limits of the DNS side
   tcp_idle: 10s                 # an idle connection is closed after this long; default: 10s
   open_after: 10s               # DNS is served after this at the latest, checked or not; default: 10s
   # The rest of `dns` may change while the daemon runs.
-  resolvers: ["127.0.0.1:53"]   # asked for the addresses of alias targets, one after the other; at most 3;
+  resolvers: ["127.0.0.1:53"]   # asked for alias targets and DS records, one after the other; at most 3;
                                 # without a port: 53; default: those of /etc/resolv.conf
   nsid: fra1                    # given to queries that ask for it (RFC 5001); default: not given
   chaos:                        # TXT records of the class CHAOS (RFC 4892); what is left out is REFUSED
@@ -128,7 +128,7 @@ zones:                          # zone files (RFC 1035) for all that health does
         servers: ["192.0.2.53", "192.0.2.54:53"]   # of the parent zone, all of them: asked for our DS. When
                                 # all have it, a rollover goes on by itself. Otherwise an operator says
                                 # `pointsman keys ds-seen`, and DS and keys are only compared: by default
-                                # through the system's resolver, not at all with `servers: []`
+                                # through `dns.resolvers`, not at all with `servers: []`
         ds_ttl: 1d              # TTL of that DS; default: 1d
         propagation: 1h         # until all of the parent's servers have a change; default: 1h
         every: 1h               # how often they are asked; default: 1h; 1s to 24h
@@ -473,6 +473,15 @@ clusters:
       servers: {user: pointsman, password: {credential: redis}}         # default: nobody logs in; a
       sentinels: {password: {credential: sentinel}}                     # password alone is the default user's
       tls: {ca: tls/redis-ca.pem}            # of both; as with Galera
+      time_to_truth: 10s        # a failover may take so long; default: 10s
+  leaderboards:
+    redis_cluster:              # Redis Cluster or Valkey Cluster
+      inside:                   # every node, replicas too
+        eu-west: ["c1.example.com:6379", "c2.example.com:6379", "c3.example.com:6379"]
+      user: pointsman           # default: the default user
+      password: {credential: redis}          # a secret; default: no login
+      tls: {ca: tls/redis-ca.pem}            # as with Galera
+      parts_lost_max: 10%       # of the slots; default: 10%
       time_to_truth: 10s        # a failover may take so long; default: 10s
   ledger-db:
     patroni:                    # PostgreSQL under Patroni
@@ -982,8 +991,8 @@ workflows:                      # default: none
 # of your own (docs/agents.md). Default: none.
 agents:
   in-eu-west:
-    url: "https://ops.eu.example.com:8054"   # required; where it takes calls. Over https, the system's roots
-                                # must know its certificate
+    url: "https://ops.eu.example.com:8054"   # required; where it takes calls
+    ca: tls/agents-ca.pem       # PEM file of the CA that signed its certificate; default: the system's roots
     token: {credential: agents} # required; a secret, which it wants to see as a bearer token
   in-us-east:                   # one or more that share a topic, instead of `url` and `token`
     kafka:                      # carries the calls

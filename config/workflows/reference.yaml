@@ -28,6 +28,9 @@ timeout: 2h                     # a longer execution waits for an operator; defa
 parameters:                     # values that a start can change, with their defaults: texts, numbers or
   percent: 100                  # booleans. For one run: `pointsman workflow run … --set percent=50`; for all:
                                 # `parameters` in the configuration
+  queue:                        # the long form, for a text
+    default: jobs/all           # required
+    pattern: "[a-z/]+"          # required; a regular expression that any other value must match as a whole
 
 defaults:                       # for every stage that does not say otherwise
   timeout: 10m                  # from a stage's first attempt to its end; default: 10m
@@ -111,7 +114,7 @@ stages:
                                 # their `needs`, by default the last stage above that has no wave; the stage
                                 # below them waits for all of them; default: none
     spec:
-      url: "https://jobs.example.com/${deactivate}/stop"        # required; http or https
+      url: "https://example.com/${queue}/${deactivate}/stop"    # required; http or https
       method: POST              # GET, HEAD, PUT, POST, PATCH or DELETE; default: POST
       body: '{"by": "${workflow}/${stage}"}'          # default: none; not with GET or HEAD
       headers: {content-type: application/json}       # texts or secrets; default: none

@@ -44,12 +44,11 @@ pub(super) async fn run(
 }
 
 async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Order, Refused> {
-    let asked = name.to_owned();
-    let place = shared.handle.look(move |daemon, _| daemon.setup().token_to_start(&asked)).await;
-    let place = place.map_err(|DaemonStopped| {
+    let setup = shared.handle.look(|daemon, _| std::sync::Arc::clone(daemon.setup())).await;
+    let setup = setup.map_err(|DaemonStopped| {
         Refused::new(StatusCode::SERVICE_UNAVAILABLE, "closed", "the daemon is stopping")
     })?;
-    authorize(request.headers(), place.as_ref()).await?;
+    authorize(request.headers(), setup.token_to_start(name).as_ref()).await?;
     let body = body(request, BYTES_MAX).await?;
     let Start { from, to, reason, parameters } = serde_json::from_slice(&body).map_err(|why| {
         let words = format!(
@@ -62,6 +61,7 @@ async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Ord
         other => other.to_string(),
     };
     let parameters = parameters.into_iter().map(|(name, value)| (name, text(value))).collect();
+    setup.admit(name, &parameters).map_err(|why| Refused::new(StatusCode::CONFLICT, "rubbish", why))?;
     let (workflow, even_if) = (name.to_owned(), EvenIf::default());
     let what = What::Run { workflow, activate: to, deactivate: from, parameters, even_if };
     Ok(Order { owner: "webhook".to_owned(), reason, what })

@@ -23,8 +23,9 @@ impl Agents {
         let outcome = match (guarded.await, &op.reached) {
             (Err(reason), _) => return Outcome::Unreachable { reason, shut: None },
             (Ok(Some(own)), _) => return database::perform(self, call, own, deadline).await,
-            (Ok(None), Reached::Http { url, token }) => {
-                remote::perform(net, call, op, remote::Place { url, token }, deadline).await
+            (Ok(None), Reached::Http { url, token, ca }) => {
+                remote::perform(net, call, op, remote::Place { url, token, ca: ca.as_deref() }, deadline)
+                    .await
             }
             (Ok(None), Reached::Bus { bus }) => bus::perform(net, call, op, bus, deadline).await,
         };
@@ -43,8 +44,8 @@ impl Agents {
                 )));
                 found
             }
-            (Ok(None), Reached::Http { url, token }) => {
-                remote::ready(net, op, remote::Place { url, token }, deadline).await
+            (Ok(None), Reached::Http { url, token, ca }) => {
+                remote::ready(net, op, remote::Place { url, token, ca: ca.as_deref() }, deadline).await
             }
             (Ok(None), Reached::Bus { bus }) => bus::ready(net, op, bus, deadline).await,
         }

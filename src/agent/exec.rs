@@ -10,9 +10,10 @@ use std::os::unix::process::ExitStatusExt;
 
 use super::web::text;
 use super::{Step, applied, not_applied, unknown};
+use crate::base::{Secret, masked};
 use crate::io::Deadline;
 use crate::io::program::{self, Ended, NotRun};
-use crate::workflow::{Act, Call, ExecOp, Outcome, Retry, traceparent};
+use crate::workflow::{Act, Call, ExecOp, Outcome, Retry, Text, traceparent};
 
 /// Not applied, try again (sysexits.h, EX_TEMPFAIL).
 const EXIT_TEMPORARY: i32 = 75;
@@ -62,7 +63,17 @@ async fn run(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> S
         return Err(not_applied("there is no program to run", Retry::Never));
     };
     let environment = environment(call, op, deadline).await?;
-    program::run(program, arguments, environment, deadline).await.map_err(|why| match why {
+    let is_secret = |name: &String| matches!(op.env.get(name), Some(Text::Secret(_)));
+    let secrets = environment.iter().filter(|(name, _)| is_secret(name));
+    let secrets: Vec<Secret> = secrets.map(|(_, value)| Secret::new(value)).collect();
+    let ended = program::run(program, arguments, environment, deadline).await;
+    // The output goes to the log, the journal and the API.
+    let mask = |ended: Ended| Ended {
+        stdout: masked(&ended.stdout, &secrets),
+        stderr: masked(&ended.stderr, &secrets),
+        ..ended
+    };
+    ended.map(mask).map_err(|why| match why {
         NotRun::Start(why) => {
             let retry = match why.kind() {
                 ErrorKind::NotFound | ErrorKind::PermissionDenied | ErrorKind::InvalidInput => Retry::Never,

@@ -19,6 +19,7 @@ use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION
 use reqwest::{Method, Url};
 
 use super::{Step, not_applied, unknown};
+use crate::base::masked;
 use crate::io::web::{Answer, NoAnswer, Request, place, send};
 use crate::io::{Clock, Deadline, Failure, Net, read_secret};
 use crate::workflow::{Call, Outcome, Retry, Text, traceparent};
@@ -122,7 +123,7 @@ pub(super) fn unexpected(answer: &Answer, attempt: u32) -> Outcome {
 
 /// The beginning of the body, on one line, after a colon; empty if there is none.
 fn excerpt(answer: &Answer) -> String {
-    let one_line = answer.body.split_whitespace().collect::<Vec<_>>().join(" ");
+    let one_line = masked(&answer.body, &answer.secrets).split_whitespace().collect::<Vec<_>>().join(" ");
     let text: String = one_line.chars().filter(|c| !c.is_control()).take(EXCERPT_CHARS_MAX).collect();
     if text.is_empty() { text } else { format!(": {text}") }
 }
@@ -166,6 +167,7 @@ mod tests {
                 .collect(),
             body: body.to_owned(),
             url: Url::parse("https://user.example.com/path?key=secret").unwrap(),
+            secrets: vec![crate::base::Secret::new("Bearer 0123456789abcdef")],
         }
     }
 
@@ -176,6 +178,11 @@ mod tests {
             Outcome::Stale { .. } => "Stale".to_owned(),
             other => format!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn a_credential_that_the_server_repeats_is_masked() {
+        assert_eq!(excerpt(&answer(401, &[], "bad token:0123456789abcdef.")), ": bad token:***.");
     }
 
     #[test]

@@ -5,10 +5,12 @@
 
 use std::fmt;
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::sync::Arc;
 
 use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
 
+use super::redact::{MASK, written_secrets};
 use super::{SourceSpan, SourceText, shortened};
 
 /// How bad a mistake is.
@@ -31,6 +33,8 @@ pub struct Mistake {
     pub message: String,
     /// How to fix it, if that is known.
     pub help: Option<String>,
+    /// The place holds a secret, so its lines are not shown.
+    secret: bool,
 }
 
 /// The mistakes found so far.
@@ -59,8 +63,8 @@ impl Mistakes {
     }
 
     fn add(&mut self, severity: Severity, place: &SourceSpan, message: String) -> &mut Mistake {
-        let message = shortened(&message).into_owned();
-        self.all.push(Mistake { severity, place: place.clone(), message, help: None });
+        let message = shortened(&without_secrets(message, place)).into_owned();
+        self.all.push(Mistake { severity, place: place.clone(), message, help: None, secret: false });
         self.all.last_mut().expect("one was pushed")
     }
 
@@ -137,8 +141,14 @@ impl Mistakes {
     pub fn render(&self, colour: bool) -> String {
         let renderer = if colour { Renderer::styled() } else { Renderer::plain() };
         let mut out = String::new();
-        for mistake in self.all.iter().take(SHOWN_MAX) {
-            let _ = writeln!(out, "{}\n", mistake.render(&renderer));
+        // Warnings get only the room that errors leave.
+        let mut room = [SHOWN_MAX.saturating_sub(self.errors()), SHOWN_MAX];
+        for mistake in &self.all {
+            let room = &mut room[usize::from(mistake.severity == Severity::Error)];
+            if *room > 0 {
+                *room -= 1;
+                let _ = writeln!(out, "{}\n", mistake.render(&renderer));
+            }
         }
         if self.all.len() > SHOWN_MAX {
             let _ = writeln!(out, "… and {} more", self.all.len() - SHOWN_MAX);
@@ -160,6 +170,12 @@ impl Mistake {
         self
     }
 
+    /// Marks the place as holding a secret.
+    pub fn secret(&mut self) -> &mut Self {
+        self.secret = true;
+        self
+    }
+
     fn render(&self, renderer: &Renderer) -> String {
         let level = match self.severity {
             Severity::Error => Level::ERROR,
@@ -167,14 +183,20 @@ impl Mistake {
         };
         let source: &Arc<SourceText> = self.place.source();
         let title = level.primary_title(self.message.as_str());
-        let mut group = match source.line(self.place.span().start).len() > LINE_SHOWN_MAX {
-            true => {
-                let (line, column) = source.line_column(self.place.span().start);
-                title.element(Origin::path(source.name()).line(line).char_column(column))
-            }
+        let span = self.place.span();
+        let (line, column) = source.line_column(span.start);
+        let mut group = match self.secret || source.line(span.start).len() > LINE_SHOWN_MAX {
+            true => title.element(Origin::path(source.name()).line(line).char_column(column)),
             false => {
-                let snippet = Snippet::source(source.text()).path(source.name());
-                title.element(snippet.annotation(AnnotationKind::Primary.span(self.place.span())))
+                let around = around(&self.place);
+                let mut text = source.text()[around.clone()].to_owned();
+                for secret in written_secrets(&text) {
+                    // Of the same length, so that the marks stay where they are.
+                    text.replace_range(secret.clone(), &"*".repeat(secret.len()));
+                }
+                let snippet = Snippet::source(text).line_start(line).path(source.name());
+                let span = span.start - around.start..span.end - around.start;
+                title.element(snippet.annotation(AnnotationKind::Primary.span(span)))
             }
         };
         if let Some(help) = &self.help {
@@ -182,6 +204,24 @@ impl Mistake {
         }
         renderer.render(&[group])
     }
+}
+
+/// The lines of a place, as far as they are near it.
+fn around(place: &SourceSpan) -> Range<usize> {
+    let (text, span) = (place.source().text(), place.span());
+    let cut = |at: usize| (0..=at.min(text.len())).rfind(|at| text.is_char_boundary(*at)).unwrap_or_default();
+    let (first, start) = (cut(span.start.saturating_sub(LINE_SHOWN_MAX)), cut(span.start));
+    let (end, last) = (cut(span.end), cut(span.end + LINE_SHOWN_MAX));
+    text[first..start].rfind('\n').map_or(first, |at| first + at + 1)
+        ..text[end..last].find('\n').map_or(last, |at| end + at + 1)
+}
+
+/// A message may quote the value at its place, such as a connection string with a password.
+fn without_secrets(message: String, place: &SourceSpan) -> String {
+    let text = &place.source().text()[around(place)];
+    // A shorter one would also match ordinary words of the message.
+    let secrets = written_secrets(text).into_iter().filter(|secret| secret.len() > MASK.len());
+    secrets.fold(message, |message, secret| message.replace(&text[secret], MASK))
 }
 
 impl fmt::Display for Mistake {
@@ -211,6 +251,29 @@ impl std::error::Error for Mistakes {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn errors_are_shown_however_many_warnings_precede_them() {
+        let place = SourceSpan::whole(&SourceText::new("f", "a\n"));
+        let mut mistakes = Mistakes::default();
+        for nth in 0..2 * SHOWN_MAX {
+            mistakes.warn(&place, format!("remark {nth}"));
+        }
+        mistakes.error(&place, "broken");
+        let text = mistakes.render(false);
+        assert!(text.contains("error: broken") && text.ends_with("… and 51 more\n"), "{text}");
+        assert_eq!(text.matches("warning: ").count(), SHOWN_MAX - 1);
+    }
+
+    #[test]
+    fn a_secret_on_the_line_is_shown_neither_there_nor_in_the_message() {
+        let source = SourceText::new("f", "a: 1\ndsn: host=db password=hünter2 port=x\n");
+        let mut mistakes = Mistakes::default();
+        mistakes.error(&SourceSpan::new(&source, 10..42), "`host=db password=hünter2 port=x` has a bad port");
+        let text = mistakes.render(false);
+        assert!(!text.contains("nter2") && text.contains("f:2:6"), "{text}");
+        assert!(text.contains("2 | dsn: host=db password=******** port=x"), "{text}");
+    }
 
     #[test]
     fn renders_place_snippet_and_cure() {

@@ -31,9 +31,9 @@ pub(super) fn run(_common: &Common, command: AgentCommand) -> Done {
             let files = certificate.zip(key).map(|(certificate, key)| PemFiles { certificate, key });
             runtime.block_on(serve(listen, SecretRef::File(token), &state, files, log))
         }
-        AgentCommand::Test { url, token, bus, op, restart } => {
+        AgentCommand::Test { url, token, ca, bus, op, restart } => {
             let reached = match url.zip(token) {
-                Some((url, token)) => Reached::Http { url, token: SecretRef::File(token) },
+                Some((url, token)) => Reached::Http { url, token: SecretRef::File(token), ca },
                 None => {
                     Reached::Bus { bus: Box::new(load(&bus.expect("it is required unless there is a URL"))?) }
                 }

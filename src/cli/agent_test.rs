@@ -27,7 +27,7 @@ pub(super) async fn run(reached: Reached, op: Option<&Path>, restart: Option<&st
     let restart = restart.map(|command| move || shell(command));
     let restart = restart.as_ref().map(|restart| restart as Restart<'_>);
     match reached {
-        Reached::Http { url, token } => test(&url, token, op, restart).await,
+        Reached::Http { url, token, ca } => test(&url, token, ca, op, restart).await,
         Reached::Bus { bus } => {
             let tried = try_agents(&bus, op, restart).await.map_err(Exit::Missing)?;
             tell(&format!("topic {}", bus.kafka.topic), &tried)
@@ -119,14 +119,20 @@ fn operation(file: Option<&Path>) -> Result<Op, Exit> {
     serde_json::from_str(&text).map_err(|why| Exit::No(format!("{}: {why}", file.display())))
 }
 
-async fn test(url: &str, token: SecretRef, op: Op, restart: Option<Restart<'_>>) -> Done {
+async fn test(
+    url: &str,
+    token: SecretRef,
+    ca: Option<std::path::PathBuf>,
+    op: Op,
+    restart: Option<Restart<'_>>,
+) -> Done {
     let run = format!("{:x}", Clock.now().wall.as_nanosecond());
-    let reached = Reached::Http { url: url.to_owned(), token };
+    let reached = Reached::Http { url: url.to_owned(), token, ca: ca.clone() };
     let remote = RemoteOp { agent: "tested".to_owned(), reached, op: Box::new(op) };
     let tested = Tested { agents: Agents::new(Net::new()), remote, run };
 
     // This program's own file is readable, and no token.
-    let reached = Reached::Http { url: url.to_owned(), token: SecretRef::File("/etc/hostname".into()) };
+    let reached = Reached::Http { url: url.to_owned(), token: SecretRef::File("/etc/hostname".into()), ca };
     let stranger = RemoteOp { reached, ..tested.remote.clone() };
     let refused = tested.ask_as(stranger, "refused", 1, Act::Apply).await;
     let first = tested.ask("once", 5, Act::Apply).await;

@@ -33,6 +33,8 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) ->
     warn_of_updates(common, &setup);
     if secrets {
         read_secrets(&setup.config)?;
+        // What `serve` demands of their content.
+        sys::load_to_serve(file, None).map_err(|mistakes| Exit::No(mistakes.render(colour(true))))?;
     }
     let resolved = if resolve { Some(resolve_aliases(&setup)?) } else { None };
     let guarantees = setup.guarantees();
@@ -170,6 +172,12 @@ fn report(
         }
     }
     for (id, cluster) in config.clusters.iter() {
+        if cluster.kind.is_experimental() {
+            let (name, system) = (config.clusters.name(id), cluster.kind.profile().name);
+            out.push_str(&format!(
+                "  {name}: `{system}` is experimental: it was never tested against the real system\n"
+            ));
+        }
         if let Some(words) = cluster.kind.profile().misses_silence {
             let name = config.clusters.name(id);
             out.push_str(&format!("  {name}: members that fall silent are known later than that: {words}\n"));

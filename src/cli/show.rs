@@ -63,6 +63,7 @@ pub(super) fn top(common: &Common) -> Done {
             }
             Err(Exit::No(why) | Exit::Missing(why)) => format!("{why}\n"),
         };
+        let text = super::text::harmless(&text, super::text::colour(false));
         let lines: Vec<&str> = text.lines().collect();
         let fits = rows.saturating_sub(2).max(1);
         let mut shown = lines.iter().take(fits).map(|line| format!("{line}\x1b[K\n")).collect::<String>();
@@ -70,7 +71,7 @@ pub(super) fn top(common: &Common) -> Done {
             shown.push_str(&format!("… {} more lines: `pointsman status`\x1b[K", lines.len() - fits));
         }
         // From the upper left corner, with long lines cut off; what is left of an older and longer text is cleared.
-        print(&format!("\x1b[?7l\x1b[H{shown}\x1b[J\x1b[?7h"));
+        super::text::print_raw(&format!("\x1b[?7l\x1b[H{shown}\x1b[J\x1b[?7h"));
         std::thread::sleep(AGAIN);
         if let Ok(size) = rustix::termios::tcgetwinsize(std::io::stdout()) {
             rows = usize::from(size.ws_row);

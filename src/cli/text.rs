@@ -10,19 +10,41 @@ use crate::wire::{Name, to_unicode};
 /// Prints to standard output. Errors are ignored, so that a reader that stops early (`| head`) causes no
 /// panic.
 pub(super) fn print(text: &str) {
+    print_raw(&harmless(text, colour(false)));
+}
+
+/// Prints a text whose control characters are our own.
+pub(super) fn print_raw(text: &str) {
     let _ = std::io::stdout().write_all(text.as_bytes());
 }
 
 /// Prints a value as JSON.
 pub(super) fn print_json(value: &impl Serialize) {
     let text = serde_json::to_string_pretty(value).expect("views have texts for keys");
-    print(&format!("{text}\n"));
+    print_raw(&format!("{text}\n"));
+}
+
+/// The text with all control characters written out, except line breaks, tabs and, if they are wanted, colours. Much of
+/// what is printed was written by others: reasons, the output of programs, the answers of servers.
+pub(super) fn harmless(text: &str, colours: bool) -> String {
+    let (mut out, mut chars) = (String::with_capacity(text.len()), text.chars());
+    while let Some(char) = chars.next() {
+        let codes = chars.as_str().strip_prefix('[').filter(|_| colours && char == '\x1b');
+        let is_colour = codes.is_some_and(|codes| {
+            codes.trim_start_matches(|char: char| char.is_ascii_digit() || char == ';').starts_with('m')
+        });
+        match is_colour || matches!(char, '\n' | '\t') {
+            true => out.push(char),
+            false => crate::base::push_escaped(char, &mut out),
+        }
+    }
+    out
 }
 
 /// Prints to standard error.
 pub(super) fn complain(words: &str) {
     if !words.is_empty() {
-        let _ = writeln!(std::io::stderr(), "{}", words.trim_end());
+        let _ = writeln!(std::io::stderr(), "{}", harmless(words.trim_end(), colour(true)));
     }
 }
 

@@ -6,6 +6,7 @@
 //! it was cut out is not a mistake of its own.
 
 mod fault;
+mod guesses;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -34,15 +35,37 @@ pub fn read<T: DeserializeOwned>(node: &Node, mistakes: &mut Mistakes) -> Option
         let place = fault.place.clone().unwrap_or_else(|| tree.place.clone());
         // Missing because it was cut out in an earlier round, and so already reported.
         let told = fault.missing && cut.contains(&place);
-        if !told {
-            mistakes.error(&place, fault.message).maybe_help(fault.help.take());
-        }
         fault.path.reverse();
+        if !told {
+            let help = guesses::help(&keys_along(&tree, &fault.path), &fault.message).or(fault.help);
+            let mistake = mistakes.error(&place, fault.message).maybe_help(help);
+            if fault.secret {
+                mistake.secret();
+            }
+        }
         let parent = cut_out(&mut tree, &fault.path)?;
         cut.push(parent);
     }
     mistakes.error(&node.place, "too many mistakes; the rest of this part was not read");
     None
+}
+
+/// The keys on a path through the tree.
+fn keys_along<'a>(mut at: &'a Node, path: &[Step]) -> Vec<&'a str> {
+    let mut keys = Vec::new();
+    for step in path {
+        let next = match (step, &at.value) {
+            (Step::Key(position), Value::Map(entries)) => {
+                entries.get(*position).map(|(key, node)| (Some(key.text.as_str()), node))
+            }
+            (Step::Item(position), Value::List(items)) => items.get(*position).map(|node| (None, node)),
+            _ => None,
+        };
+        let Some((key, node)) = next else { break };
+        keys.extend(key);
+        at = node;
+    }
+    keys
 }
 
 /// Cuts a value out of the tree and returns the place of the mapping or list that held it. `None` if it is the root.

@@ -14,6 +14,7 @@ pub(super) struct Trouble {
 /// Looks for the beginning of a mistake that was noticed at `noticed`.
 pub(super) fn begins(text: &str, noticed: usize) -> Option<Trouble> {
     fence(text)
+        .or_else(|| wildcard(text, noticed))
         .or_else(|| tab(text, noticed))
         .or_else(|| open_quote(text, noticed))
         .or_else(|| odd_indent(text, noticed))
@@ -27,6 +28,15 @@ fn fence(text: &str) -> Option<Trouble> {
         at: at..at + line.len(),
         message: "this line belongs to the page that the text was copied from".to_owned(),
         help: "take out the lines that begin with ```",
+    })
+}
+
+/// A wildcard name without quotes, which YAML takes for a reference to an anchor.
+fn wildcard(text: &str, noticed: usize) -> Option<Trouble> {
+    text.get(noticed..)?.starts_with("*.").then(|| Trouble {
+        at: noticed..noticed + 1,
+        message: "YAML reads a value that begins with `*` as a reference to an anchor".to_owned(),
+        help: "put the name in quotes: \"*.example.com\"",
     })
 }
 

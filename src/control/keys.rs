@@ -186,9 +186,9 @@ impl Keeper {
             let due = self.asked.get(&zone.name).is_none_or(|next| now.mono >= *next);
             if due && !zone.name.is_root() {
                 self.asked.insert(zone.name.clone(), now.mono + dnssec.ask_every);
-                let (name, dnssec) = (zone.name.clone(), dnssec.clone());
+                let (name, dnssec, resolvers) = (zone.name.clone(), dnssec.clone(), config.resolvers.clone());
                 self.asking.spawn(async move {
-                    let says = ask_parent(&name, &dnssec).await;
+                    let says = ask_parent(&name, &dnssec, resolvers).await;
                     (name, says)
                 });
             }

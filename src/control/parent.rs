@@ -14,11 +14,11 @@ const ANSWER_WAIT: Duration = Duration::from_secs(10);
 const AUTHORITATIVE: u16 = 1 << 10;
 
 /// Asks every server of the parent that the configuration lists (the list may be empty). Without a list it
-/// asks the system's resolvers until one answers; that answer may be as old as the DS set's TTL.
-pub(super) async fn ask_parent(zone: &Name, dnssec: &Dnssec) -> ParentSays {
+/// asks `resolvers`, or else those of the system, until one answers; that answer may be as old as the DS set's TTL.
+pub(super) async fn ask_parent(zone: &Name, dnssec: &Dnssec, resolvers: Vec<SocketAddr>) -> ParentSays {
     let deadline = Clock.deadline(ANSWER_WAIT);
     let Some(servers) = &dnssec.parent else {
-        for resolver in dns::system_resolvers() {
+        for resolver in if resolvers.is_empty() { dns::system_resolvers() } else { resolvers } {
             let answer = dns::ask_server(resolver, zone, RecordType::DS, true, deadline).await;
             if let Some(set) = answer.ok().and_then(|message| ds_set(zone, &message)) {
                 return ParentSays { sets: vec![set], all: false };

@@ -273,6 +273,7 @@ impl Control {
         let guards =
             guards.map_or_else(Guards::default, |(shared, etcd)| Guards::at(etcd, shared.joined_since()));
         let durations = Durations::of(&setup.config);
+        telemetry::start_counters(&setup);
         let (probes, reports) = Probes::start_with(&net, inbox, &setup.config);
         let control = Self {
             daemon,
@@ -569,6 +570,7 @@ impl Control {
         if !same_config {
             self.durations = Durations::of(&setup.config);
         }
+        telemetry::start_counters(&setup);
         self.daemon.reconfigure_with(setup, &image, words.clone());
         self.daemon.sign(signed);
         self.systemd.ready();

@@ -10,12 +10,12 @@ use crate::base::{CheckId, GroupId, Health, Named};
 use crate::cluster::{Round, Standing};
 use crate::config::{CheckKind, Config, Mode, SystemFamily};
 use crate::decide::oversight::AlertKind;
-use crate::decide::{AliasState, Daemon, Event};
+use crate::decide::{AliasState, Daemon, Event, Setup};
 use crate::dns::Counter;
 use crate::health::{Sample, Verdict};
 use crate::region::{Duty, UNKNOWN};
 use crate::sign::{KeyState, ParentView, Role, ZoneView};
-use crate::workflow::State;
+use crate::workflow::{Outcome, State};
 
 /// Upper bounds of the histogram buckets for durations, in seconds.
 pub const DURATION_BUCKETS: [f64; 12] =
@@ -208,9 +208,49 @@ pub(super) fn describe() {
     describe_gauge!("pointsman_check_duration_seconds", "How long the newest probe took.");
     describe_histogram!("pointsman_stage_duration_seconds", "How long a call to an agent took.");
     describe_histogram!("pointsman_conclude_duration_seconds", "From inputs taken to the table published.");
-    // Prometheus sees no increase in a counter that first appears with its first event.
+}
+
+/// Makes every counter that this setup can raise exist. Prometheus sees no increase in a counter that first appears with
+/// its first event.
+pub(super) fn start_counters(setup: &Setup) {
+    let config = &setup.config;
     for rare in ["pointsman_probe_limit_hits_total", "pointsman_probe_reports_dropped_total"] {
-        counter!(rare).absolute(0);
+        counter!(rare).increment(0);
+    }
+    for (region, to) in config.regions.names().flat_map(|region| Health::ALL.map(|to| (region, to))) {
+        counter!("pointsman_flips_total", "region" => region.to_owned(), "to" => to.word()).increment(0);
+    }
+    for workflow in &setup.workflows {
+        let name = ("workflow", workflow.name.clone());
+        for state in [State::Succeeded, State::SucceededWithExceptions, State::Failed, State::Cancelled] {
+            let labels = [name.clone(), ("state", state_word(state).to_owned())];
+            counter!("pointsman_executions_total", &labels).increment(0);
+        }
+        for stage in workflow.stages.iter().chain(&workflow.finally) {
+            for outcome in Outcome::KINDS {
+                let labels = [name.clone(), ("stage", stage.name.clone()), ("outcome", outcome.to_owned())];
+                counter!("pointsman_stages_total", &labels).increment(0);
+            }
+        }
+    }
+    let refused = |to: &'static str, own: &[&'static str]| {
+        for why in ["closed", "denied", "late", "no_token", "rubbish", "too_large"].iter().chain(own) {
+            counter!("pointsman_push_refused_total", "to" => to, "why" => *why).increment(0);
+        }
+    };
+    if config.workflows.iter().any(|workflow| workflow.token.is_some()) {
+        refused("workflow", &[]);
+    }
+    for (id, _) in config.checks.iter().filter(|(_, check)| matches!(check.kind, CheckKind::Push(_))) {
+        refused("push", &["busy", "replayed", "too_soon", "unexpected"]);
+        for says in ["pass", "fail", "unknown"] {
+            let check = config.checks.name(id).to_string();
+            counter!("pointsman_push_reports_total", "check" => check, "says" => says).increment(0);
+        }
+    }
+    for name in config.alertmanagers.keys() {
+        refused("alertmanager", &["unexpected"]);
+        counter!("pointsman_alertmanager_notifications_total", "alertmanager" => name.clone()).increment(0);
     }
 }
 

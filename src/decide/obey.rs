@@ -9,7 +9,7 @@ use super::conclude::shares_words;
 use super::daemon::{Daemon, Off, OrderResult};
 use super::keys::StateKey;
 use super::{Event, OVERRIDE_SPAN_MAX, Order, What};
-use crate::base::{Expiry, Now, ServiceId, Timestamp, Token, listed, show_span};
+use crate::base::{Expiry, Now, ServiceId, Timestamp, Token, legible_lines, listed, show_span};
 use crate::config::SwitchedBy;
 use crate::region::{Dial, Override, OverrideKind};
 use crate::update::Sender;
@@ -25,6 +25,9 @@ impl Daemon {
         if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
             return Err("an order needs an owner and a reason".to_owned());
         }
+        // Both are shown in terminals, logs and notifications.
+        let (owner, reason) = (legible_lines(&order.owner).into(), legible_lines(&order.reason).into());
+        let order = Order { owner, reason, ..order };
         match self.hand_over(&order, now)? {
             Some(elsewhere) => Ok(elsewhere),
             None => self.order_here(order, now),

@@ -61,6 +61,21 @@ impl Setup {
         uses.find(|(known, _)| known.name == workflow)?.1.token.clone()
     }
 
+    /// Checks the values that another program gives to the parameters of a workflow.
+    ///
+    /// # Errors
+    /// Why one of them is refused.
+    pub fn admit(
+        &self,
+        workflow: &str,
+        given: &std::collections::BTreeMap<String, String>,
+    ) -> Result<(), String> {
+        let mut uses = self.workflows.iter().zip(&self.config.workflows);
+        let (workflow, use_) =
+            uses.find(|(known, _)| known.name == workflow).ok_or("there is no such workflow")?;
+        workflow.admit(given, use_, &self.config)
+    }
+
     /// Puts the parts together, with one workflow for each that the configuration names, and without data on where
     /// clients are.
     pub fn new(

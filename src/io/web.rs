@@ -5,6 +5,7 @@
 //! connection per request, no automatic retry, no proxy, and no redirect to another host.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -13,6 +14,7 @@ use reqwest::redirect::{Attempt, Policy};
 use reqwest::{Client, Method, StatusCode, Url};
 
 use super::{Clock, Deadline, Failure, Net, Resolver, TrustFiles, failure, http};
+use crate::base::Secret;
 
 /// Bytes of an answer's body that are kept.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -45,6 +47,8 @@ pub struct Answer {
     pub body: String,
     /// URL that answered, after redirects.
     pub url: Url,
+    /// The secrets in the request's headers, which a server may repeat in the body.
+    pub secrets: Vec<Secret>,
 }
 
 /// Why there is no answer, and whether the request may have arrived.
@@ -63,8 +67,23 @@ pub enum NoAnswer {
 /// # Errors
 /// There is no answer by the deadline; the error says whether the request may have arrived.
 pub async fn send(net: &Net, request: Request, deadline: Deadline) -> Result<Answer, NoAnswer> {
+    send_trusting(net, request, None, deadline).await
+}
+
+/// Like [`send`], trusting the CA certificates in the file `ca` instead of those of the system.
+///
+/// # Errors
+/// As for [`send`].
+pub async fn send_trusting(
+    net: &Net,
+    request: Request,
+    ca: Option<&Path>,
+    deadline: Deadline,
+) -> Result<Answer, NoAnswer> {
     let place = place(&request.url);
-    let client = client(net, &request, deadline).await.map_err(NoAnswer::NotSent)?;
+    let secrets = request.headers.values().filter(|value| value.is_sensitive());
+    let secrets = secrets.map(|value| Secret::new(String::from_utf8_lossy(value.as_bytes()))).collect();
+    let client = client(net, &request, ca, deadline).await.map_err(NoAnswer::NotSent)?;
     let mut building = client.request(request.method, request.url).headers(request.headers);
     if let Some(body) = request.body {
         building = building.body(body);
@@ -90,13 +109,20 @@ pub async fn send(net: &Net, request: Request, deadline: Deadline) -> Result<Ans
         headers: std::mem::take(response.headers_mut()),
         body: String::from_utf8_lossy(&body).into_owned(),
         url: response.url().clone(),
+        secrets,
     })
 }
 
 /// A client for one request.
-async fn client(net: &Net, request: &Request, deadline: Deadline) -> Result<Client, Failure> {
+async fn client(
+    net: &Net,
+    request: &Request,
+    ca: Option<&Path>,
+    deadline: Deadline,
+) -> Result<Client, Failure> {
     // Redirects stay on the same host, and with the same scheme.
     let trust = match request.url.scheme() {
+        "https" if ca.is_some() => Some(net.trust(&TrustFiles::ca(ca), deadline).await?),
         "https" => net.trust(&TrustFiles::default(), deadline).await.ok(),
         _ => None,
     };

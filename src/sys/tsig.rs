@@ -30,7 +30,7 @@ pub fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Mistakes> {
         if !(well_formed && base64.finish()) {
             mistakes
                 .error(&key.place, format!("key {}: the secret in {} is not base 64", key.name, key.secret))
-                .help("it is the text that `tsig-keygen` and `keymgr -t` print as `secret`");
+                .help("it must hold only the text that `tsig-keygen` or `keymgr -t` prints after `secret`, without quotes");
         } else if octets.len() < SECRET_OCTETS_MIN {
             let message = format!(
                 "key {}: the secret in {} has {} octets; fewer than {SECRET_OCTETS_MIN} can be guessed",

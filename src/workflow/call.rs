@@ -160,6 +160,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Every kind that [`words`](Self::words) gives.
+    pub const KINDS: [&str; 6] = ["applied", "not_applied", "unreachable", "unknown", "stale", "ask"];
+
     /// It is done, and these obligations remain. One within the new writer's region is never the first, because that is
     /// the only one that release 0.1 sees.
     pub fn applied_owing(detail: String, outputs: BTreeMap<String, String>, mut owed: Vec<Owed>) -> Self {

@@ -49,6 +49,19 @@ pub fn complete(text: &str) -> String {
     missing.map(|(key, value)| format!("{key}: {value}\n")).collect::<String>() + text
 }
 
+/// The daemon asks resolvers for the DS records of signed zones, and no test may ask those of the system.
+fn without_system_resolver(config: &str) -> String {
+    const RESOLVERS: &str = "resolvers: [\"127.0.0.1:9\"]";
+    if !config.contains("dnssec:") || config.contains("resolvers:") {
+        return config.to_owned();
+    }
+    match (config.contains("\ndns: {"), config.contains("\ndns:\n")) {
+        (true, _) => config.replace("\ndns: {", &format!("\ndns: {{{RESOLVERS}, ")),
+        (_, true) => config.replace("\ndns:\n", &format!("\ndns:\n  {RESOLVERS}\n")),
+        _ => format!("dns: {{{RESOLVERS}}}\n{config}"),
+    }
+}
+
 /// One daemon with a directory for its files; it may be running or not. Its configuration must name
 /// `control.sock` as the control socket.
 pub struct Daemon {
@@ -91,6 +104,7 @@ impl Daemon {
 
     /// Writes a file next to the configuration.
     pub fn write(&self, name: &str, text: &str) {
+        let text = &if name == "pointsman.yaml" { without_system_resolver(text) } else { text.to_owned() };
         std::fs::write(self.directory().join(name), text).unwrap();
     }
 

@@ -221,6 +221,46 @@ fn are_told_in_configurations() {
 }
 
 #[test]
+fn natural_guesses_get_their_fix_and_secrets_are_not_repeated() {
+    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 2, site: None };
+    let zone = |more: &str| format!("zones: [{{name: example.com, file: z, {more}}}]");
+    let www = |more: &str, answer: &str| {
+        let service = format!("    policy: a\n    answers: {{a: {answer}}}\n    {more}");
+        format!("{}\nregions: {{a: {{}}}}\nservices:\n  www:\n{service}", zone(""))
+    };
+    let (named, address) = ("names: [www.example.com]", "192.0.2.1");
+    let key = |secret: &str| format!("keys: {{k: {{algorithm: hmac-sha256, secret: {secret}}}}}\n");
+    for (text, fix) in [
+        (www("names:\n      - *.apps.example.com", address), "in quotes"),
+        (www("names: [\"@\"]", address), "apex in full: example.com"),
+        (www(&format!("{named}\n    fallback: 192.0.2.9"), address), "without checks last"),
+        (www(named, "{alias: \"https://lb.example.net/\"}"), "name of the host alone"),
+        (www(named, "{alias: 192.0.2.1}"), "`a: [ADDRESS]`"),
+        (zone("views: {inside: {match_clients: [10.0.0.0/8]}}"), "`geo.networks`"),
+        (zone("dnssec: true"), "`dnssec: {}`"),
+        (key("{file: k}") + &zone("updates: {allow: [{key: k, types: [ANY]}]}"), "leave `types` out"),
+        ("geo: {networks: {inside: [10.0.0.0/8]}}".to_owned(), "name files"),
+        ("keys: [{name: k}]".to_owned(), "`keys: {NAME:"),
+        ("zones: {example.com: z}".to_owned(), "is a list"),
+        (key("hunter2"), "`{file: PATH}`"),
+        ("keys:\n  k:\n    secret: |\n      hunter2".to_owned(), "`{file: PATH}`"),
+        (
+            "clusters: {db: {postgres: {across: {a: [\"host=db password=hunter2\"]}}}}\nregions: {a: {}}"
+                .to_owned(),
+            "password",
+        ),
+    ] {
+        let text = format!(
+            "version: 1\nmode: answer\nsite: {{name: s}}\nlisten: {{dns: [\"127.0.0.1:0\"]}}\n{text}\n"
+        );
+        let mistakes =
+            config::parse(&SourceText::new("c.yaml", text), &around).map_or_else(|all| all, |it| it.1);
+        let shown = mistakes.render(false) + &mistakes.to_string();
+        assert!(mistakes.to_string().contains(fix) && !shown.contains("hunter2"), "{fix}: {shown}");
+    }
+}
+
+#[test]
 fn are_told_in_workflows() {
     let (setup, _) = sys::load(&root().join("config/reference.yaml")).unwrap();
     // The workflow that only shows a drill has no keys that the others lack.

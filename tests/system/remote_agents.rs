@@ -134,6 +134,34 @@ async fn a_check_that_reaches_nobody_settles_nothing() {
 }
 
 #[test]
+fn an_agent_with_a_certificate_of_a_private_ca_is_trusted_by_that_ca() {
+    let agent = address();
+    let (daemon, _regions) = with_agent("agent-ca", agent);
+    let directory = daemon.directory();
+    let certificates = crate::common::servers::certificates(directory);
+    let mut command = binary();
+    command.args(["agent", "run", "--listen", &agent.to_string()]).current_dir(directory);
+    command.args(["--token", "token", "--state", "agent", "--certificate"]).arg(&certificates.server.0);
+    command.arg("--key").arg(&certificates.server.1);
+    let _agent = Agent::start(command, agent);
+    let stage = "{agent: exec, runs_on: in-west, spec: {command: [/bin/true], idempotent: true}}";
+    daemon.write("move.yaml", &format!("version: 1\nstages:\n  it: {stage}\n"));
+    let config = std::fs::read_to_string(daemon.config()).unwrap();
+    let config = config.replace(&format!("\"http://{agent}\""), &format!("\"https://{agent}\"CA"));
+    let mut daemon = daemon;
+    for (ca, is_trusted) in [(String::new(), false), (format!(", ca: {}", certificates.ca.display()), true)] {
+        daemon.write("pointsman.yaml", &config.replace("CA", &ca));
+        daemon.start();
+        until("healthy regions", PATIENCE, || {
+            ["west", "east"].iter().all(|it| daemon.health(it) == "healthy")
+        });
+        let ready = daemon.cli(&["workflow", "ready"]);
+        assert_eq!(ready.succeeded(), is_trusted, "{ready}");
+        daemon.stop();
+    }
+}
+
+#[test]
 fn who_listens_for_others_needs_a_certificate() {
     let mut command = binary();
     let arguments =

@@ -78,6 +78,36 @@ workflows:
 }
 
 #[test]
+fn secrets_and_control_characters_reach_nobody() {
+    let site = Site::start("start-text", "webhook: {token: {file: token}}", binary());
+    let spec =
+        "{command: [/bin/sh, -xc, 'test -z \"$T\" || exit 78'], env: {T: {file: api}}, idempotent: true}";
+    site.daemon.write("move.yaml", &format!("version: 1\nstages:\n  leak: {{agent: exec, spec: {spec}}}\n"));
+    site.daemon.write("api", "SEKRET0123456789");
+    assert!(site.daemon.cli(&["reload"]).succeeded());
+    // Counters exist before their first event.
+    let refused = "pointsman_stages_total{workflow=\"move\",stage=\"leak\",outcome=\"not_applied\"}";
+    for counter in [
+        refused,
+        "pointsman_flips_total{region=\"west\",to=\"unreachable\"}",
+        "pointsman_executions_total{workflow=\"move\",state=\"failed\"}",
+    ] {
+        assert_eq!(site.daemon.metric(counter), Some(0.0), "{counter}");
+    }
+    assert_eq!(site.ask("move", "hunter2", r#"{"from": "west", "reason": "a\u001b[2Jb"}"#).0, "200");
+    until("the stage to fail", PATIENCE, || site.daemon.executions()[0].state == State::Paused);
+    assert_eq!(site.daemon.metric(refused), Some(1.0));
+    let store = std::fs::read(site.daemon.directory().join("state/pointsman.redb")).unwrap();
+    let shown = site.daemon.cli(&["workflow", "show"]).out;
+    assert!(shown.contains("test -z ***") && shown.contains("a\\x1b[2Jb"), "{shown}");
+    let api = site.daemon.get("/v1/executions").to_string();
+    assert!(!api.contains("\\u001b"), "{api}");
+    for text in [site.daemon.log(), api, String::from_utf8_lossy(&store).into_owned()] {
+        assert!(!text.contains("SEKRET"));
+    }
+}
+
+#[test]
 fn another_program_starts_a_workflow_with_its_token() {
     let site = Site::start("start-webhook", "webhook: {token: {file: token}}", binary());
     let body = r#"{"from": "west", "reason": "work is announced", "parameters": {"file": "webhook"}}"#;
@@ -93,6 +123,13 @@ fn another_program_starts_a_workflow_with_its_token() {
             r#"{"from": "west", "reason": "x", "parameters": {"fiel": "y"}}"#,
             "409",
             "the workflow has no parameter `fiel`; it has file",
+        ),
+        (
+            "move",
+            "hunter2",
+            r#"{"from": "west", "reason": "x", "parameters": {"file": "../x"}}"#,
+            "409",
+            "`pattern`",
         ),
     ] {
         let (found, said) = site.ask(workflow, token, body);

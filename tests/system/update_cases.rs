@@ -104,6 +104,34 @@ fn an_update_that_does_not_fit_its_zone_is_refused_and_affects_nothing() {
 }
 
 #[test]
+fn a_delegation_is_deleted_whole_and_no_serial_wraps_past_the_file() {
+    let rule = "updates: {allow: [{key: transfer-key, types: [NS, DS, TXT, SOA]}]}";
+    let daemon = start("update-cuts", rule, "filed NS ns.example.net.\n", "");
+    let ds = |name: &str| format!("{name} 60 DS 1 13 2 {}", "ab".repeat(32));
+    let export = || daemon.cli(&["zone", "export", "a.example"]).out;
+    let has = |name: &str| export().lines().any(|line| line.starts_with(name));
+    for (name, deleted) in [("whole", "ANY"), ("servers", "NS")] {
+        assert_eq!(
+            send(&daemon, a().with(&format!("{name} 60 NS ns.example.net.")).with(&ds(name))),
+            Rcode::NOERROR
+        );
+        assert!(export().contains("DS") && has(name));
+        assert_eq!(send(&daemon, a().without(name, deleted)), Rcode::NOERROR);
+        assert!(!has(name), "{}", export());
+    }
+    assert_eq!(send(&daemon, a().without("filed", "ANY").with(&ds("lone")).with(&ds("@"))), Rcode::NOERROR);
+    assert!(!has("filed") && !export().contains("DS"), "{}", export());
+
+    let soa = |serial: u32| a().with(&format!("@ 300 SOA ns1 admin {serial} 3600 600 86400 60"));
+    assert_eq!(send(&daemon, soa(2_000_000_000)), Rcode::NOERROR);
+    assert_eq!(send(&daemon, soa(4_000_000_000)), Rcode::REFUSED);
+    daemon.write("a.zone", &HEAD.replace(" 10 ", " 2000000000 "));
+    reload(&daemon);
+    assert_eq!(send(&daemon, soa(4_000_000_000)), Rcode::NOERROR);
+    assert_eq!(serial(&daemon, "a.example"), 4_000_000_000);
+}
+
+#[test]
 fn a_later_conflict_withholds_one_set_and_is_named() {
     let mut daemon = start("update-conflict", BY_KEY, "", "");
     let update = a().with("app 60 A 192.0.2.1").with("shop 60 A 192.0.2.2").with("other 60 A 192.0.2.3");
@@ -215,6 +243,34 @@ fn prerequisites_see_services_and_a_hidden_wildcard_is_logged() {
     assert_eq!(daemon.event("update.hides_wildcard")["name"], "_acme-challenge.one.apps.a.example.");
     assert_eq!(send(&daemon, a().without("_acme-challenge.one.apps", "TXT")), Rcode::NOERROR);
     assert_eq!(daemon.addresses("one.apps.a.example"), ["192.0.2.10"]);
+}
+
+#[test]
+fn check_refuses_a_key_file_that_serve_would_refuse() {
+    let daemon = Daemon::prepare("update-key-file");
+    ["a.zone", "b.zone"].iter().for_each(|zone| daemon.write(zone, HEAD));
+    write_key(&daemon);
+    configure(&daemon, BY_KEY, "");
+    assert!(daemon.cli(&["check", "--secrets"]).succeeded());
+    daemon.write("transfer.key", &format!("key \"k\" {{\n\tsecret \"{SECRET}\";\n}};\n"));
+    let said = daemon.cli(&["check", "--secrets"]);
+    assert!(!said.succeeded() && said.to_string().contains("not base 64"), "{said}");
+}
+
+#[test]
+fn the_configured_resolver_is_asked_for_the_ds_records() {
+    let resolver = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    resolver.set_read_timeout(Some(PATIENCE)).unwrap();
+    let (mut daemon, address) = (Daemon::prepare("ds-resolver"), resolver.local_addr().unwrap());
+    daemon.write("a.zone", HEAD);
+    let text = format!(
+        "dns: {{resolvers: [\"{address}\"]}}\nzones: [{{name: a.example, file: a.zone, dnssec: {{}}}}]\n"
+    );
+    daemon.write("pointsman.yaml", &crate::common::daemon::complete(&text));
+    daemon.start();
+    let mut query = [0; 512];
+    resolver.recv(&mut query).unwrap();
+    assert!(query[12..].starts_with(b"\x01a\x07example\0\0\x2b"), "{query:?}");
 }
 
 #[test]

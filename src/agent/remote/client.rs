@@ -7,7 +7,7 @@ use super::wire::Order;
 use crate::agent::web::{unexpected, url};
 use crate::agent::{Step, not_applied, unknown};
 use crate::base::SecretRef;
-use crate::io::web::{Answer, NoAnswer, Request, send};
+use crate::io::web::{Answer, NoAnswer, Request, send_trusting};
 use crate::io::{Deadline, Net, read_secret};
 use crate::workflow::{Act, Call, Finding, Outcome, RemoteOp, Retry};
 
@@ -16,6 +16,7 @@ use crate::workflow::{Act, Call, Finding, Outcome, RemoteOp, Retry};
 pub(in crate::agent) struct Place<'a> {
     pub url: &'a str,
     pub token: &'a SecretRef,
+    pub ca: Option<&'a std::path::Path>,
 }
 
 pub(in crate::agent) async fn perform(
@@ -92,7 +93,7 @@ async fn ask(
     let json = HeaderValue::from_static("application/json");
     let headers = HeaderMap::from_iter([(AUTHORIZATION, shown), (CONTENT_TYPE, json)]);
     let request = Request { method: Method::POST, url, headers, body: Some(body.to_string()) };
-    send(net, request, deadline).await.map_err(|none| match none {
+    send_trusting(net, request, place.ca, deadline).await.map_err(|none| match none {
         NoAnswer::NotSent(failure) => {
             Outcome::Unreachable { reason: format!("agent `{}`: {}", op.agent, failure.words), shut: None }
         }

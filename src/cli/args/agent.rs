@@ -43,6 +43,9 @@ pub enum AgentCommand {
         /// File with its token.
         #[arg(long, value_name = "FILE", requires = "url")]
         token: Option<PathBuf>,
+        /// PEM file with the CA certificates to trust, instead of those of the system.
+        #[arg(long, value_name = "FILE", requires = "url")]
+        ca: Option<PathBuf>,
         /// File that says where it takes calls over Kafka, as for `run`.
         #[arg(long, value_name = "FILE", conflicts_with = "url")]
         bus: Option<PathBuf>,

@@ -62,10 +62,17 @@ impl Binder<'_> {
     }
 
     fn reached(&mut self, name: &Placed<String>, agent: spec::RemoteAgent) -> Option<Reached> {
+        let ca = agent.ca.as_ref().map(|ca| self.path(ca));
+        let is_https = agent.url.as_ref().is_some_and(|url| url.to_ascii_lowercase().starts_with("https:"));
+        if let Some(ca) = agent.ca.as_ref().filter(|_| !is_https) {
+            self.mistakes
+                .error(&ca.place, "`ca` needs a `url` that begins with https://")
+                .help("Kafka and etcd have their own `tls: {ca: …}`");
+        }
         let (wrong, help) = match agent {
             spec::RemoteAgent { url: Some(url), token: Some(token), kafka: None, etcd: None, .. } => {
                 let (url, token) = (self.url(&url)?.to_string(), self.secret(token.value));
-                return Some(Reached::Http { url, token });
+                return Some(Reached::Http { url, token, ca });
             }
             spec::RemoteAgent { url: None, token: None, kafka: Some(kafka), etcd: Some(etcd), .. } => {
                 return Some(Reached::Bus { bus: Box::new(self.bus(kafka, etcd)) });

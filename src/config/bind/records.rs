@@ -98,6 +98,17 @@ impl Binder<'_> {
                 .error(&alias.place, format!("{} is not the full name of a host", alias.value))
                 .help("write it in full, as in `alias: lb-1.eu.example.net`");
         }
+        // Only warnings, because released versions start with both.
+        let name = alias.value.to_string();
+        if name.trim_end_matches('.').parse::<std::net::IpAddr>().is_ok() {
+            self.mistakes
+                .warn(&alias.place, "this is an address, and no resolver will find addresses for it")
+                .help("write `a: [ADDRESS]`; `alias` takes the name of a host");
+        } else if name.contains(['/', ':']) {
+            self.mistakes
+                .warn(&alias.place, "this is a URL or has a port, and no resolver will find addresses for it")
+                .help("write the name of the host alone, as in `alias: lb-1.eu.example.net`");
+        }
     }
 
     /// The alias target of each region that has one.

@@ -24,6 +24,9 @@ impl Binder<'_> {
             for owner in &service.names {
                 if !zones.iter().any(|zone| owner.value.is_at_or_under(&zone.name)) {
                     let help = match zones {
+                        [zone, ..] if owner.value.labels().eq([b"@".as_slice()]) => {
+                            format!("write the apex in full: {}", zone.name.to_string().trim_end_matches('.'))
+                        }
                         [zone, ..] if owner.value.labels().count() == 1 => {
                             format!(
                                 "write it in full: {}{}",

@@ -237,9 +237,15 @@ impl Binder<'_> {
             match RecordType::parse(text.value.as_bytes()) {
                 Some(rtype) if !rtype.is_meta() && !SIGNERS_OWN.contains(&rtype) => types.push(rtype),
                 Some(rtype) => {
-                    self.mistakes
-                        .error(&text.place, format!("no update may change {rtype} records"))
-                        .help("Pointsman makes them itself, or they are no records of a zone");
+                    self.mistakes.error(&text.place, format!("no update may change {rtype} records")).help(
+                        match rtype {
+                            RecordType::ANY => {
+                                "leave `types` out for the default: all types but SOA, NS and DS"
+                            }
+                            RecordType::DNAME => "write them in the zone's file",
+                            _ => "Pointsman makes them itself, or they are no records of a zone",
+                        },
+                    );
                 }
                 None => {
                     let near = crate::base::nearest(&text.value, RecordType::mnemonics());

@@ -24,6 +24,9 @@ pub enum Reached {
         url: String,
         /// The token that it wants to see.
         token: SecretRef,
+        /// PEM file with the CA certificates to trust; the system's by default.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ca: Option<std::path::PathBuf>,
     },
     /// It reads a Kafka topic, and etcd keeps who carries out a call and what came of it.
     Bus {

@@ -22,11 +22,23 @@ pub(super) struct Fault {
     pub place: Option<SourceSpan>,
     pub path: Vec<Step>,
     pub missing: bool,
+    /// The value is a secret.
+    pub secret: bool,
 }
 
 impl Fault {
     pub fn new(message: String) -> Self {
-        Self { message, help: None, place: None, path: Vec::new(), missing: false }
+        Self { message, help: None, place: None, path: Vec::new(), missing: false, secret: false }
+    }
+
+    /// A secret stands where a reference to one is expected.
+    pub fn inline_secret() -> Self {
+        let help = "keep it elsewhere, and write `{file: PATH}`, `{env: NAME}` or `{credential: NAME}`";
+        Self {
+            help: Some(help.to_owned()),
+            secret: true,
+            ..Self::new("a secret cannot stand here".to_owned())
+        }
     }
 
     pub fn inside(mut self, step: Step, place: &SourceSpan) -> Self {

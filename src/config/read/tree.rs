@@ -120,12 +120,15 @@ impl<'de> Deserializer<'de> for At<'_> {
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault> {
         let place = &self.node.place;
         match &self.node.value {
+            Value::Text(_) | Value::Int(_) | Value::Float(_) if name == "SecretRef" => {
+                Err(Fault::inline_secret().at(place))
+            }
             Value::Text(variant) => visitor
                 .visit_enum(Variant { name: variant, place, body: None })
                 .map_err(|fault| fault.at(place)),

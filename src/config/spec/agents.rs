@@ -12,6 +12,7 @@ use crate::config::read::Placed;
 pub struct RemoteAgent {
     pub url: Option<Placed<String>>,
     pub token: Option<Placed<SecretRef>>,
+    pub ca: Option<Placed<std::path::PathBuf>>,
     pub kafka: Option<KafkaTopic>,
     pub etcd: Option<EtcdAgents>,
     #[serde(default)]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::super::plan::{Ends, Plan, Wish, other};
 use super::Written;
-use crate::base::{Mistakes, RegionId, show_span};
+use crate::base::{Mistakes, RegionId, SECRET_STARTS, is_secret_key, show_span};
 use crate::config::yaml::{Key, Node, Value};
 use crate::config::{Config, Failback, SwitchedBy, Trigger, WorkflowUse};
 use crate::workflow::{
@@ -427,19 +427,13 @@ fn failures(stage: &Stage, mistakes: &mut Mistakes) {
     }
 }
 
-/// Keys whose value usually is a secret.
-const SECRET_KEYS: [&str; 8] =
-    ["password", "passwd", "secret", "token", "api_key", "apikey", "authorization", "private_key"];
-/// Prefixes of well-known credentials.
-const SECRET_STARTS: [&str; 8] =
-    ["Bearer ", "Basic ", "AKIA", "ghp_", "glpat-", "xoxb-", "xoxp-", "sk_live_"];
-
 /// A spec is kept in the journal and shown by the API, so a secret in it would leak.
 fn credentials(key: Option<&Key>, node: &Node, mistakes: &mut Mistakes) {
     match &node.value {
         Value::Text(text) if looks_secret(key, text) => {
             mistakes
                 .error(&node.place, "this looks like a credential, and specs are kept in the journal")
+                .secret()
                 .help("write a reference instead: `{file: …}`, `{env: …}` or `{credential: …}`, in `headers` or `env`");
         }
         // `{file: …}` and its like are references, not secrets.
@@ -460,15 +454,15 @@ fn looks_secret(key: Option<&Key>, text: &str) -> bool {
     if text.is_empty() || text.contains("${") {
         return false;
     }
-    let is_secret = |name: &str| {
-        let name = name.trim_start_matches('-').to_ascii_lowercase().replace('-', "_");
-        SECRET_KEYS.iter().any(|word| name == *word || name.ends_with(&format!("_{word}")))
-    };
     let by_start = SECRET_STARTS.iter().any(|start| {
         // A message may begin with such a word; a credential has no spaces.
         text.strip_prefix(start).is_some_and(|rest| rest.len() >= 8 && !rest.contains(char::is_whitespace))
     });
     // `--password=…`, `token=…`
-    let by_argument = text.split_once('=').is_some_and(|(name, value)| !value.is_empty() && is_secret(name));
-    key.is_some_and(|key| is_secret(&key.text)) || by_start || by_argument || text.starts_with("-----BEGIN")
+    let by_argument =
+        text.split_once('=').is_some_and(|(name, value)| !value.is_empty() && is_secret_key(name));
+    key.is_some_and(|key| is_secret_key(&key.text))
+        || by_start
+        || by_argument
+        || text.starts_with("-----BEGIN")
 }

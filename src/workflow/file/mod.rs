@@ -3,6 +3,7 @@
 //! `shape` mirrors the file, `spec` resolves what each agent is told, `parameters` and `template` fill in `${…}` before
 //! and after that, and `lint` checks the whole.
 
+mod encode;
 mod policy;
 mod graph;
 mod hash;
@@ -18,7 +19,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use self::parameters::Parameters;
+use self::encode::{Place, Trust};
+use self::parameters::{Given, Parameters};
 use self::policy::Limits;
 use self::shape::Agent;
 use self::spec::Reader;
@@ -60,9 +62,18 @@ pub fn parse(
     use_: &WorkflowUse,
     config: &Config,
 ) -> Result<(Workflow, Mistakes), Mistakes> {
+    parse_with(source, use_, config, Given { values: &BTreeMap::new(), trust: Trust::Operator })
+}
+
+fn parse_with(
+    source: &Arc<SourceText>,
+    use_: &WorkflowUse,
+    config: &Config,
+    given: Given<'_>,
+) -> Result<(Workflow, Mistakes), Mistakes> {
     let tree = yaml::parse(source)?;
     let mut mistakes = Mistakes::default();
-    let parameters = parameters::read(&tree, &use_.parameters, &use_.place, &mut mistakes);
+    let parameters = parameters::read(&tree, use_, given, &mut mistakes);
     let workflow = Parser { source, use_, config, parameters, mistakes: &mut mistakes }.file(&tree);
     mistakes.unless_fatal(workflow).map(|(workflow, warnings)| (workflow, warnings.sorted()))
 }
@@ -78,15 +89,32 @@ impl Workflow {
         use_: &WorkflowUse,
         config: &Config,
     ) -> Result<Self, String> {
-        if given.is_empty() {
+        self.given(Given { values: given, trust: Trust::Operator }, use_, config)
+    }
+
+    /// Checks values that another program gives, for which the rules are stricter than for those of an operator.
+    ///
+    /// # Errors
+    /// As for [`with`](Self::with).
+    pub fn admit(
+        &self,
+        given: &BTreeMap<String, String>,
+        use_: &WorkflowUse,
+        config: &Config,
+    ) -> Result<(), String> {
+        self.given(Given { values: given, trust: Trust::Caller }, use_, config).map(drop)
+    }
+
+    fn given(&self, given: Given<'_>, use_: &WorkflowUse, config: &Config) -> Result<Self, String> {
+        if given.values.is_empty() {
             return Ok(self.clone());
         }
-        let mut use_ = use_.clone();
-        use_.parameters.extend(given.clone());
-        match parse(self.place.source(), &use_, config) {
+        match parse_with(self.place.source(), use_, config, given) {
             Ok((workflow, _)) => Ok(workflow),
             Err(mistakes) => {
-                let first = mistakes.iter().find(|mistake| mistake.severity == Severity::Error);
+                // A refused value may also cause other mistakes, which explain less.
+                let errors = mistakes.iter().filter(|mistake| mistake.severity == Severity::Error);
+                let first = errors.min_by_key(|mistake| !mistake.message.starts_with("parameter "));
                 Err(first.map_or_else(String::new, |mistake| mistake.message.clone()))
             }
         }
@@ -223,7 +251,7 @@ impl Parser<'_> {
 
     /// Reads the stages; `last`: those under `finally`.
     fn stages(&mut self, stages: &Node, form: Form, defaults: &shape::Defaults, last: bool) -> Vec<Draft> {
-        let stages = &parameters::fill(stages, &self.parameters);
+        let stages = &parameters::fill(stages, Place::Stages, &self.parameters, self.mistakes);
         let listed: Vec<(Option<&Key>, &Node)> = match &stages.value {
             Value::Map(entries) => entries.iter().map(|(key, node)| (Some(key), node)).collect(),
             Value::List(items) => items.iter().map(|node| (None, node)).collect(),

@@ -3,20 +3,54 @@
 
 use std::collections::BTreeMap;
 
+use regex::Regex;
+
+use super::encode::{Place, Trust};
 use super::template;
-use crate::base::{Mistakes, SourceSpan, nearest};
+use crate::base::{Mistakes, SourceSpan, legible, nearest};
+use crate::config::WorkflowUse;
+use crate::config::read::{Placed, read as read_as};
 use crate::config::yaml::{Node, Value};
 
-/// The value of each parameter.
-pub(super) type Parameters = BTreeMap<String, Value>;
+/// Each parameter by its name.
+pub(super) type Parameters = BTreeMap<String, Parameter>;
 
-/// Reads the parameters of a file, with the values that are `given` in place of their defaults. `by`: who gives them.
-pub(super) fn read(
-    tree: &Node,
-    given: &BTreeMap<String, String>,
-    by: &SourceSpan,
-    mistakes: &mut Mistakes,
-) -> Parameters {
+pub(super) struct Parameter {
+    pub value: Value,
+    /// What a value must match that is not the default, and the same as the file has it.
+    pattern: Option<(Regex, String)>,
+    /// Who gave the value at the start. `None` if it comes from a file, whose author knows where it is used.
+    given: Option<Trust>,
+}
+
+/// The long form of a parameter.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Declared {
+    default: Node,
+    pattern: Placed<String>,
+}
+
+/// The values that one start gives.
+#[derive(Clone, Copy)]
+pub(super) struct Given<'a> {
+    pub values: &'a BTreeMap<String, String>,
+    pub trust: Trust,
+}
+
+/// Reads the parameters of a file. The configuration's values replace the defaults, and the `given` ones replace those.
+pub(super) fn read(tree: &Node, use_: &WorkflowUse, given: Given<'_>, mistakes: &mut Mistakes) -> Parameters {
+    let mut parameters = declared(tree, mistakes);
+    for (name, text) in &use_.parameters {
+        set(&mut parameters, name, text, None, &use_.place, mistakes);
+    }
+    for (name, text) in given.values {
+        set(&mut parameters, name, text, Some(given.trust), &use_.place, mistakes);
+    }
+    parameters
+}
+
+fn declared(tree: &Node, mistakes: &mut Mistakes) -> Parameters {
     let mut parameters = Parameters::new();
     let entries = match tree.get("parameters").map(|node| (&node.value, &node.place)) {
         None | Some((Value::Null, _)) => &[][..],
@@ -37,9 +71,15 @@ pub(super) fn read(
                 .error(&name.place, format!("`{}` cannot name a parameter", name.text))
                 .help(format!("letters, digits, `-` and `_`; and not one of {others}"));
         }
+        let (default, pattern) = match default.get("pattern").map(|_| read_as(default, mistakes)) {
+            Some(Some(Declared { default, pattern })) => (default, whole(pattern, mistakes)),
+            Some(None) => continue,
+            None => (default.clone(), None),
+        };
         match default.value {
             Value::Text(_) | Value::Int(_) | Value::Float(_) | Value::Bool(_) => {
-                parameters.insert(name.text.clone(), default.value.clone());
+                parameters
+                    .insert(name.text.clone(), Parameter { value: default.value, pattern, given: None });
             }
             _ => {
                 mistakes
@@ -51,27 +91,55 @@ pub(super) fn read(
             }
         }
     }
-    for (name, text) in given {
-        let known: Vec<&str> = parameters.keys().map(String::as_str).collect();
-        let near = nearest(name, known.iter().copied()).map(|near| format!("did you mean `{near}`?"));
-        let there_are = match known.as_slice() {
-            [] => "it has none".to_owned(),
-            known => format!("it has {}", known.join(", ")),
-        };
-        let Some(value) = parameters.get_mut(name) else {
-            mistakes
-                .error(by, format!("the workflow has no parameter `{name}`; {there_are}"))
-                .maybe_help(near);
-            continue;
-        };
-        match like(value, text) {
-            Ok(given) => *value = given,
-            Err(kind) => {
-                mistakes.error(by, format!("parameter `{name}` is {kind}, and `{text}` is not"));
-            }
+    parameters
+}
+
+/// Compiles a pattern so that it matches only a whole value.
+fn whole(pattern: Placed<String>, mistakes: &mut Mistakes) -> Option<(Regex, String)> {
+    // Compiled alone first: `a)|(b` is valid only between the parentheses, and would escape the anchors.
+    match Regex::new(&pattern).and_then(|_| Regex::new(&format!("^(?:{})$", pattern.value))) {
+        Ok(regex) => Some((regex, pattern.value)),
+        Err(why) => {
+            let why = why.to_string();
+            let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
+            mistakes.error(&pattern.place, format!("not a regular expression: {why}"));
+            None
         }
     }
-    parameters
+}
+
+fn set(
+    parameters: &mut Parameters,
+    name: &str,
+    text: &str,
+    trust: Option<Trust>,
+    by: &SourceSpan,
+    mistakes: &mut Mistakes,
+) {
+    let shown = legible(text);
+    let Some(parameter) = parameters.get_mut(name) else {
+        let known: Vec<&str> = parameters.keys().map(String::as_str).collect();
+        let near = nearest(name, known.iter().copied()).map(|near| format!("did you mean `{near}`?"));
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        let message = format!("the workflow has no parameter `{}`; it has {known}", legible(name));
+        mistakes.error(by, message).maybe_help(near);
+        return;
+    };
+    match (like(&parameter.value, text), &parameter.pattern) {
+        (Err(kind), _) => {
+            mistakes.error(by, format!("parameter `{name}` is {kind}, and `{shown}` is not"));
+        }
+        (Ok(value), _) if value == parameter.value => {}
+        (Ok(_), Some((regex, pattern))) if !regex.is_match(text) => {
+            mistakes.error(by, format!("parameter `{name}` must match `{pattern}`, and `{shown}` does not"));
+        }
+        (Ok(value), pattern) => {
+            let trust = trust.map(|trust| if pattern.is_some() { Trust::Operator } else { trust });
+            // Numbers and booleans mean the same in every format.
+            parameter.given = trust.filter(|_| matches!(value, Value::Text(_)));
+            parameter.value = value;
+        }
+    }
 }
 
 /// A text as a value of the same kind as another one; otherwise what that kind is.
@@ -99,18 +167,31 @@ pub(super) fn text(value: &Value) -> String {
 }
 
 /// Fills in the parameters. A value that is nothing but `${name}` gets the parameter's kind, so that a number stays one.
-pub(super) fn fill(node: &Node, parameters: &Parameters) -> Node {
+pub(super) fn fill(node: &Node, place: Place, parameters: &Parameters, mistakes: &mut Mistakes) -> Node {
     let value = match &node.value {
         Value::Text(written) if written.contains("${") => {
             let alone = written.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
-            match alone.and_then(|name| parameters.get(name)) {
-                Some(value) => value.clone(),
-                None => Value::Text(template::fill(written, &|name| parameters.get(name).map(text))),
+            match alone.and_then(|name| parameters.get(name)).filter(|parameter| parameter.given.is_none()) {
+                Some(parameter) => parameter.value.clone(),
+                None => Value::Text(template::fill_after(written, &mut |before, name| {
+                    let parameter = parameters.get(name)?;
+                    let value = text(&parameter.value);
+                    let Some(trust) = parameter.given else { return Some(value) };
+                    Some(place.encode(before, &value, trust).unwrap_or_else(|why| {
+                        mistakes.error(&node.place, format!("parameter `{name}` {why}"));
+                        value
+                    }))
+                })),
             }
         }
-        Value::List(items) => Value::List(items.iter().map(|item| fill(item, parameters)).collect()),
+        Value::List(items) => {
+            Value::List(items.iter().map(|item| fill(item, place.item(), parameters, mistakes)).collect())
+        }
         Value::Map(entries) => {
-            Value::Map(entries.iter().map(|(key, value)| (key.clone(), fill(value, parameters))).collect())
+            let filled = entries.iter().map(|(key, value)| {
+                (key.clone(), fill(value, place.below(node, &key.text, value), parameters, mistakes))
+            });
+            Value::Map(filled.collect())
         }
         other => other.clone(),
     };

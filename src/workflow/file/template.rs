@@ -12,11 +12,16 @@ pub(crate) const WORDS: [&str; 5] = ["activate", "deactivate", "execution", "sta
 
 /// Fills in the words that `value` knows and leaves the others as they are.
 pub(crate) fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
+    fill_after(text, &mut |_, word| value(word))
+}
+
+/// The same, where `value` also sees the result up to the word.
+pub(super) fn fill_after(text: &str, value: &mut dyn FnMut(&str, &str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
         out.push_str(before);
-        let known = after.split_once('}').and_then(|(word, after)| Some((value(word)?, after)));
+        let known = after.split_once('}').and_then(|(word, after)| Some((value(&out, word)?, after)));
         match known {
             Some((value, after)) => {
                 out.push_str(&value);

@@ -788,6 +788,81 @@ stages:
     }
 }
 
+/// What a stage's operation is as JSON once `x` has this value, or why a webhook may not give it.
+fn with_x(declared: &str, stage: &str, value: &str) -> Result<String, String> {
+    let (workflow, config) = (
+        sound(&format!("version: 1\nparameters: {{x: {declared}}}\nstages:\n  url: {stage}\n")),
+        config(CONFIG),
+    );
+    let given = [("x".to_owned(), value.to_owned())].into();
+    workflow.admit(&given, &config.workflows[0], &config)?;
+    let plan = plan_of(&workflow.with(&given, &config.workflows[0], &config)?, &config);
+    let mut texts = Vec::new();
+    template::each_text(&mut plan.stages[0].op.clone(), &mut |text| texts.push(text.clone()));
+    Ok(texts.join(" | "))
+}
+
+#[test]
+fn a_given_value_is_encoded_for_its_place_or_refused() {
+    let http = |spec: &str| format!("{{agent: http, spec: {{method: PUT, {spec}}}}}");
+    let body = |body: &str| http(&format!("url: 'http://h/', body: '{body}'"));
+    let form =
+        http("url: 'http://h/', body: 'a=${x}', headers: {Content-Type: application/x-www-form-urlencoded}");
+    let query = |query: &str| {
+        format!("{{agent: wait, spec: {{until: {{prometheus: {{url: 'http://h/', query: '{query}'}}}}}}}}")
+    };
+    let exec = |spec: &str| format!("{{agent: exec, spec: {{idempotent: true, {spec}}}}}");
+    let (path, command) = (http("url: 'http://h/jobs/${x}/stop'"), exec("command: [run, '${x}']"));
+    let secret = http("url: 'http://h/', headers: {x-key: {file: 'keys/${x}'}}");
+    for (stage, value, expected) in [
+        (&path, "nightly-1", Ok("/jobs/nightly-1/stop")),
+        (&path, "a b?#%", Ok("/jobs/a%20b%3F%23%25/stop")),
+        (&path, "../other#", Err("would lead to another resource")),
+        (&path, "a/b", Err("give the parameter a `pattern`")),
+        (&http("url: 'http://h/?a=${x}'"), "1&force=1", Ok("?a=1%26force%3D1")),
+        (&http("url: 'http://${x}.example.com/'"), "evil.test/", Err("the host of a URL")),
+        (&http("url: 'http://h/', observe: {url: 'http://h/${x}'}"), "a b", Ok("http://h/a%20b")),
+        (&http("url: 'http://h/', headers: {url: '${x}'}"), "a b/", Ok("| a b/")),
+        (&http("url: 'http://h/', headers: {x-note: '${x}'}"), "a\r\nb: c", Err("control characters")),
+        (&secret, "../shadow", Err("a file path")),
+        (&body(r#"{"note": "${x}"}"#), r#"x", "force": true"#, Ok(r#"{"note": "x\", \"force\": true"}"#)),
+        (&body(r#"{"n": ${x}}"#), "[1, 2]", Ok(r#"{"n": [1, 2]}"#)),
+        (&body(r#"{"n": ${x}}"#), r#"1, "force": true"#, Err("must be one JSON value")),
+        (&body("<a>${x}</a>"), "</a>&", Ok("<a>&lt;/a&gt;&amp;</a>")),
+        (&body("said: ${x}"), "<a> & \"b\"", Ok("said: <a> & \"b\"")),
+        (&form, "1&b=2", Ok("a=1%26b%3D2")),
+        (&query(r#"up{job="${x}"}"#), r#"a"} or up{b=""#, Ok(r#"up{job="a\"} or up{b=\""}"#)),
+        (&query("errors < ${x}"), "0.5", Ok("errors < 0.5")),
+        (&query("errors < ${x}"), "1 or up", Err("outside quotes")),
+        (&command, "db-1.eu:5432", Ok("run | db-1.eu:5432")),
+        (&command, "--force", Err("a command")),
+        (&command, "a; reboot", Err("a command")),
+        (&command, "", Err("a command")),
+        (&exec("command: [run], env: {url: '${x}'}"), "$(reboot)", Err("a command")),
+    ] {
+        match (with_x("'1'", stage, value), expected) {
+            (Ok(found), Ok(expected)) | (Err(found), Err(expected)) if found.contains(expected) => {}
+            (found, _) => panic!("{value:?} in {stage}: {found:?}"),
+        }
+    }
+    // A pattern allows more, and nothing else.
+    let declared = "{default: a, pattern: '[a-z/]+|-v'}";
+    assert_eq!(with_x(declared, &path, "a/b").unwrap(), "http://h/jobs/a/b/stop");
+    assert_eq!(with_x(declared, &command, "-v").unwrap(), "run | -v");
+    assert!(with_x(declared, &command, "a1").unwrap_err().contains("must match `[a-z/]+|-v`"));
+    // The file's own default is its author's text.
+    assert_eq!(with_x("'a%20b/c'", &path, "a%20b/c").unwrap(), "http://h/jobs/a%20b/c/stop");
+}
+
+#[test]
+fn an_operator_may_give_a_program_any_value() {
+    let stage = "{agent: exec, spec: {command: [run, '${x}'], idempotent: true}}";
+    let workflow = sound(&format!("version: 1\nparameters: {{x: a}}\nstages:\n  it: {stage}\n"));
+    let (config, given) = (config(CONFIG), [("x".to_owned(), "--to /a b".to_owned())].into());
+    let plan = plan_of(&workflow.with(&given, &config.workflows[0], &config).unwrap(), &config);
+    assert!(matches!(&plan.stages[0].op, Op::Exec(exec) if exec.argv == ["run", "--to /a b"]));
+}
+
 #[test]
 fn what_comes_after_the_stages_has_rules_of_its_own() {
     let stages = "stages:\n  move: {agent: dial, spec: {service: catalogue}}\n";

@@ -40,7 +40,7 @@ impl Reader<'_> {
         };
         let mut differs = None;
         for (name, wanted) in wanted {
-            let Some(value) = parameters.get(&name.text) else {
+            let Some(value) = parameters.get(&name.text).map(|parameter| &parameter.value) else {
                 self.unknown("parameter", &name.text, &name.place, parameters.keys().map(String::as_str));
                 continue;
             };

@@ -1,0 +1,128 @@
+//! Keeps secrets out of text that is shown or stored: those that we passed to a program or a server, and those that
+//! somebody wrote into a file.
+
+use std::ops::Range;
+
+use super::Secret;
+
+/// Keys whose value usually is a secret.
+const SECRET_KEYS: [&str; 9] = [
+    "password",
+    "passwd",
+    "secret",
+    "token",
+    "api_key",
+    "apikey",
+    "authorization",
+    "private_key",
+    "secret_access_key",
+];
+/// Prefixes of well-known credentials.
+pub const SECRET_STARTS: [&str; 8] =
+    ["Bearer ", "Basic ", "AKIA", "ghp_", "glpat-", "xoxb-", "xoxp-", "sk_live_"];
+/// What stands in place of a secret.
+pub(super) const MASK: &str = "***";
+/// A stretch of this many bytes of a secret is masked even without the rest, because output may be cut off, quoted, or
+/// split into lines. Shorter stretches occur by chance.
+const PART_MIN: usize = 8;
+
+/// Whether a key, a variable or an option of this name usually holds a secret.
+pub fn is_secret_key(name: &str) -> bool {
+    let name = name.trim_start_matches('-').to_ascii_lowercase().replace('-', "_");
+    SECRET_KEYS.iter().any(|word| name == *word || name.ends_with(&format!("_{word}")))
+}
+
+/// The text with `***` in place of each of these secrets, and of each long part of one.
+pub fn masked(text: &str, secrets: &[Secret]) -> String {
+    let mut hidden = vec![false; text.len()];
+    for secret in secrets.iter().map(|secret| secret.reveal().trim().as_bytes()).filter(|it| !it.is_empty()) {
+        let len = secret.len().min(PART_MIN);
+        let parts: std::collections::HashSet<&[u8]> = secret.windows(len).collect();
+        for (at, _) in text.as_bytes().windows(len).enumerate().filter(|(_, part)| parts.contains(part)) {
+            hidden[at..at + len].fill(true);
+        }
+    }
+    let (mut out, mut hiding) = (String::with_capacity(text.len()), false);
+    for (at, char) in text.char_indices() {
+        match (std::mem::replace(&mut hiding, hidden[at]), hidden[at]) {
+            (_, false) => out.push(char),
+            (false, true) => out.push_str(MASK),
+            (true, true) => {}
+        }
+    }
+    out
+}
+
+/// Where a text has what looks like a secret: the value of a key such as `password`, the password in a URL, or a token
+/// of a well-known form. References such as `{file: …}` are none.
+pub(super) fn written_secrets(text: &str) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
+    for (at, sign) in text.match_indices([':', '=']) {
+        let (before, after) = (text[..at].trim_end_matches(['"', '\'', ' ']), &text[at + 1..]);
+        let key = before.rsplit(|char: char| !char.is_ascii_alphanumeric() && !"_-".contains(char)).next();
+        if let Some(rest) = after.strip_prefix("//").filter(|_| sign == ":") {
+            let authority =
+                rest.split(|char: char| char == '/' || char.is_whitespace()).next().unwrap_or_default();
+            if let (Some(colon), Some(end)) = (authority.find(':'), authority.rfind('@')) {
+                found.push(at + 3 + colon + 1..at + 3 + end);
+            }
+        } else if key.is_some_and(is_secret_key) {
+            found.push(value_at(text, text.len() - after.trim_start_matches(' ').len(), sign == ":"));
+        }
+    }
+    for (at, start) in SECRET_STARTS.iter().flat_map(|start| text.match_indices(start)) {
+        found.extend(Some(value_at(text, at + start.len(), false)).filter(|value| value.len() >= PART_MIN));
+    }
+    found.retain(|range| !range.is_empty());
+    found
+}
+
+/// The scalar that begins at an offset, without its quotes. Only a value of YAML may contain spaces without quotes.
+fn value_at(text: &str, at: usize, is_yaml: bool) -> Range<usize> {
+    let line = text[at..].lines().next().unwrap_or_default();
+    let until = |ends: &[char]| line.find(ends).unwrap_or(line.len());
+    match line.chars().next() {
+        Some(quote @ ('"' | '\'')) => at + 1..at + 1 + line[1..].find(quote).unwrap_or(line.len() - 1),
+        None | Some('{' | '[' | '#' | '|' | '>' | '$') => at..at,
+        Some(_) if is_yaml => {
+            at..at + line[..until(&[',', '}'])].split(" #").next().unwrap_or_default().trim_end().len()
+        }
+        Some(_) => at..at + until(&[' ', '"', '\'', '&', ',', ']', '}']),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_masked_whole_cut_off_and_line_by_line() {
+        let secrets = ["SEKRET0123456789", "pin", "first line\nsecond line\n", ""].map(Secret::new);
+        for (text, shown) in [
+            ("+ test -z SEKRET0123456789 && x", "+ test -z *** && x"),
+            ("T0123456789 was the start", "*** was the start"),
+            ("ü pin ü", "ü *** ü"),
+            ("> first line\r\n> second line\r\n", "> ***\r\n> ***\r\n"),
+            ("0123 and a line", "0123 and a line"),
+        ] {
+            assert_eq!(masked(text, &secrets), shown);
+        }
+    }
+
+    #[test]
+    fn finds_secrets_in_the_forms_that_people_write() {
+        for (text, secrets) in [
+            ("k: {algorithm: hmac-sha256, secret: QUFB=}", &["QUFB="][..]),
+            ("  password: two words  # old", &["two words"]),
+            ("\"token\": \"a, b\"", &["a, b"]),
+            ("[\"host=db password=hunter2 user=x\"]", &["hunter2"]),
+            ("url: postgres://me:p@ss@db:5432/x?api_key=k&b=1", &["p@ss", "k"]),
+            ("x-key: \"Bearer abcdefgh1234\"", &["abcdefgh1234"]),
+            ("token: {file: secrets/token}\npassword:\n  env: X", &[]),
+            ("url: http://db:5432/a@b", &[]),
+        ] {
+            let found: Vec<&str> = written_secrets(text).into_iter().map(|range| &text[range]).collect();
+            assert_eq!(found, secrets, "{text}");
+        }
+    }
+}
