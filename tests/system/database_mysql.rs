@@ -245,6 +245,45 @@ async fn an_old_writer_that_lost_nothing_follows_by_itself() {
     }
 }
 
+/// The rights come through a role, and the third server has replication settings of its own.
+async fn roles_and_settings(kind: &Kind) {
+    let servers = Server::cluster(kind, 3);
+    let (default, own, shown) = match kind {
+        Kind::Mariadb => ("FOR", "MASTER TO MASTER_CONNECT_RETRY", "SHOW SLAVE STATUS"),
+        Kind::Mysql(_) => ("TO", "REPLICATION SOURCE TO SOURCE_CONNECT_RETRY", "SHOW REPLICA STATUS"),
+    };
+    servers[0].sql(&format!(
+        "CREATE ROLE mover; GRANT RELOAD, PROCESS ON *.* TO mover; GRANT mover TO pointsman@'%'; \
+         SET DEFAULT ROLE mover {default} pointsman@'%'; REVOKE RELOAD, PROCESS ON *.* FROM pointsman@'%'"
+    ));
+    servers[2].sql(&format!("STOP REPLICA; CHANGE {own} = 4321; START REPLICA"));
+    servers[1..].iter().for_each(|replica| servers[0].wait_for(replica));
+
+    let mut long = writer(&servers, "west");
+    let replication = Some(("replica".to_owned(), Some(servers[0].password(&"x".repeat(33)))));
+    long.mysql = Some(Box::new(MysqlOp { replication }));
+    let found = format!("{:?}", Agents::new(Net::new()).ready(&Op::Database(long)).await);
+    assert_eq!(found.contains("at most 32 characters"), matches!(kind, Kind::Mysql(_)), "{found}");
+
+    applied(apply(PROMOTE, writer(&servers, "west")).await, "south follows west");
+    servers[1].sql("INSERT INTO shop.orders (note) VALUES ('new')");
+    servers[1].wait_for(&servers[2]);
+    assert!(servers[2].sql(shown).contains("|4321|"), "{}", servers[2].sql(shown));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rights_through_a_role_count_and_a_replica_keeps_its_settings() {
+    let Some(kind) = Kind::mariadb() else { return };
+    roles_and_settings(&kind).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: MySQL is not in Debian 12"]
+async fn roles_and_settings_of_mysql() {
+    let Some(kind) = Kind::mysql() else { return };
+    roles_and_settings(&kind).await;
+}
+
 /// Breaks attempts off, sooner and later, until one ends by itself.
 async fn break_off_until_done(op: &DatabaseOp) -> usize {
     let (mut attempt, started) = (0, now());

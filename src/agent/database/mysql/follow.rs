@@ -10,6 +10,19 @@ use crate::io::mysql::{Product, ServerRole, quoted};
 use crate::io::read_secret;
 use crate::workflow::DatabaseNode;
 
+/// The longest password that MySQL's `CHANGE REPLICATION SOURCE` takes (error 3056).
+const PASSWORD_MAX: usize = 32;
+
+/// Why this server would refuse the configured login for replication; `None` if it would not.
+pub(super) async fn obstacle(node: &Node, task: Task<'_>) -> Option<String> {
+    let (_, password) = task.op.mysql.as_ref()?.replication.as_ref()?;
+    match read_secret(password.as_ref()?, task.statement()).await {
+        Err(failure) => Some(failure.words),
+        Ok(password) => (node.state.product == Product::Mysql && password.reveal().len() > PASSWORD_MAX)
+            .then(|| format!("MySQL takes at most {PASSWORD_MAX} characters: give that user a shorter one")),
+    }
+}
+
 /// Makes a server replicate from the writer; returns what was done, or what there is to do, for operators.
 pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNode) -> String {
     let (region, new) = (task.op.name_of(&node.spec), task.op.name_of(writer));
@@ -47,8 +60,10 @@ fn statements(node: &Node, to: &HostPort, task: Task<'_>, (user, password): (&st
     let (host, port) = (quoted(&to.host), to.port);
     let mut all = Vec::new();
     if node.role() == ServerRole::Replica {
-        all.extend(["STOP REPLICA", "RESET REPLICA ALL"].map(str::to_owned));
+        // Without a reset, which would forget its certificates, the verification of the source, and its retries.
+        all.push("STOP REPLICA".to_owned());
     }
+    let tls = |option: &str| if encrypted { format!(", {option} = 1") } else { String::new() };
     match node.state.product {
         Product::Mariadb => {
             if node.role() != ServerRole::Replica {
@@ -57,15 +72,15 @@ fn statements(node: &Node, to: &HostPort, task: Task<'_>, (user, password): (&st
             }
             all.push(format!(
                 "CHANGE MASTER TO MASTER_HOST = {host}, MASTER_PORT = {port}, MASTER_USER = {user}, \
-                 MASTER_PASSWORD = {password}, MASTER_USE_GTID = slave_pos, MASTER_SSL = {}",
-                u8::from(encrypted)
+                 MASTER_PASSWORD = {password}, MASTER_USE_GTID = slave_pos{}",
+                tls("MASTER_SSL")
             ));
         }
         Product::Mysql => {
             let change = format!(
                 "CHANGE REPLICATION SOURCE TO SOURCE_HOST = {host}, SOURCE_PORT = {port}, SOURCE_USER = {user}, \
-                 SOURCE_PASSWORD = {password}, SOURCE_AUTO_POSITION = 1, SOURCE_SSL = {}, GET_SOURCE_PUBLIC_KEY = 1",
-                u8::from(encrypted)
+                 SOURCE_PASSWORD = {password}, SOURCE_AUTO_POSITION = 1{}, GET_SOURCE_PUBLIC_KEY = 1",
+                tls("SOURCE_SSL")
             );
             // Before 8.0.23 the same words are MASTER_….
             all.push(match node.version() < (8, 0, 23) {

@@ -109,6 +109,10 @@ async fn readiness(
             ),
         });
     }
+    if let Some(why) = super::follow::obstacle(node, task).await {
+        let what = format!("{name} could not follow a new writer with the password of `replication`: {why}");
+        defects.push(Defect::new(Concern::Readiness, what));
+    }
     if let Some((setting, timeout)) = settings.would_hang() {
         let what = format!(
             "once {name} is the writer and no standby is there, each commit waits for {}: {setting}",

@@ -53,10 +53,20 @@ impl Node {
             let mut cells = row.into_iter();
             Some((cells.next()??, cells.next()??))
         });
-        let has: BTreeSet<(String, String)> = pairs.collect();
+        let mut has: BTreeSet<(String, String)> = pairs.collect();
+        // The tables above leave out what the user has through its active roles.
+        let grants = self.sql(task, "SHOW GRANTS").await?;
+        has.extend(grants.iter().filter_map(|row| granted(row.first()?.as_deref()?)).flatten());
         let user = self.value(task, "SELECT CONCAT('`', REPLACE(CURRENT_USER(), '@', '`@`'), '`')").await?;
         Ok(missing(self.state.product, self.version(), &has, &user))
     }
+}
+
+/// The rights in a line of `SHOW GRANTS` that apply to everything or to a whole schema, with that schema.
+fn granted(line: &str) -> Option<Vec<(String, String)>> {
+    let (rights, rest) = line.strip_prefix("GRANT ")?.split_once(" ON ")?;
+    let schema = rest.split_once(".* TO ")?.0.trim_matches(['`', '"', '*']).replace('\\', "");
+    Some(rights.split(',').map(|right| (schema.clone(), right.trim().to_owned())).collect())
 }
 
 /// `has`: rights with the schema that they are for; global ones without.
@@ -66,7 +76,9 @@ fn missing(
     has: &BTreeSet<(String, String)>,
     user: &str,
 ) -> Vec<Lacking> {
-    let has = |schema: &str, right: &str| has.contains(&(schema.to_owned(), right.to_owned()));
+    let has = |schema: &str, right: &str| {
+        [right, "ALL PRIVILEGES"].iter().any(|right| has.contains(&(schema.to_owned(), (*right).to_owned())))
+    };
     let rights = if product == Product::Mysql { OF_MYSQL } else { OF_MARIADB };
     let by_super = |right: &str| {
         let split = right.ends_with("ADMIN") || right.ends_with("MONITOR");
