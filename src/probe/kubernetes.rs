@@ -4,25 +4,55 @@
 
 use std::collections::BTreeMap;
 
+use reqwest::StatusCode;
 use serde_json::Value;
 
 use super::prometheus::form_encoded;
 use crate::config::KubernetesCheck;
 use crate::health::Finding;
-use crate::io::{Contact, Net, kubernetes};
+use crate::io::kubernetes::{self, Trouble};
+use crate::io::{Contact, Net};
 
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// Nodes in one page of a list. Each takes some 10 kB.
+const PAGE: usize = 500;
+
+/// The zone of a node, and whether it is ready.
+type Node = (String, bool);
 
 pub(super) async fn probe(net: &Net, check: &KubernetesCheck, contact: &mut Contact) -> Finding {
-    // From the API server's cache, so that frequent checks put no load on its etcd.
-    let path = format!("/api/v1/nodes?resourceVersion=0&labelSelector={}", form_encoded(&check.selector));
-    match kubernetes::read(net, &check.cluster, &path, contact).await {
-        Ok(list) => judge(check, list["items"].as_array().map_or(&[], Vec::as_slice)),
+    match list(net, check, contact).await {
+        Ok(nodes) => judge(check, &nodes),
         Err(trouble) => Finding::Unknown(trouble.to_string()),
     }
 }
 
-fn judge(check: &KubernetesCheck, nodes: &[Value]) -> Finding {
+async fn list(net: &Net, check: &KubernetesCheck, contact: &mut Contact) -> Result<Vec<Node>, Trouble> {
+    let path = format!("/api/v1/nodes?labelSelector={}", form_encoded(&check.selector));
+    // From the API server's cache, so that frequent checks put no load on its etcd. The cache gives no pages.
+    match kubernetes::read(net, &check.cluster, &format!("{path}&resourceVersion=0"), contact).await {
+        Err(trouble) if trouble.is(StatusCode::PAYLOAD_TOO_LARGE) => {}
+        whole => return Ok(nodes(&whole?)),
+    }
+    // The probe's deadline ends this loop if the server never does.
+    let (mut all, mut next) = (Vec::new(), String::new());
+    loop {
+        let path = format!("{path}&limit={PAGE}&continue={}", form_encoded(&next));
+        let page = kubernetes::read(net, &check.cluster, &path, contact).await?;
+        all.extend(nodes(&page));
+        match page["metadata"]["continue"].as_str() {
+            None | Some("") => return Ok(all),
+            Some(token) => token.clone_into(&mut next),
+        }
+    }
+}
+
+fn nodes(list: &Value) -> Vec<Node> {
+    let zone = |node: &Value| node["metadata"]["labels"][ZONE_LABEL].as_str().unwrap_or("no zone").to_owned();
+    list["items"].as_array().into_iter().flatten().map(|node| (zone(node), is_ready(node))).collect()
+}
+
+fn judge(check: &KubernetesCheck, nodes: &[Node]) -> Finding {
     if nodes.is_empty() {
         // A mistyped label looks the same as nodes that are gone.
         return Finding::Unknown(match check.selector.as_str() {
@@ -32,10 +62,9 @@ fn judge(check: &KubernetesCheck, nodes: &[Value]) -> Finding {
     }
     // For each zone: the nodes that are ready, and all.
     let mut zones: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
-    for node in nodes {
-        let zone =
-            zones.entry(node["metadata"]["labels"][ZONE_LABEL].as_str().unwrap_or("no zone")).or_default();
-        *zone = (zone.0 + usize::from(is_ready(node)), zone.1 + 1);
+    for (zone, is_ready) in nodes {
+        let zone = zones.entry(zone).or_default();
+        *zone = (zone.0 + usize::from(*is_ready), zone.1 + 1);
     }
     let ready: usize = zones.values().map(|(ready, _)| ready).sum();
     let each: Vec<String> =
@@ -72,7 +101,7 @@ mod tests {
         };
         let cluster = Kubernetes { kubeconfig: None, context: None, namespace: None, replicas: [].into() };
         let check = KubernetesCheck { cluster, selector: String::new(), ready_percent, zones };
-        judge(&check, &nodes.chars().map(node).collect::<Vec<_>>())
+        judge(&check, &super::nodes(&json!({"items": nodes.chars().map(node).collect::<Vec<_>>()})))
     }
 
     #[test]

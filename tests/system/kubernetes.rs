@@ -127,6 +127,33 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     node.join().unwrap();
 }
 
+/// As in the real API, a list from the cache ignores `limit`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_of_nodes_that_is_too_large_is_read_in_pages() {
+    let list = |uri: Uri| async move {
+        let node = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+        match uri.query().unwrap().rsplit('&').next().unwrap() {
+            "resourceVersion=0" => " ".repeat(17 << 20),
+            "continue=" => json!({"metadata": {"continue": "a+b"}, "items": [node, node]}).to_string(),
+            "continue=a%2Bb" => json!({"metadata": {}, "items": [node]}).to_string(),
+            other => panic!("{other}"),
+        }
+    };
+    let server = Server::http(Router::new().fallback(list)).await;
+    let mut daemon = Daemon::prepare("kubernetes-pages");
+    let cluster =
+        format!("{{name: k, cluster: {{server: \"{}\", insecure-skip-tls-verify: true}}}}", server.url(""));
+    let context = "{name: c, context: {cluster: k, user: \"\"}}";
+    daemon.write(
+        "kubeconfig",
+        &format!("{{current-context: c, contexts: [{context}], clusters: [{cluster}]}}"),
+    );
+    let region = "{kubernetes: {kubeconfig: {file: kubeconfig}}, layers: {service: [{kubernetes: {}}]}}";
+    daemon.write("pointsman.yaml", &complete(&format!("regions: {{eu: {region}}}\n")));
+    daemon.start();
+    until("all nodes", PATIENCE, || daemon.region("eu").to_string().contains("3 of 3 nodes are ready"));
+}
+
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_region_follows_its_nodes_and_zones() {

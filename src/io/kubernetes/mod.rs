@@ -139,6 +139,10 @@ impl Api {
         };
         let answer = exchange(contact, net, request).await?;
         let host = url.host_str().unwrap_or_default();
+        if answer.cut {
+            let words = format!("the answer of {host} is larger than {} MiB", BODY_BYTES_MAX >> 20);
+            return Err(Trouble::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), words });
+        }
         if answer.status.is_success() {
             let odd = || Failure::rubbish(format!("{host} does not answer like Kubernetes"));
             return Ok(serde_json::from_slice(&answer.body).map_err(|_| odd())?);

@@ -24,6 +24,8 @@ struct Zone {
     refusal: Option<(u16, String)>,
     /// How often a change is still on its way to the name servers.
     pending: usize,
+    /// How many of the next questions are throttled.
+    throttled: usize,
 }
 
 fn part<'a>(xml: &'a str, tag: &str) -> &'a str {
@@ -114,6 +116,10 @@ async fn answer(
     let mut zone = zone.lock().unwrap();
     let (status, body) = match (method, uri.path()) {
         (Method::POST, "/2013-04-01/hostedzone/Z1/rrset/") => zone.change(&body),
+        (Method::GET, _) if zone.throttled > 0 => {
+            zone.throttled -= 1;
+            (400, error("Throttling", "Rate exceeded"))
+        }
         (Method::GET, "/2013-04-01/hostedzone/Z1/rrset") => (200, zone.list(uri.query().unwrap_or_default())),
         (Method::GET, "/2013-04-01/change/C1") => (200, zone.info()),
         (method, path) => panic!("{method} {path}"),
@@ -177,6 +183,8 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
     assert_eq!(sets(), before);
 
     zone.lock().unwrap().pending = 2;
+    // A throttled question does not end the attempt.
+    zone.lock().unwrap().throttled = 2;
     let done = perform(&to("us"), Act::Apply, 12, "dns").await;
     assert!(done.starts_with("Applied") && !done.contains("not all"), "{done}");
     assert_eq!(zone.lock().unwrap().pending, 0, "it waits for all name servers");
