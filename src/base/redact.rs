@@ -6,16 +6,21 @@ use std::ops::Range;
 use super::Secret;
 
 /// Keys whose value usually is a secret.
-const SECRET_KEYS: [&str; 9] = [
+const SECRET_KEYS: [&str; 8] =
+    ["password", "passwd", "secret", "token", "api_key", "apikey", "authorization", "private_key"];
+/// Endings of further keys whose value is hidden in messages. A workflow file is not refused because of these.
+const LIKELY_ENDS: [&str; 11] = [
+    "pass",
     "password",
-    "passwd",
-    "secret",
+    "pwd",
+    "auth",
+    "bearer",
+    "basic",
     "token",
-    "api_key",
-    "apikey",
-    "authorization",
-    "private_key",
-    "secret_access_key",
+    "secret",
+    "access_key",
+    "routing_key",
+    "slack",
 ];
 /// Prefixes of well-known credentials.
 pub const SECRET_STARTS: [&str; 8] =
@@ -30,6 +35,14 @@ const PART_MIN: usize = 8;
 pub fn is_secret_key(name: &str) -> bool {
     let name = name.trim_start_matches('-').to_ascii_lowercase().replace('-', "_");
     SECRET_KEYS.iter().any(|word| name == *word || name.ends_with(&format!("_{word}")))
+}
+
+/// Like [`is_secret_key`], but also for similar and misspelt names. A wrong guess only hides part of a quoted line.
+fn may_be_secret_key(name: &str) -> bool {
+    let plain = name.to_ascii_lowercase().replace('-', "_");
+    is_secret_key(name)
+        || LIKELY_ENDS.iter().any(|end| plain.ends_with(end))
+        || super::nearest(&plain, ["password"]).is_some()
 }
 
 /// The text with `***` in place of each of these secrets, and of each long part of one.
@@ -66,9 +79,13 @@ pub(super) fn written_secrets(text: &str) -> Vec<Range<usize>> {
             if let (Some(colon), Some(end)) = (authority.find(':'), authority.rfind('@')) {
                 found.push(at + 3 + colon + 1..at + 3 + end);
             }
-        } else if key.is_some_and(is_secret_key) {
+        } else if key.is_some_and(may_be_secret_key) {
             found.push(value_at(text, text.len() - after.trim_start_matches(' ').len(), sign == ":"));
         }
+    }
+    // Slack's webhooks have their secret in the path.
+    for (at, start) in text.match_indices("/services/T") {
+        found.push(value_at(text, at + start.len(), false));
     }
     for (at, start) in SECRET_STARTS.iter().flat_map(|start| text.match_indices(start)) {
         found.extend(Some(value_at(text, at + start.len(), false)).filter(|value| value.len() >= PART_MIN));
@@ -118,6 +135,7 @@ mod tests {
             ("[\"host=db password=hunter2 user=x\"]", &["hunter2"]),
             ("url: postgres://me:p@ss@db:5432/x?api_key=k&b=1", &["p@ss", "k"]),
             ("x-key: \"Bearer abcdefgh1234\"", &["abcdefgh1234"]),
+            ("{pasword: a1, requirepass: b2, PGPASSWORD: c3, port: 4}", &["a1", "b2", "c3"]),
             ("token: {file: secrets/token}\npassword:\n  env: X", &[]),
             ("url: http://db:5432/a@b", &[]),
         ] {

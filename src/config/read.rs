@@ -37,7 +37,14 @@ pub fn read<T: DeserializeOwned>(node: &Node, mistakes: &mut Mistakes) -> Option
         let told = fault.missing && cut.contains(&place);
         fault.path.reverse();
         if !told {
-            let help = guesses::help(&keys_along(&tree, &fault.path), &fault.message).or(fault.help);
+            let keys = keys_along(&tree, &fault.path);
+            let help = guesses::help(&keys, &fault.message).or(fault.help);
+            // A text in place of these mappings is most likely their secret.
+            if matches!(keys[..], ["keys", _] | ["workflows", "webhook"])
+                && fault.message.contains("found the text")
+            {
+                (fault.message, fault.secret) = ("expected a mapping, found a text".to_owned(), true);
+            }
             let mistake = mistakes.error(&place, fault.message).maybe_help(help);
             if fault.secret {
                 mistake.secret();

@@ -124,6 +124,12 @@ impl Daemon {
             let ready = || self.try_get("/readyz").is_some_and(|(code, _)| code == 200);
             !self.event("daemon.serving").is_null() && (self.http.is_none() || ready())
         });
+        // On a busy machine DNS can be served a moment before the control socket is bound. Some tests have it elsewhere.
+        let started = super::now();
+        while UnixStream::connect(self.control()).is_err() && super::now() - started < Duration::from_secs(1)
+        {
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     /// Starts the daemon without waiting for it to serve.

@@ -243,6 +243,8 @@ fn natural_guesses_get_their_fix_and_secrets_are_not_repeated() {
         ("keys: [{name: k}]".to_owned(), "`keys: {NAME:"),
         ("zones: {example.com: z}".to_owned(), "is a list"),
         (key("hunter2"), "`{file: PATH}`"),
+        (key("{value: hunter2}"), "`{file: PATH}`"),
+        ("keys: {k: hunter2}".to_owned(), "algorithm"),
         ("keys:\n  k:\n    secret: |\n      hunter2".to_owned(), "`{file: PATH}`"),
         (
             "clusters: {db: {postgres: {across: {a: [\"host=db password=hunter2\"]}}}}\nregions: {a: {}}"

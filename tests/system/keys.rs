@@ -177,7 +177,7 @@ fn settings_that_cannot_be_are_told() {
         let daemon = daemon("key-settings", dnssec, "");
         let said = daemon.cli(&["check"]);
         assert!(said.code == Some(1) && said.err.contains(words), "{dnssec}: {said}");
-        assert!(said.err.contains("pointsman.yaml:6:"), "{dnssec}: no place in {said}");
+        assert!(said.err.contains("pointsman.yaml:7:"), "{dnssec}: no place in {said}");
     }
     // A record's TTL is longer than the waits of a rollover: `check` reports the line.
     let daemon = daemon("key-ttl", "{max_ttl: 1s}", "");
@@ -461,7 +461,12 @@ services:
     daemon.write("pointsman.yaml", &unsigned);
     daemon.start();
     refused(&daemon, &promise, "reload", "promises an rto of 1s");
-    refused(&daemon, &format!("{signed}dns: {{udp_threads: 7}}\n"), "reload", "restart the daemon");
+    refused(
+        &daemon,
+        &signed.replace("dns: {resolvers", "dns: {udp_threads: 7, resolvers"),
+        "reload",
+        "restart the daemon",
+    );
     daemon.write("pointsman.yaml", &unsigned);
     for order in ["check", "reload"] {
         let said = daemon.cli(&[order]);

@@ -31,13 +31,14 @@ impl Fault {
         Self { message, help: None, place: None, path: Vec::new(), missing: false, secret: false }
     }
 
-    /// A secret stands where a reference to one is expected.
+    /// Something else stands where a reference to a secret is expected. It may be the secret, so it is not quoted.
     pub fn inline_secret() -> Self {
-        let help = "keep it elsewhere, and write `{file: PATH}`, `{env: NAME}` or `{credential: NAME}`";
+        let help =
+            "keep the secret elsewhere, and write `{file: PATH}`, `{env: NAME}` or `{credential: NAME}`";
         Self {
             help: Some(help.to_owned()),
             secret: true,
-            ..Self::new("a secret cannot stand here".to_owned())
+            ..Self::new("expected the place of a secret".to_owned())
         }
     }
 

@@ -126,7 +126,9 @@ impl<'de> Deserializer<'de> for At<'_> {
     ) -> Result<V::Value, Fault> {
         let place = &self.node.place;
         match &self.node.value {
-            Value::Text(_) | Value::Int(_) | Value::Float(_) if name == "SecretRef" => {
+            _ if name == "SecretRef"
+                && !self.node.keys().any(|key| variants.contains(&key.text.as_str())) =>
+            {
                 Err(Fault::inline_secret().at(place))
             }
             Value::Text(variant) => visitor
@@ -179,6 +181,13 @@ impl<'de> Deserializer<'de> for At<'_> {
     /// Where a text is expected, takes a number as it was written.
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match &self.node.value {
+            // The number is the value of a workflow's parameter.
+            Value::Int(number) if self.node.place.text().contains("${") => {
+                visitor.visit_str(&number.to_string())
+            }
+            Value::Float(number) if self.node.place.text().contains("${") => {
+                visitor.visit_str(&number.to_string())
+            }
             Value::Int(_) | Value::Float(_) if !self.node.place.text().is_empty() => {
                 visitor.visit_str(self.node.place.text()).map_err(|fault: Fault| fault.at(&self.node.place))
             }

@@ -70,7 +70,7 @@ impl Place {
         if self == Self::Stages { Self::Text } else { self }
     }
 
-    /// The format of a body, by its `content-type` header or else by its first character.
+    /// The format of a body, by its `content-type` header or else by what it looks like.
     fn of_body(spec: &Node, body: &Node) -> Self {
         let text = |node: &Node| super::parameters::text(&node.value).to_ascii_lowercase();
         let kind = spec.get("headers").and_then(|headers| {
@@ -78,11 +78,12 @@ impl Place {
             headers.get(&key.text).map(text)
         });
         let is = |word: &str| kind.as_ref().is_some_and(|kind| kind.contains(word));
-        match text(body).trim_start().chars().next() {
+        let body = super::template::fill(text(body).trim(), &|_| Some("0".to_owned()));
+        match body.as_bytes() {
             _ if is("json") => Self::Json,
             _ if is("xml") => Self::Xml,
-            Some('{' | '[' | '"') => Self::Json,
-            Some('<') => Self::Xml,
+            [b'{' | b'[' | b'"', ..] if is_json(&body) => Self::Json,
+            [b'<', .., b'>'] => Self::Xml,
             _ if is("x-www-form-urlencoded") => Self::Form,
             _ => Self::Text,
         }
@@ -107,12 +108,10 @@ impl Place {
                 let quoted = serde_json::Value::from(value).to_string();
                 Ok(quoted[1..quoted.len() - 1].to_owned())
             }
-            Self::Json => match serde_json::from_str::<serde::de::IgnoredAny>(value) {
-                Ok(_) => Ok(value.to_owned()),
-                Err(_) => {
-                    Err("is used outside quotes in a JSON body, so it must be one JSON value".to_owned())
-                }
-            },
+            Self::Json if is_json(value) => Ok(value.to_owned()),
+            Self::Json => {
+                Err("is used outside quotes in a JSON body, so it must be one JSON value".to_owned())
+            }
             // The value is the whole body, which the file leaves to whoever starts it.
             Self::Xml | Self::Form if before.is_empty() => Ok(value.to_owned()),
             Self::Xml => Ok(xml(value)),
@@ -120,6 +119,10 @@ impl Place {
             Self::Promql => promql(before, value, trust),
         }
     }
+}
+
+fn is_json(text: &str) -> bool {
+    serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
 }
 
 /// Where nothing can be quoted, a caller's value must not look like an option, a path, or syntax of a shell.
@@ -131,13 +134,17 @@ fn word(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
     match is_word || trust == Trust::Operator {
         true => Ok(value.to_owned()),
         false => Err(format!(
-            "is used in {used_in}, so a webhook may give it only letters, digits, `_`, and after those `.`, `:` and `-`. \
+            "is used in {used_in}, so a webhook may give it only ASCII letters, digits, `_`, and after those `.`, `:` and `-`. \
              To allow other values, give the parameter a `pattern`"
         )),
     }
 }
 
 fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
+    // The value is in place of whole pairs, which an operator may give.
+    if before.ends_with(['?', '&']) && trust == Trust::Operator {
+        return Ok(percent(value, b"&,/:=@"));
+    }
     if before.contains(['?', '#']) {
         return Ok(percent(value, b",/:@"));
     }
@@ -166,7 +173,10 @@ fn percent(value: &str, kept: &[u8]) -> String {
             false => out.push_str(&format!("%{byte:02X}")),
         }
     }
-    out
+    // These stand for names, which need no encoding, and are filled in later.
+    super::template::WORDS
+        .iter()
+        .fold(out, |out, word| out.replace(&format!("%24%7B{word}%7D"), &format!("${{{word}}}")))
 }
 
 fn xml(value: &str) -> String {

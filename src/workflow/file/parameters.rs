@@ -130,6 +130,10 @@ fn set(
             mistakes.error(by, format!("parameter `{name}` is {kind}, and `{shown}` is not"));
         }
         (Ok(value), _) if value == parameter.value => {}
+        (Ok(_), _) if trust.is_some() && template::fault(text).is_some() => {
+            let words = template::WORDS.join(", ");
+            mistakes.error(by, format!("parameter `{name}` may contain `${{…}}` only with one of {words}"));
+        }
         (Ok(_), Some((regex, pattern))) if !regex.is_match(text) => {
             mistakes.error(by, format!("parameter `{name}` must match `{pattern}`, and `{shown}` does not"));
         }

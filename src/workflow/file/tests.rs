@@ -830,6 +830,10 @@ fn a_given_value_is_encoded_for_its_place_or_refused() {
         (&body(r#"{"n": ${x}}"#), r#"1, "force": true"#, Err("must be one JSON value")),
         (&body("<a>${x}</a>"), "</a>&", Ok("<a>&lt;/a&gt;&amp;</a>")),
         (&body("said: ${x}"), "<a> & \"b\"", Ok("said: <a> & \"b\"")),
+        (&body("[move] ${x}"), "a b", Ok("[move] a b")),
+        (&body("<!here> ${x}."), "a&b", Ok("<!here> a&b.")),
+        (&body("${x}"), "cost ${", Err("parameter `x` may contain")),
+        (&path, "to-${activate}", Ok("/jobs/to-region-a/stop")),
         (&form, "1&b=2", Ok("a=1%26b%3D2")),
         (&query(r#"up{job="${x}"}"#), r#"a"} or up{b=""#, Ok(r#"up{job="a\"} or up{b=\""}"#)),
         (&query("errors < ${x}"), "0.5", Ok("errors < 0.5")),
@@ -850,6 +854,7 @@ fn a_given_value_is_encoded_for_its_place_or_refused() {
     assert_eq!(with_x(declared, &path, "a/b").unwrap(), "http://h/jobs/a/b/stop");
     assert_eq!(with_x(declared, &command, "-v").unwrap(), "run | -v");
     assert!(with_x(declared, &command, "a1").unwrap_err().contains("must match `[a-z/]+|-v`"));
+    assert_eq!(with_x("5", &command, "-7").unwrap(), "run | -7");
     // The file's own default is its author's text.
     assert_eq!(with_x("'a%20b/c'", &path, "a%20b/c").unwrap(), "http://h/jobs/a%20b/c/stop");
 }
