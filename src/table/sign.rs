@@ -56,11 +56,14 @@ pub struct Share {
     account: Account,
 }
 
+/// An updated name, and its signatures.
+type SignedName = (Box<[u8]>, Box<[u8]>);
+
 #[derive(Default)]
 struct ZoneShare {
     number: u16,
     part: Part,
-    updated: Vec<(Box<[u8]>, Box<[u8]>)>,
+    updated: Vec<SignedName>,
     unions: Vec<(SetDigest, Box<[u8]>)>,
 }
 

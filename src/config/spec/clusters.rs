@@ -40,6 +40,7 @@ pub enum Cluster {
     MysqlGr(Framed<MysqlGr>),
     Mysql(Framed<Mysql>),
     RedisSentinel(Framed<RedisSentinel>),
+    #[expect(clippy::enum_variant_names, reason = "it is the name of the product")]
     RedisCluster(Framed<RedisCluster>),
     Patroni(Framed<Patroni>),
     Cassandra(Framed<Cassandra>),

@@ -38,8 +38,9 @@ impl Model {
     /// Whether these sets may stand together at a name.
     fn allows(&self, name: &str, types: &[&str]) -> bool {
         let is_service = self.has_service && name == "svc";
-        !(types.contains(&"CNAME") && types.len() > 1)
-            && !(is_service && types.iter().any(|rtype| *rtype != "TXT"))
+        let is_beside_cname = types.contains(&"CNAME") && types.len() > 1;
+        let is_beside_service = is_service && types.iter().any(|rtype| *rtype != "TXT");
+        !is_beside_cname && !is_beside_service
     }
 
     /// The updated sets that are served: all but as few as possible.
