@@ -167,8 +167,13 @@ impl Drop for Scratch {
 #[test]
 fn killed_at_any_instant_it_ends_and_nothing_is_done_twice() {
     let mut rng = fastrand::Rng::with_seed(3);
-    let mut kills = 0;
-    for round in 0..times(EXECUTIONS) {
+    // `haste` grows while executions end before their first kill, as they do on a fast and idle machine.
+    let (mut kills, mut haste) = (0, 1);
+    for round in 0..10 * times(EXECUTIONS) {
+        if round >= times(EXECUTIONS) && kills >= EXECUTIONS {
+            break;
+        }
+        let kills_before = kills;
         let name = format!("pointsman-engine-{}-{round}", std::process::id());
         let scratch = Scratch(std::env::temp_dir().join(name));
         let mut over = false;
@@ -188,7 +193,7 @@ fn killed_at_any_instant_it_ends_and_nothing_is_done_twice() {
             let mut child = Child(child);
             // Long enough to make progress, but too short to finish; it grows, so that the process finishes
             // in the end.
-            let patience = Duration::from_micros(rng.u64(20_000..160_000)) * (1 + kills / 40);
+            let patience = Duration::from_micros(rng.u64(20_000..160_000)) * (1 + kills / 40) / haste;
             let since = SystemTime::now();
             while since.elapsed().unwrap() < patience && !over {
                 if let Some(status) = child.0.try_wait().unwrap() {
@@ -219,6 +224,7 @@ fn killed_at_any_instant_it_ends_and_nothing_is_done_twice() {
             assert!(status.success(), "round {round}: the child failed");
         }
         check(&scratch.0, round);
+        haste += u32::from(kills == kills_before);
     }
     assert!(kills >= EXECUTIONS, "{kills} kills: too few to mean anything");
 }

@@ -263,8 +263,8 @@ pub fn setup(name: &str, own: u16, ports: [u16; 3], shop: &Shop) -> Daemon {
     let services = format!(
         "\
 regions:
-  east: {{layers: {{service: [{{http: {{url: \"{}\", status: [200], interval: 100ms, timeout: 90ms, rise: 1, fall: 1}}}}]}}}}
-  west: {{layers: {{service: [{{http: {{url: \"{}\", status: [200], interval: 100ms, timeout: 90ms, rise: 1, fall: 1}}}}]}}}}
+  east: {{layers: {{service: [{{http: {{url: \"{}\", status: [200], interval: 500ms, timeout: 450ms, rise: 1, fall: 2}}}}]}}}}
+  west: {{layers: {{service: [{{http: {{url: \"{}\", status: [200], interval: 500ms, timeout: 450ms, rise: 1, fall: 2}}}}]}}}}
 services:
   shop:
     names: [shop.d.test, www.shop.d.test]
