@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pointsman::wire::Rcode;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::trio::{ADDED, Trio, ZONE, answer, first_release, serial};
 use super::world::PATIENCE;
@@ -103,8 +104,13 @@ async fn an_update_that_a_leader_took_is_answered_when_its_term_ends() {
     let mut client = client(asked);
     let answered = std::thread::spawn(move || client.try_send(&adding(["open".to_owned()])));
     until("the update to be stored", PATIENCE, || answer(asked, "open") == ADDED);
-    assert!(trio.sites[leader].cli(&["upgrade"]).succeeded());
-    assert_eq!(answered.join().unwrap(), Some(Rcode::SERVFAIL));
+    let upgraded = trio.sites[leader].cli(&["upgrade"]);
+    assert!(upgraded.succeeded(), "{upgraded}");
+    let answer = answered.join().unwrap();
+    // The successor is no child of this test, so nothing else would end it.
+    let successor = upgraded.out.split(' ').nth(1).and_then(|pid| Pid::from_raw(pid.parse().ok()?)).unwrap();
+    kill_process(successor, Signal::KILL).unwrap();
+    assert_eq!(answer, Some(Rcode::SERVFAIL));
     slow.resume();
 }
 
