@@ -7,7 +7,7 @@
 //! `--cost` measures only Pointsman: the CPU time and the bytes written for one update in zones of several shapes.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
 #[path = "../common/mod.rs"]
 mod common;

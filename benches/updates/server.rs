@@ -129,7 +129,7 @@ fn configuration(product: Product, Shape { zones, signed, .. }: Shape, home: &st
                 String::from_iter(zones)
             )
         }
-        // BIND signs a new zone in small steps, unless it is told to take large ones.
+        // BIND signs a new zone in small steps, unless it is configured to take large ones.
         Product::Bind => format!(
             "options {{ directory \"{home}\"; session-keyfile none; pid-file none; recursion no; dnssec-validation no;\n\
              listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; notify no;\n\

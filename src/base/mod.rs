@@ -10,6 +10,7 @@ mod mistake;
 mod names;
 mod place;
 mod prefix;
+mod percent;
 mod redact;
 mod secret;
 mod time;
@@ -22,6 +23,7 @@ pub use id::{CheckId, ClusterId, Generation, GroupId, IdSet, Index, Named, Regio
 pub use legible::{legible, legible_lines, listed, push_escaped, shortened};
 pub use mistake::{Mistake, Mistakes, Severity};
 pub use names::nearest;
+pub use percent::percent_encoded;
 pub use place::{SourceSpan, SourceText};
 pub use prefix::{Prefix, PrefixError};
 pub use redact::{SECRET_STARTS, is_secret_key, masked};

@@ -33,7 +33,7 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) ->
     warn_of_updates(common, &setup);
     if secrets {
         read_secrets(&setup.config)?;
-        // What `serve` demands of their content.
+        // `serve` also checks their content, for example that a TSIG secret is Base64.
         sys::load_to_serve(file, None).map_err(|mistakes| Exit::No(mistakes.render(colour(true))))?;
     }
     let resolved = if resolve { Some(resolve_aliases(&setup)?) } else { None };

@@ -37,12 +37,9 @@ pub fn read<T: DeserializeOwned>(node: &Node, mistakes: &mut Mistakes) -> Option
         let told = fault.missing && cut.contains(&place);
         fault.path.reverse();
         if !told {
-            let keys = keys_along(&tree, &fault.path);
-            let help = guesses::help(&keys, &fault.message).or(fault.help);
-            // A text in place of these mappings is most likely their secret.
-            if matches!(keys[..], ["keys", _] | ["workflows", "webhook"])
-                && fault.message.contains("found the text")
-            {
+            let (keys, found) = follow(&tree, &fault.path);
+            let help = guesses::help(&keys, found).map(str::to_owned).or(fault.help);
+            if guesses::is_secret(&keys, found) {
                 (fault.message, fault.secret) = ("expected a mapping, found a text".to_owned(), true);
             }
             let mistake = mistakes.error(&place, fault.message).maybe_help(help);
@@ -57,8 +54,8 @@ pub fn read<T: DeserializeOwned>(node: &Node, mistakes: &mut Mistakes) -> Option
     None
 }
 
-/// The keys on a path through the tree.
-fn keys_along<'a>(mut at: &'a Node, path: &[Step]) -> Vec<&'a str> {
+/// The keys on a path through the tree, and the value at its end.
+fn follow<'a>(mut at: &'a Node, path: &[Step]) -> (Vec<&'a str>, &'a Value) {
     let mut keys = Vec::new();
     for step in path {
         let next = match (step, &at.value) {
@@ -72,7 +69,7 @@ fn keys_along<'a>(mut at: &'a Node, path: &[Step]) -> Vec<&'a str> {
         keys.extend(key);
         at = node;
     }
-    keys
+    (keys, &at.value)
 }
 
 /// Cuts a value out of the tree and returns the place of the mapping or list that held it. `None` if it is the root.

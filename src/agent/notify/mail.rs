@@ -66,11 +66,11 @@ pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline:
 /// The name for EHLO. Some relays refuse the library's default, `[127.0.0.1]`, and others a name without a domain, so
 /// a short host name gets the domain of the sender.
 fn own_name(from: &str) -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let is_name = |host: &&str| {
         !host.is_empty() && host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.".contains(&it))
     };
-    let host = Some(host.trim()).filter(is_name).unwrap_or("pointsman");
+    let host = Some(host.as_str()).filter(is_name).unwrap_or("pointsman");
     match from.trim_end_matches('>').rsplit_once('@') {
         Some((_, domain)) if !host.contains('.') && is_name(&domain) => format!("{host}.{domain}"),
         _ => host.to_owned(),

@@ -85,14 +85,7 @@ async fn ask(
 
 /// Encodes a value for `application/x-www-form-urlencoded` (WHATWG URL §5.2).
 pub(super) fn form_encoded(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len() * 3);
-    for byte in text.bytes() {
-        match byte {
-            b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' | b'*' => encoded.push(byte as char),
-            byte => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
+    crate::base::percent_encoded(text, b"*")
 }
 
 #[derive(Deserialize)]

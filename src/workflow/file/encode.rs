@@ -166,13 +166,7 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
 
 /// Percent-encodes all but the unreserved characters (RFC 3986 §2.3) and those that are `kept`.
 fn percent(value: &str, kept: &[u8]) -> String {
-    let mut out = String::with_capacity(value.len());
-    for byte in value.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || kept.contains(&byte) {
-            true => out.push(char::from(byte)),
-            false => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
+    let out = crate::base::percent_encoded(value, &[b"~", kept].concat());
     // These stand for names, which need no encoding, and are filled in later.
     super::template::WORDS
         .iter()

@@ -112,9 +112,7 @@ impl Workflow {
         match parse_with(self.place.source(), use_, config, given) {
             Ok((workflow, _)) => Ok(workflow),
             Err(mistakes) => {
-                // A refused value may also cause other mistakes, which explain less.
-                let errors = mistakes.iter().filter(|mistake| mistake.severity == Severity::Error);
-                let first = errors.min_by_key(|mistake| !mistake.message.starts_with("parameter "));
+                let first = mistakes.iter().find(|mistake| mistake.severity == Severity::Error);
                 Err(first.map_or_else(String::new, |mistake| mistake.message.clone()))
             }
         }

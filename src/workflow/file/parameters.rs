@@ -19,8 +19,9 @@ pub(super) struct Parameter {
     pub value: Value,
     /// What a value must match that is not the default, and the same as the file has it.
     pattern: Option<(Regex, String)>,
-    /// Who gave the value at the start. `None` if it comes from a file, whose author knows where it is used.
-    given: Option<Trust>,
+    /// Who gave the value at the start, and the value that it replaces. `None` if it comes from a file, whose author
+    /// knows where it is used.
+    given: Option<(Trust, String)>,
 }
 
 /// The long form of a parameter.
@@ -140,7 +141,8 @@ fn set(
         (Ok(value), pattern) => {
             let trust = trust.map(|trust| if pattern.is_some() { Trust::Operator } else { trust });
             // Numbers and booleans mean the same in every format.
-            parameter.given = trust.filter(|_| matches!(value, Value::Text(_)));
+            let trust = trust.filter(|_| matches!(value, Value::Text(_)));
+            parameter.given = trust.map(|trust| (trust, self::text(&parameter.value)));
             parameter.value = value;
         }
     }
@@ -180,10 +182,11 @@ pub(super) fn fill(node: &Node, place: Place, parameters: &Parameters, mistakes:
                 None => Value::Text(template::fill_after(written, &mut |before, name| {
                     let parameter = parameters.get(name)?;
                     let value = text(&parameter.value);
-                    let Some(trust) = parameter.given else { return Some(value) };
-                    Some(place.encode(before, &value, trust).unwrap_or_else(|why| {
+                    let Some((trust, usual)) = &parameter.given else { return Some(value) };
+                    Some(place.encode(before, &value, *trust).unwrap_or_else(|why| {
                         mistakes.error(&node.place, format!("parameter `{name}` {why}"));
-                        value
+                        // The refused value could cause further errors, which would explain less.
+                        usual.clone()
                     }))
                 })),
             }

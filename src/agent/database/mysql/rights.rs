@@ -62,11 +62,11 @@ impl Node {
     }
 }
 
-/// The rights in a line of `SHOW GRANTS` that apply to everything or to a whole schema, with that schema.
+/// The privileges in a line of `SHOW GRANTS` that apply to everything or to a whole schema, with that schema.
 fn granted(line: &str) -> Option<Vec<(String, String)>> {
-    let (rights, rest) = line.strip_prefix("GRANT ")?.split_once(" ON ")?;
+    let (privileges, rest) = line.strip_prefix("GRANT ")?.split_once(" ON ")?;
     let schema = rest.split_once(".* TO ")?.0.trim_matches(['`', '"', '*']).replace('\\', "");
-    Some(rights.split(',').map(|right| (schema.clone(), right.trim().to_owned())).collect())
+    Some(privileges.split(',').map(|privilege| (schema.clone(), privilege.trim().to_owned())).collect())
 }
 
 /// `has`: rights with the schema that they are for; global ones without.

@@ -76,11 +76,7 @@ pub(super) fn sign(
 
 /// Escapes a value of a query as signatures want it: everything but letters, digits and `-_.~`.
 pub(super) fn escape(value: &str) -> String {
-    let escaped = value.bytes().map(|byte| match byte {
-        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    });
-    escaped.collect()
+    crate::base::percent_encoded(value, b"~")
 }
 
 fn hmac(key: &[u8], text: &str) -> hmac::Tag {
