@@ -14,8 +14,8 @@ use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use pointsman::base::Prefix;
-use pointsman::geo::{Classes, World, read_mmdb};
+use pointsman_base::Prefix;
+use pointsman_geo::{Classes, World, read_mmdb};
 
 const DEPTH: u32 = 22;
 const CITIES: u32 = 100_000;

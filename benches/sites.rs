@@ -25,8 +25,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pointsman::decide::SharedEvent;
-use pointsman::store::{Identity, SharedStore};
+use pointsman_decide::SharedEvent;
+use pointsman_store::{Identity, SharedStore};
 use serde_json::Value;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
@@ -105,8 +105,8 @@ fn costs(wanted: &[usize]) {
 /// have those of all, and how many megabytes etcd has sent.
 fn connections(sites: usize, report: usize) -> (f64, f64) {
     let world = World::start(0, SMALL);
-    pointsman::sys::name_site("s0".to_owned());
-    let (config, _) = pointsman::sys::load_config(&world.directory.join("s0.yaml")).unwrap();
+    pointsman_sys::name_site("s0".to_owned());
+    let (config, _) = pointsman_sys::load_config(&world.directory.join("s0.yaml")).unwrap();
     let options = config.store.etcd.unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let begins = Arc::new(Barrier::new(sites + 1));
@@ -284,7 +284,7 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
     /// Gives a drain and a release at a site that does not lead; returns how long the drain took.
     fn order(&mut self) -> f64 {
         let site = (self.leader().unwrap() + 1) % self.sites.len();
-        let expires = pointsman::base::Timestamp::now() + Duration::from_secs(600);
+        let expires = pointsman_base::Timestamp::now() + Duration::from_secs(600);
         let drain = serde_json::json!({"override": {"region": "us", "kind": "drain", "expires": expires.to_string()}});
         let took = self.say(site, &drain);
         self.say(site, &serde_json::json!({"release": {"region": "us"}}));

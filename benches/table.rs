@@ -17,16 +17,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use pointsman::base::{CheckId, Generation, Index, RegionId, ServiceId, SourceText};
-use pointsman::control;
-use pointsman::decide::{Daemon, Restored, Setup};
-use pointsman::health::{Finding, Sample};
-use pointsman::io::Clock;
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::sign::{Algorithm, Flags, SignatureTimes, SigningKey, ZoneKeys};
-use pointsman::table::{Compiler, Image, Table};
-use pointsman::wire::Name;
-use pointsman::zone;
+use pointsman_base::{CheckId, Generation, Index, RegionId, ServiceId, SourceText};
+use pointsman_control as control;
+use pointsman_decide::{Daemon, Restored, Setup};
+use pointsman_health::{Finding, Sample};
+use pointsman_io::Clock;
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_sign::{Algorithm, Flags, SignatureTimes, SigningKey, ZoneKeys};
+use pointsman_table::{Compiler, Image, Table};
+use pointsman_wire::Name;
+use pointsman_zone as zone;
 use ring::rand::SystemRandom;
 
 #[path = "../tests/zoo/mod.rs"]
@@ -180,7 +180,7 @@ fn a_region_fails(rounds: usize, policy: &str, signed: bool) {
         Arc::new(ZoneKeys::one(apex, Arc::new(key), 300, SignatureTimes::default()))
     });
     let keys: Vec<_> = keys.into_iter().collect();
-    let setup = Setup::new(Arc::clone(&config), image, Vec::new(), keys.clone());
+    let setup = Setup::new(Arc::clone(&config), image, Vec::new(), keys.clone(), pointsman_rfc2136::evaluate);
     let signatures = control::sign(&setup, &keys);
     let finds = |check: CheckId, fails: bool| {
         let finding = match fails {

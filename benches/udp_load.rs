@@ -27,13 +27,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use pointsman::base::{Generation, RegionId};
-use pointsman::dns::{Asker, Transport, WorkerState, answer};
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::serve::mmsg::Batch;
-use pointsman::serve::{Server, Sockets};
-use pointsman::table::{Answers, Image, Table};
-use pointsman::wire::{Name, RecordType, ask};
+use pointsman_base::{Generation, RegionId};
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_serve::mmsg::Batch;
+use pointsman_serve::{Server, Sockets};
+use pointsman_table::{Answers, Image, Table};
+use pointsman_wire::{Name, RecordType, ask};
 
 #[path = "../tests/zoo/mod.rs"]
 mod zoo;

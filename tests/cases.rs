@@ -8,8 +8,9 @@
 use std::path::{Path, PathBuf};
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use pointsman::base::SourceText;
-use pointsman::{sim, sys};
+use pointsman_base::SourceText;
+use pointsman_sim as sim;
+use pointsman_sys as sys;
 
 fn main() {
     let arguments = Arguments::from_args();

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use pointsman::wire::{AskEdns, Message, Name, RecordType, ask_by_edns, option_code};
+use pointsman_wire::{AskEdns, Message, Name, RecordType, ask_by_edns, option_code};
 
 use super::zone::Content;
 

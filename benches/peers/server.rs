@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use pointsman::decide::{Order, What};
-use pointsman::io::Clock;
-use pointsman::region::OverrideKind;
-use pointsman::serve::mmsg::Batch;
-use pointsman::wire::{Name, RecordType, ask};
+use pointsman_decide::{Order, What};
+use pointsman_io::Clock;
+use pointsman_region::OverrideKind;
+use pointsman_serve::mmsg::Batch;
+use pointsman_wire::{Name, RecordType, ask};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::common::SERVER_CORE;
@@ -453,7 +453,7 @@ fn database() -> PathBuf {
 /// The upper limit for sockets: receives a batch, copies each message, and sends the batch, one datagram per message.
 pub fn echo() {
     let address = std::env::args().next_back().unwrap();
-    let sockets = pointsman::serve::Sockets::bind(&[address.parse().unwrap()], 1).unwrap();
+    let sockets = pointsman_serve::Sockets::bind(&[address.parse().unwrap()], 1).unwrap();
     let socket = sockets.udp_socket(0).unwrap();
     let mut batch = Batch::new(false);
     let _ = std::io::stdout().flush();

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use common::{cpu_ns, median, pss};
-use pointsman::wire::Rcode;
+use pointsman_wire::Rcode;
 use server::{Product, Server, Shape, ZONE};
 use update::Update;
 

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use pointsman::config::TsigAlgorithm;
-use pointsman::wire::Rcode;
+use pointsman_config::TsigAlgorithm;
+use pointsman_wire::Rcode;
 
 use crate::common::cpu_ns;
 use crate::update::{Update, Updater, key};

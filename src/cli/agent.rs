@@ -5,19 +5,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pointsman_admin as admin;
+use pointsman_agent::{Taker, Worker};
+use pointsman_base::SecretRef;
+use pointsman_config::{Bus, Reached};
+use pointsman_io::{Certificate, PemFiles, read_secret_now};
+use pointsman_log::info;
+use pointsman_sys::{self as sys, Format};
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
-use tracing::info;
 
 use super::args::{AgentCommand, Common};
 use super::text::{colour, complain};
 use super::{Done, Exit, agent_test};
-use crate::admin;
-use crate::agent::{Taker, Worker};
-use crate::base::SecretRef;
-use crate::config::{Bus, Reached};
-use crate::io::{Certificate, PemFiles, read_secret_now};
-use crate::sys::{self, Format};
 
 pub(super) fn run(_common: &Common, command: AgentCommand) -> Done {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -94,7 +94,7 @@ fn tls(files: PemFiles) -> Result<Arc<ServerConfig>, String> {
     tokio::spawn(async move {
         loop {
             tokio::time::sleep(Duration::from_secs(60)).await;
-            crate::serve::renew(Arc::clone(&again)).await;
+            pointsman_serve::renew(Arc::clone(&again)).await;
         }
     });
     let provider = Arc::new(rustls::crypto::ring::default_provider());

@@ -4,13 +4,14 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use pointsman_agent::{Agents, Restart, Tried, try_agents};
+use pointsman_base::{SecretRef, Token};
+use pointsman_config::Reached;
+use pointsman_io::{Clock, Net};
+use pointsman_workflow::{Act, Call, ExecOp, ExecutionId, Op, Outcome, RemoteOp};
+
 use super::text::print;
 use super::{Done, Exit};
-use crate::agent::{Agents, Restart, Tried, try_agents};
-use crate::base::{SecretRef, Token};
-use crate::config::Reached;
-use crate::io::{Clock, Net};
-use crate::workflow::{Act, Call, ExecOp, ExecutionId, Op, Outcome, RemoteOp};
 
 /// How long one call of the test may take.
 const CALL_MAX: Duration = Duration::from_secs(10);

@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use pointsman_base::{listed, show_span};
+use pointsman_config::{Config, SwitchedBy};
+use pointsman_control as control;
+use pointsman_decide::{self as decide, Lookup, Setup, spare_sites};
+use pointsman_io::read_secret_now;
+use pointsman_region::{Guarantee, JITTER, together_max};
+use pointsman_store::Reader;
+use pointsman_sys as sys;
+
 use super::args::{Common, Output};
 use super::text::{Paint, colour, complain, paint, print, print_json};
 use super::{Done, Exit, client, promotion};
-use crate::base::{listed, show_span};
-use crate::config::{Config, SwitchedBy};
-use crate::control;
-use crate::decide::{self, Lookup, Setup, spare_sites};
-use crate::io::read_secret_now;
-use crate::region::{Guarantee, JITTER, together_max};
-use crate::store::Reader;
-use crate::sys;
 
 pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) -> Done {
     let loaded = sys::load(file);

@@ -9,15 +9,15 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use pointsman_admin::OrderAnswer;
+use pointsman_decide::{Order, What};
+use pointsman_sys as sys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 
 use super::Exit;
 use super::args::{CONFIG_VARIABLE, Common};
-use crate::admin::OrderAnswer;
-use crate::decide::{Order, What};
-use crate::sys;
 
 /// How long to wait for an answer: a little longer than the daemon's own limit for an order.
 const ANSWER_WAIT: Duration = Duration::from_secs(35);

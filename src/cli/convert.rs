@@ -5,12 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use pointsman_base::SourceText;
+use pointsman_convert::{self as convert, Converted, Files};
+use pointsman_sys as sys;
+
 use super::args::{Common, ConvertCommand};
 use super::text::{colour, complain, print};
 use super::{Done, Exit};
-use crate::base::SourceText;
-use crate::convert::{self, Converted, Files};
-use crate::sys;
 
 /// The site, unless `--site` names it.
 const SITE: &str = "ns1";

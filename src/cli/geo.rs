@@ -2,14 +2,14 @@
 
 use std::net::IpAddr;
 
+use pointsman_base::Mistakes;
+use pointsman_geo::{Facts, Known, World};
+use pointsman_sys as sys;
 use serde_json::{Value, json};
 
 use super::args::{Common, Output};
 use super::text::{colour, complain, print, print_json};
 use super::{Done, Exit};
-use crate::base::Mistakes;
-use crate::geo::{Facts, Known, World};
-use crate::sys;
 
 pub(super) fn run(common: &Common, addresses: &[IpAddr]) -> Done {
     let no = |mistakes: Mistakes| Exit::unusable(&mistakes, mistakes.render(colour(true)));

@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use tracing::{error, info};
+use pointsman_agent::{Guard, GuardedServer, forget};
+use pointsman_base::{ClusterId, RegionId, show_span};
+use pointsman_config::{ClusterKind, Config, Endpoint, HostPort};
+use pointsman_log::{error, info};
+use pointsman_sys::{self as sys, Systemd};
 
 use super::args::{Common, GuardArguments};
 use super::text::{colour, print};
 use super::{Done, Exit};
-use crate::agent::{Guard, GuardedServer, forget};
-use crate::base::{ClusterId, RegionId, show_span};
-use crate::config::{ClusterKind, Config, Endpoint, HostPort};
-use crate::sys::{self, Systemd};
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     let (config, _) = sys::load_config(&common.config)

@@ -1,15 +1,16 @@
 //! `keys`: works on the key files of signed zones. A daemon that uses the same files checks them every few
 //! seconds, and does what is due.
 
+use pointsman_base::Timestamp;
+use pointsman_config::{Config, Dnssec, ZoneFile};
+use pointsman_io::Clock;
+use pointsman_sign::{KeyRing, KeyState, KeyView, ParentView, Role, Turn, WaitFor, ZoneView};
+use pointsman_sys::{self as sys, KeyDirectory};
+use pointsman_wire::{Name, RecordType, ShowRdata};
+
 use super::args::{Common, KeyRole, KeysCommand, Output};
 use super::text::{Cell, Paint, ago, colour, complain, painted, print, print_json, table};
 use super::{Done, Exit};
-use crate::base::Timestamp;
-use crate::config::{Config, Dnssec, ZoneFile};
-use crate::io::Clock;
-use crate::sign::{KeyRing, KeyState, KeyView, ParentView, Role, Turn, WaitFor, ZoneView};
-use crate::sys::{self, KeyDirectory};
-use crate::wire::{Name, RecordType, ShowRdata};
 
 pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
     let (config, warnings) = sys::load_config(&common.config).map_err(|mistakes| {

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use pointsman_decide::{WayOut, What};
+use pointsman_workflow::{ExecutionView, State};
+
 use super::args::{Common, Why};
 use super::text::complain;
 use super::{Done, Exit, client, order};
-use crate::decide::{WayOut, What};
-use crate::workflow::{ExecutionView, State};
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 

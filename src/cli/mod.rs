@@ -29,11 +29,11 @@ mod zone;
 
 use std::process::ExitCode;
 
-use clap::FromArgMatches as _;
-
-use crate::base::Mistakes;
-use crate::{demo, sys};
 use args::{Arguments, Command};
+use clap::FromArgMatches as _;
+use pointsman_base::Mistakes;
+use pointsman_demo as demo;
+use pointsman_sys as sys;
 
 /// Why a command fails.
 #[derive(Debug)]

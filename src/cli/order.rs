@@ -4,16 +4,17 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::time::Duration;
 
+use pointsman_base::Timestamp;
+use pointsman_decide::{EvenIf, What};
+use pointsman_io::Clock;
+use pointsman_region::OverrideKind;
+use pointsman_workflow::quoted;
+
 use super::args::{
     self, AutomationCommand, CONFIG, CONFIG_VARIABLE, CONTROL_VARIABLE, Common, OWNER_VARIABLE, Region,
     RegionWord, Why,
 };
 use super::{Done, Exit, client, leave, text};
-use crate::base::Timestamp;
-use crate::decide::{EvenIf, What};
-use crate::io::Clock;
-use crate::region::OverrideKind;
-use crate::workflow::quoted;
 
 pub(super) fn region(common: &Common, region: Region) -> Done {
     let (kind, word) = match region {

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use pointsman_workflow::{quoted, with_options};
+
 use super::Exit;
 use super::args::{CONFIG, Common};
-use crate::workflow::{quoted, with_options};
 
 /// The text, with the options that led this command to the daemon added to the commands in it.
 pub(super) fn pasted(common: &Common, words: &str) -> String {

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pointsman_base::{RegionId, show_span};
+use pointsman_config::Config;
+use pointsman_control as control;
+use pointsman_decide::view::Status;
+use pointsman_io::Clock;
+use pointsman_sys as sys;
+use pointsman_workflow::{ExecutionView, Plan, PlannedStage, StageState, Wish, Workflow};
 use serde_json::json;
 
 use super::args::{Common, Output};
 use super::text::{colour, complain, print, print_json, table};
 use super::{Done, Exit, client};
-use crate::base::{RegionId, show_span};
-use crate::config::Config;
-use crate::control;
-use crate::decide::view::Status;
-use crate::io::Clock;
-use crate::sys;
-use crate::workflow::{ExecutionView, Plan, PlannedStage, StageState, Wish, Workflow};
 
 /// How long a stage took in earlier executions.
 struct Earlier {

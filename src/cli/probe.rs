@@ -3,18 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pointsman_base::{CheckId, GroupId, legible, nearest};
+use pointsman_cluster::{
+    Judgement, Linearizable, LinearizableResult, Memory, NodeView, Round, Standing, judge,
+};
+use pointsman_config::{CheckKind, Config};
+use pointsman_decide::view::Status;
+use pointsman_health::{Finding, Sample, Verdict};
+use pointsman_io::{Clock, Net, Note, show};
+use pointsman_probe as probe;
+use pointsman_sys as sys;
 use serde_json::{Value, json};
 
 use super::args::{Common, Output};
 use super::text::{Paint, colour, complain, paint, painted, print, print_json, table};
 use super::{Done, Exit, client};
-use crate::base::{CheckId, GroupId, legible, nearest};
-use crate::cluster::{Judgement, Linearizable, LinearizableResult, Memory, NodeView, Round, Standing, judge};
-use crate::config::{CheckKind, Config};
-use crate::decide::view::Status;
-use crate::health::{Finding, Sample, Verdict};
-use crate::io::{Clock, Net, Note, show};
-use crate::{probe, sys};
 
 /// How long the cleanups at the end may take.
 const CLEANUP_MAX: Duration = Duration::from_secs(2);
@@ -290,7 +293,7 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
     text
 }
 
-fn linearizable_words(group: &crate::config::Group, probe: &Linearizable) -> String {
+fn linearizable_words(group: &pointsman_config::Group, probe: &Linearizable) -> String {
     let through = group.members.get(probe.member).map_or(String::new(), |member| member.endpoint.to_string());
     let words = match &probe.result {
         LinearizableResult::Passed => format!("passes through {through}"),

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use pointsman_base::show_span;
+use pointsman_config::{Failover, UnreachableWriter};
+use pointsman_decide::Setup;
+use pointsman_region::Guarantee;
+use pointsman_workflow::{DatabaseRole, Spec};
 use serde_json::Value;
-
-use crate::base::show_span;
-use crate::config::{Failover, UnreachableWriter};
-use crate::decide::Setup;
-use crate::region::Guarantee;
-use crate::workflow::{DatabaseRole, Spec};
 
 /// How long a standby waits for a silent writer if its `wal_receiver_timeout` has PostgreSQL's default, or its
 /// `slave_net_timeout` that of MySQL. The configuration does not hold the actual value; `workflow ready` reads it from

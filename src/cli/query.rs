@@ -7,19 +7,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
-use crate::base::{CheckId, Index as _, Mistakes, Named, Prefix};
-use crate::control;
-use crate::decide::{Daemon, Lookup, Restored, Setup};
-use crate::dns::{Asker, Transport, WorkerState, answer};
-use crate::health::{Finding, Sample};
-use crate::io::Clock;
-use crate::sys;
-use crate::table::{Image, Table};
-use crate::wire::{
+use pointsman_base::{CheckId, Index as _, Mistakes, Named, Prefix, hex};
+use pointsman_control as control;
+use pointsman_decide::{Daemon, Lookup, Restored, Setup};
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_health::{Finding, Sample};
+use pointsman_io::Clock;
+use pointsman_sys as sys;
+use pointsman_table::{Image, Table};
+use pointsman_wire::{
     AskEdns, Message, Name, Record, RecordType, ShowName, ShowRdata, ask_by_edns, option_code,
 };
+use serde_json::{Value, json};
 
 use super::args::{Common, Output, Query};
 use super::text::{colour, complain, print, print_json};
@@ -145,7 +144,6 @@ impl Answered {
             json!({"name": ShowName(name).to_string(), "class": class.to_string(), "type": rtype.to_string()})
         });
         let edns = opt.as_ref().map(|opt| {
-            let hex = |value: &[u8]| value.iter().map(|octet| format!("{octet:02x}")).collect::<String>();
             let options = opt.options.iter().map(|(code, value)| json!({"code": code, "data": hex(value)}));
             json!({
                 "version": opt.version,
@@ -239,7 +237,7 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
                 complain(&warnings.render(colour(true)));
                 let (image, _) = Image::with_services(&[zone], &Named::default())
                     .map_err(|mistakes| Exit::No(mistakes.render(colour(true))))?;
-                return Ok(Arc::new(Table::new(crate::base::Generation(1), image, Vec::new())));
+                return Ok(Arc::new(Table::new(pointsman_base::Generation(1), image, Vec::new())));
             }
             Err(mistakes) => troubles.push(mistakes),
         }

@@ -1,12 +1,13 @@
 //! `workflow ready`: shows whether workflows could be carried out now, and what to do if not.
 
+use pointsman_base::Timestamp;
+use pointsman_config::Mode;
+use pointsman_decide::view::Status;
+use pointsman_workflow::{Readiness, script};
+
 use super::args::{Common, Output};
 use super::text::{Paint, ago, colour, complain, paint, painted, print, print_json, table};
 use super::{Done, Exit, client};
-use crate::base::Timestamp;
-use crate::config::Mode;
-use crate::decide::view::Status;
-use crate::workflow::{Readiness, script};
 
 /// Has the daemon test now, and warns if the result that it has is an earlier one.
 pub(super) fn refresh(common: &Common, workflow: Option<&str>) {

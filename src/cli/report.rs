@@ -3,15 +3,16 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use pointsman_admin::report::{figures, page, title};
+use pointsman_control as control;
+use pointsman_decide::Report;
+use pointsman_io::Clock;
+use pointsman_sys as sys;
+use pointsman_workflow::ExecutionView;
+
 use super::args::{Common, Output};
 use super::text::{complain, print, print_json, table};
 use super::{Done, Exit, client};
-use crate::admin::report::{figures, page, title};
-use crate::control;
-use crate::decide::Report;
-use crate::io::Clock;
-use crate::sys;
-use crate::workflow::ExecutionView;
 
 pub(super) fn run(common: &Common, execution: Option<&str>, html: Option<&Path>) -> Done {
     let report = match read(common, execution) {

@@ -5,21 +5,21 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
+use pointsman_admin as admin;
+use pointsman_base::Mistakes;
+use pointsman_config::{Balanced, Carries, Config, Mode};
+use pointsman_control::{self as control, End, Options, Reloader, UPGRADE_WAIT_DEFAULT};
+use pointsman_decide::Setup;
+use pointsman_io::{Certificate, PemFiles};
+use pointsman_log::{info, warn};
+use pointsman_serve::Sockets;
+use pointsman_sys::{self as sys, Format, PassedSockets, Predecessor, Starting, Succession, Systemd};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing::{info, warn};
 
 use super::args::Common;
 use super::text::{colour, complain};
 use super::{Done, Exit, upgrade};
-use crate::admin;
-use crate::base::Mistakes;
-use crate::config::{Balanced, Carries, Config, Mode};
-use crate::control::{self, End, Options, Reloader, UPGRADE_WAIT_DEFAULT};
-use crate::decide::Setup;
-use crate::io::{Certificate, PemFiles};
-use crate::serve::Sockets;
-use crate::sys::{self, Format, PassedSockets, Predecessor, Starting, Succession, Systemd};
 
 pub(super) fn run(common: &Common, log: Format) -> Done {
     let refused = |mistakes: Mistakes| {

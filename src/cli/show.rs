@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
+use pointsman_base::{Health, Prefix, Timestamp, listed, show_span};
+use pointsman_cluster::{Evidence, MemberReport, Standing};
+use pointsman_config::SwitchedBy;
+use pointsman_decide::view::{GeoView, ProofView, ServiceView, Status};
+use pointsman_decide::{AliasState, AliasView, in_place_of_refused};
+use pointsman_geo::Database;
+use pointsman_health::Verdict;
+use pointsman_io::Clock;
+use pointsman_region::Duty;
+use pointsman_workflow::{ExecutionView, ObligationView};
+
 use super::args::{Common, Output};
 use super::paste::pasted;
 use super::text::{Cell, Paint, ago, paint, painted, print, print_json, table};
 use super::{Done, Exit, client, text};
-use crate::base::{Health, Prefix, Timestamp, listed, show_span};
-use crate::cluster::{Evidence, MemberReport, Standing};
-use crate::config::SwitchedBy;
-use crate::decide::view::{GeoView, ProofView, ServiceView, Status};
-use crate::decide::{AliasState, AliasView, in_place_of_refused};
-use crate::geo::Database;
-use crate::health::Verdict;
-use crate::io::Clock;
-use crate::region::Duty;
-use crate::workflow::{ExecutionView, ObligationView};
 
 /// Most services listed one by one. For sites with thousands there are `explain` and `--output json`.
 const SERVICES_LISTED_MAX: usize = 50;

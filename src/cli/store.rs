@@ -1,8 +1,9 @@
 //! `store`: commands for the daemon's stored state.
 
+use pointsman_decide::What;
+
 use super::args::{Common, StoreCommand};
 use super::{Done, order};
-use crate::decide::What;
 
 pub(super) fn run(common: &Common, command: StoreCommand) -> Done {
     match command {

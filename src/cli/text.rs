@@ -2,10 +2,9 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
+use pointsman_base::Timestamp;
+use pointsman_wire::{Name, to_unicode};
 use serde::Serialize;
-
-use crate::base::Timestamp;
-use crate::wire::{Name, to_unicode};
 
 /// Prints to standard output. Errors are ignored, so that a reader that stops early (`| head`) causes no
 /// panic.
@@ -35,7 +34,7 @@ pub(super) fn harmless(text: &str, colours: bool) -> String {
         });
         match is_colour || matches!(char, '\n' | '\t') {
             true => out.push(char),
-            false => crate::base::push_escaped(char, &mut out),
+            false => pointsman_base::push_escaped(char, &mut out),
         }
     }
     out

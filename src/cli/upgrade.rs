@@ -6,14 +6,14 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use pointsman_base::{Mono, show_span};
+use pointsman_control::{RunningStage, UpgradeObstacle};
+use pointsman_io::Clock;
+use pointsman_workflow::ExecutionView;
 use serde::Deserialize;
 
 use super::args::Common;
 use super::{Done, Exit, client, text};
-use crate::base::{Mono, show_span};
-use crate::control::{RunningStage, UpgradeObstacle};
-use crate::io::Clock;
-use crate::workflow::ExecutionView;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How often the progress is repeated while it does not change.

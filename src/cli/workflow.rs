@@ -1,21 +1,22 @@
 //! `workflow`: checks, lists, shows, runs and steers workflows.
 
+use pointsman_admin::SETTLED_MAX;
+use pointsman_base::{SourceText, Timestamp};
+use pointsman_config::WorkflowUse;
+use pointsman_control as control;
+use pointsman_decide::view::Status;
+use pointsman_decide::{EvenIf, What};
+use pointsman_io::Clock;
+use pointsman_sys as sys;
+use pointsman_workflow::{
+    Decision, ExecutionId, ExecutionView, Form, ObligationId, ObligationView, State, Subject, Word, Workflow,
+    parse,
+};
+
 use super::args::{Common, Guarded, Output, Resolution, Steered, WorkflowCommand};
 use super::paste::pasted;
 use super::text::{Paint, ago, colour, complain, painted, print, print_json, table};
 use super::{Done, Exit, client, order};
-use crate::admin::SETTLED_MAX;
-use crate::base::{SourceText, Timestamp};
-use crate::config::WorkflowUse;
-use crate::control;
-use crate::decide::view::Status;
-use crate::decide::{EvenIf, What};
-use crate::io::Clock;
-use crate::sys;
-use crate::workflow::{
-    Decision, ExecutionId, ExecutionView, Form, ObligationId, ObligationView, State, Subject, Word, Workflow,
-    parse,
-};
 
 pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
     match command {
@@ -83,7 +84,10 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
                     parameters: std::collections::BTreeMap::new(),
                     schedules: Vec::new(),
                     token: None,
-                    place: crate::base::SourceSpan::whole(&SourceText::new(file.display().to_string(), "")),
+                    place: pointsman_base::SourceSpan::whole(&SourceText::new(
+                        file.display().to_string(),
+                        "",
+                    )),
                 })
             })
             .collect(),

@@ -1,10 +1,11 @@
 //! `zone`: the records of a zone as they are served, and what dynamic updates have changed.
 
+use pointsman_decide::What;
+
 use super::args::{Common, ZoneCommand};
 use super::text::{print, print_json};
 use super::{Done, client, order};
 use crate::cli::args::Output;
-use crate::decide::What;
 
 pub(super) fn run(common: &Common, command: ZoneCommand) -> Done {
     match command {

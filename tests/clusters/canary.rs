@@ -8,10 +8,10 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use pointsman::cluster::{CanaryFacts, Facts, NodeView};
-use pointsman::config::Config;
-use pointsman::io::{Clock, Net};
-use pointsman::probe::cluster;
+use pointsman_cluster::{CanaryFacts, Facts, NodeView};
+use pointsman_config::Config;
+use pointsman_io::{Clock, Net};
+use pointsman_probe::cluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -901,9 +901,7 @@ fn service_account(scratch: &Scratch, token_uri: &str) -> Option<(PathBuf, Vec<u
 }
 
 fn from_base64url(text: &str) -> Vec<u8> {
-    let (mut reader, mut out) = (pointsman::wire::Base64::default(), Vec::new());
-    reader.push(text.replace('-', "+").replace('_', "/").as_bytes(), &mut out);
-    out
+    data_encoding::BASE64URL_NOPAD.decode(text.as_bytes()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

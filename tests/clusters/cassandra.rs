@@ -8,8 +8,8 @@ use crate::common::daemon::{BINARY, Daemon, complete};
 use crate::common::net::Net;
 use crate::common::served::Served;
 use crate::common::{now, until};
-use pointsman::config::Level;
-use pointsman::io::cql::Answer;
+use pointsman_config::Level;
+use pointsman_io::cql::Answer;
 
 /// Long enough for several Java servers on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(240);

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::base::{RegionId, SecretRef, SourceSpan, SourceText};
-use pointsman::cluster::{Facts, LinearizableResult, Memory, NodeView, RaftFacts, Round, Standing, judge};
-use pointsman::config::{
+use pointsman_base::{RegionId, SecretRef, SourceSpan, SourceText};
+use pointsman_cluster::{Facts, LinearizableResult, Memory, NodeView, RaftFacts, Round, Standing, judge};
+use pointsman_config::{
     Access, Cluster, ClusterKind, Config, Endpoint, EtcdOptions, EtcdUser, Group, Member, Schedule,
     SilentMeans,
 };
-use pointsman::io::{Clock, Net};
-use pointsman::probe::{Probes, Report, cluster};
+use pointsman_io::{Clock, Net};
+use pointsman_probe::{Probes, Report, cluster};
 
 use crate::common;
 use crate::common::etcd::Etcd;
@@ -54,7 +54,7 @@ fn group(urls: &[String]) -> Group {
         region: RegionId(0),
         endpoint: Endpoint::Http(reqwest::Url::parse(url).unwrap()),
     });
-    Group { cluster: pointsman::base::ClusterId(0), inside: Some(RegionId(0)), members: members.collect() }
+    Group { cluster: pointsman_base::ClusterId(0), inside: Some(RegionId(0)), members: members.collect() }
 }
 
 async fn ask(etcd: &Etcd) -> Vec<NodeView> {
@@ -151,7 +151,7 @@ async fn without_room_it_leads_and_takes_no_writes() {
     until_async("the alarm to reach all", Duration::from_secs(10), async || {
         let views = ask(&etcd).await;
         let all = views.iter().all(|view| facts(view).refuses_writes);
-        let round = Round { group: pointsman::base::GroupId(0), views, linearizable: None, took: TIMEOUT };
+        let round = Round { group: pointsman_base::GroupId(0), views, linearizable: None, took: TIMEOUT };
         let judged = judge(&a_cluster(options(&etcd)), &group, &round, &mut memory, Clock.mono());
         all && judged.verdict == Standing::ReadOnly && judged.reason.contains("NOSPACE")
     })

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::base::{SecretRef, Token};
-use pointsman::config::HostPort;
-use pointsman::io::Net;
-use pointsman::workflow::{Act, BootstrapOp, Call, ExecutionId, Op, Outcome};
+use pointsman_agent::Agents;
+use pointsman_base::{SecretRef, Token};
+use pointsman_config::HostPort;
+use pointsman_io::Net;
+use pointsman_workflow::{Act, BootstrapOp, Call, ExecutionId, Op, Outcome};
 
 use crate::common;
 use crate::common::galera::Galera;

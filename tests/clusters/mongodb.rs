@@ -8,12 +8,12 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::cluster::{
+use pointsman_cluster::{
     Facts, Judgement, LinearizableResult, Memory, NodeView, RaftFacts, Round, Standing, judge,
 };
-use pointsman::config::Config;
-use pointsman::io::{Clock, Net};
-use pointsman::probe::cluster;
+use pointsman_config::Config;
+use pointsman_io::{Clock, Net};
+use pointsman_probe::cluster;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use pointsman::cluster::{Judgement, Memory, Round, Standing, judge};
-use pointsman::config::Config;
-use pointsman::io::{Clock, Net};
-use pointsman::probe::cluster;
+use pointsman_cluster::{Judgement, Memory, Round, Standing, judge};
+use pointsman_config::Config;
+use pointsman_io::{Clock, Net};
+use pointsman_probe::cluster;
 
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::{config, until_async};

@@ -5,20 +5,20 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::base::{ClusterId, RegionId, SecretRef, SourceSpan, SourceText};
-use pointsman::cluster::{
+use pointsman_base::{ClusterId, RegionId, SecretRef, SourceSpan, SourceText};
+use pointsman_cluster::{
     CanaryFacts, DatabaseFacts, Facts, Judgement, LinearizableResult, Memory, NodeView, Round, Standing,
     judge,
 };
-use pointsman::config::{
-    self, Access, Application, Canary, Cluster, ClusterKind, CockroachdbOptions, CockroachdbSql,
+use pointsman_config::{
+    self as config, Access, Application, Canary, Cluster, ClusterKind, CockroachdbOptions, CockroachdbSql,
     DatabaseTarget, Endpoint, Environment, Group, LostMax, MaximumLag, Member, PostgresCanary,
     PostgresOptions, PostgresTls, Row, Schedule, SilentMeans, UnreachableWriter,
 };
-use pointsman::decide::HealthTracker;
-use pointsman::health::Verdict;
-use pointsman::io::{Clock, Net};
-use pointsman::probe::cluster;
+use pointsman_decide::HealthTracker;
+use pointsman_health::Verdict;
+use pointsman_io::{Clock, Net};
+use pointsman_probe::cluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -92,7 +92,7 @@ fn verdict(options: &PostgresOptions, targets: &[DatabaseTarget], views: &[NodeV
 
 fn judged(options: &PostgresOptions, targets: &[DatabaseTarget], views: &[NodeView]) -> Judgement {
     let round = Round {
-        group: pointsman::base::GroupId(0),
+        group: pointsman_base::GroupId(0),
         views: views.to_vec(),
         linearizable: None,
         took: Duration::ZERO,
@@ -380,7 +380,7 @@ async fn what_is_not_postgresql_is_rubbish() {
     let mut targets: Vec<DatabaseTarget> = servers
         .iter()
         .map(|server| DatabaseTarget {
-            address: pointsman::config::HostPort { host: "127.0.0.1".to_owned(), port: server.port() },
+            address: pointsman_config::HostPort { host: "127.0.0.1".to_owned(), port: server.port() },
             user: "pointsman".to_owned(),
             database: "postgres".to_owned(),
             tls: PostgresTls::Disable,

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::cluster::{Facts, Judgement, LinearizableResult, NodeView, RaftFacts, Round, Standing};
-use pointsman::config::Config;
+use pointsman_cluster::{Facts, Judgement, LinearizableResult, NodeView, RaftFacts, Round, Standing};
+use pointsman_config::Config;
 
 use crate::common;
 use crate::common::fleet::{Fleet, Launch};

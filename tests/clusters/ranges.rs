@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use pointsman::cluster::{Judgement, LinearizableResult, Memory, NodeView, Round, Standing, judge};
-use pointsman::config::Config;
-use pointsman::io::{Clock, Net};
-use pointsman::probe::cluster;
+use pointsman_cluster::{Judgement, LinearizableResult, Memory, NodeView, Round, Standing, judge};
+use pointsman_config::Config;
+use pointsman_io::{Clock, Net};
+use pointsman_probe::cluster;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;

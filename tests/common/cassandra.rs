@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::base::Secret;
-use pointsman::config::{HostPort, Level};
-use pointsman::io::cql::{Answer, Login, Target, log_in};
-use pointsman::io::{Contact, Net as Out, TrustFiles};
+use pointsman_base::Secret;
+use pointsman_config::{HostPort, Level};
+use pointsman_io::cql::{Answer, Login, Target, log_in};
+use pointsman_io::{Contact, Net as Out, TrustFiles};
 use rustix::process::Signal;
 
 use super::net::Net;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use pointsman::wire::{Message, Name, Record, RecordType, ask};
+use pointsman_wire::{Message, Name, Record, RecordType, ask};
 
 use super::now;
 

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use pointsman::base::Timestamp;
-use pointsman::decide::view::Status;
-use pointsman::workflow::ExecutionView;
+use pointsman_base::Timestamp;
+use pointsman_decide::view::Status;
+use pointsman_workflow::ExecutionView;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -360,7 +360,7 @@ pub fn at_time(program: &Path, time: Timestamp) -> Option<Command> {
     let libraries = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
     let mut libraries = libraries.map(|path| path.join("faketime/libfaketimeMT.so.1"));
     let library = libraries.find(|path| path.is_file()).expect("the library that comes with faketime");
-    let since = pointsman::io::Clock.now().wall.duration_since(time);
+    let since = pointsman_io::Clock.now().wall.duration_since(time);
     let mut command = Command::new(program);
     command.env_clear().env("PATH", "/usr/bin:/bin").env("LD_PRELOAD", library);
     command.env("FAKETIME", format!("{:+}s", -since.as_secs())).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");

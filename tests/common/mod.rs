@@ -41,8 +41,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pointsman::base::SourceText;
-use pointsman::config::{Config, Environment};
+use pointsman_base::SourceText;
+use pointsman_config::{Config, Environment};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// Parses a configuration; if it has mistakes the test fails and shows them.
@@ -54,7 +54,7 @@ pub fn config(text: &str) -> Arc<Config> {
         processors: 2,
         site: None,
     };
-    match pointsman::config::parse(&SourceText::new("test.yaml", text), &around) {
+    match pointsman_config::parse(&SourceText::new("test.yaml", text), &around) {
         Ok((config, _)) => Arc::new(config),
         Err(mistakes) => panic!("{}", mistakes.render(false)),
     }

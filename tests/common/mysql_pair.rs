@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use pointsman::base::SecretRef;
-use pointsman::config::{DatabaseTarget, HostPort, PostgresTls};
-use pointsman::io::mysql::{Login, Session};
-use pointsman::io::{Contact, Net, TrustFiles};
+use pointsman_base::SecretRef;
+use pointsman_config::{DatabaseTarget, HostPort, PostgresTls};
+use pointsman_io::mysql::{Login, Session};
+use pointsman_io::{Contact, Net, TrustFiles};
 use rustix::process::Signal;
 
 use super::net::Host;
@@ -422,7 +422,7 @@ impl Writer {
                         }
                         tokio::time::sleep(Duration::from_millis(2)).await;
                     }
-                    Ok::<(), pointsman::io::mysql::MysqlFailure>(())
+                    Ok::<(), pointsman_io::mysql::MysqlFailure>(())
                 };
                 if session.await.is_err() {
                     tokio::time::sleep(Duration::from_millis(10)).await;

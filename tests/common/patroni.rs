@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use pointsman::config::{DatabaseTarget, HostPort, PostgresTls};
+use pointsman_config::{DatabaseTarget, HostPort, PostgresTls};
 
 use super::net::Net;
 use super::scene::System;

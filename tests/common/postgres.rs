@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use pointsman::base::{Secret, SecretRef};
-use pointsman::config::{DatabaseTarget, HostPort, PostgresTls};
+use pointsman_base::{Secret, SecretRef};
+use pointsman_config::{DatabaseTarget, HostPort, PostgresTls};
 use rustix::process::Signal;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 

@@ -6,10 +6,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use pointsman::config::TsigAlgorithm;
-use pointsman::transfer::{Key, Signer};
-use pointsman::wire::{Base64, Name, Rcode, RecordType};
-use pointsman::zone::parse_rdata;
+use pointsman_base::from_base64;
+use pointsman_config::TsigAlgorithm;
+use pointsman_transfer::{Key, Signer};
+use pointsman_wire::{Name, Rcode, RecordType};
+use pointsman_zone::parse_rdata;
 
 const IN: u16 = 1;
 const NONE: u16 = 254;
@@ -88,8 +89,7 @@ impl Update {
 
 /// A TSIG key, given its secret in base 64.
 pub fn key(name: &str, algorithm: TsigAlgorithm, secret: &str) -> Arc<Key> {
-    let (mut octets, mut base64) = (Vec::new(), Base64::default());
-    assert!(base64.push(secret.as_bytes(), &mut octets) && base64.finish());
+    let octets = from_base64(secret).unwrap();
     Arc::new(Key::new(Name::parse(name).unwrap(), algorithm, &octets))
 }
 

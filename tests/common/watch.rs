@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use pointsman::cluster::{Judgement, Memory, Round, Standing, judge};
-use pointsman::config::Config;
-use pointsman::io::{Clock, Net as Out};
-use pointsman::probe::{Probes, Report};
+use pointsman_cluster::{Judgement, Memory, Round, Standing, judge};
+use pointsman_config::Config;
+use pointsman_io::{Clock, Net as Out};
+use pointsman_probe::{Probes, Report};
 
 use super::net::Net;
 use super::now;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use pointsman::base::{Generation, RegionId, Timestamp};
-use pointsman::config::{Permission, TransferRules};
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::sign::{Algorithm, Flags, Pkcs8, SignatureTimes, SigningKey, ZoneKeys};
-use pointsman::table::{Answers, Image, Signing, Table, Unions};
-use pointsman::transfer::{Serial, Step, ZoneState, Zones};
-use pointsman::wire::Name;
+use pointsman_base::{Generation, RegionId, Timestamp};
+use pointsman_config::{Permission, TransferRules};
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_sign::{Algorithm, Flags, Pkcs8, SignatureTimes, SigningKey, ZoneKeys};
+use pointsman_table::{Answers, Image, Signing, Table, Unions};
+use pointsman_transfer::{Serial, Step, ZoneState, Zones};
+use pointsman_wire::Name;
 
 use crate::zoo;
 

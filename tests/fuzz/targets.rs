@@ -6,15 +6,16 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use pointsman::base::{Generation, Named, SourceText, Timestamp};
-use pointsman::config::TsigAlgorithm;
-use pointsman::dns::{Asker, Counter, Opened, Transport, WorkerState, answer, open};
-use pointsman::serve::proxy;
-use pointsman::table::{Image, Table};
-use pointsman::transfer::{Checked, Key, Signer, TsigKeys, check};
-use pointsman::update::{Known, Request, Rrset, UpdatedSet, Updates, ZoneUpdates, evaluate};
-use pointsman::wire::{HEADER_OCTETS, Message, Name, Rcode, RecordType, Tsig, ask, suffixes};
-use pointsman::zone;
+use pointsman_base::{Generation, Named, SourceText, Timestamp};
+use pointsman_config::TsigAlgorithm;
+use pointsman_dns::{Asker, Counter, Opened, Transport, WorkerState, answer, open};
+use pointsman_rfc2136::evaluate;
+use pointsman_serve::proxy;
+use pointsman_table::{Image, Table};
+use pointsman_transfer::{Checked, Key, Signer, TsigKeys, check};
+use pointsman_update::{Known, Request, Rrset, UpdatedSet, Updates, ZoneUpdates};
+use pointsman_wire::{HEADER_OCTETS, Message, Name, Rcode, RecordType, Tsig, ask, suffixes};
+use pointsman_zone as zone;
 
 /// Longest answer over UDP, even if the client accepts more.
 const UDP_MAX: usize = 1232;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use crate::zoo;
 use mimalloc::MiMalloc;
-use pointsman::base::{Prefix, Timestamp};
-use pointsman::dns::{Asker, Counter, Transport, WorkerState, answer};
-use pointsman::sign::{Algorithm, Flags, SignatureTimes, SigningKey, ZoneKeys};
-use pointsman::table::{Signing, Unions};
-use pointsman::wire::{Name, RecordType, ask};
+use pointsman_base::{Prefix, Timestamp};
+use pointsman_dns::{Asker, Counter, Transport, WorkerState, answer};
+use pointsman_sign::{Algorithm, Flags, SignatureTimes, SigningKey, ZoneKeys};
+use pointsman_table::{Signing, Unions};
+use pointsman_wire::{Name, RecordType, ask};
 
 const NOW: u32 = 1_800_000_000;
 const CLIENT: [u8; 4] = [192, 0, 2, 200];

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::zoo;
-use pointsman::base::{CheckId, Mono, Now, RegionId, SourceText, Timestamp};
-use pointsman::config::{self, CheckKind, Config, Environment};
-use pointsman::decide::{Daemon, HealthTracker, Restored, Setup};
-use pointsman::health::{Finding, Sample};
-use pointsman::table::Image;
+use pointsman_base::{CheckId, Mono, Now, RegionId, SourceText, Timestamp};
+use pointsman_config::{self as config, CheckKind, Config, Environment};
+use pointsman_decide::{Daemon, HealthTracker, Restored, Setup};
+use pointsman_health::{Finding, Sample};
+use pointsman_table::Image;
 
 /// Runs of each failure in each setup.
 const RUNS: u64 = 40;
@@ -353,7 +353,7 @@ fn a_blind_site_says_so_and_holds_its_answers() {
         regions.concat()
     )));
     let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).unwrap();
-    let setup = Setup::new(Arc::clone(&config), image, Vec::new(), Vec::new());
+    let setup = Setup::new(Arc::clone(&config), image, Vec::new(), Vec::new(), pointsman_rfc2136::evaluate);
     let storeless = Some("a test writes nothing".to_owned());
     let mut daemon = Daemon::new(setup, Restored::nothing(), storeless, fastrand::Rng::with_seed(1));
     let mut now = Now { mono: Mono(Duration::from_secs(100)), wall: Timestamp::UNIX_EPOCH };

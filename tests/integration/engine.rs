@@ -4,13 +4,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::times;
 use crate::zoo;
-use pointsman::base::{Generation, Named, RegionId};
-use pointsman::dns::{Asker, Counter, Transport, UDP_PAYLOAD, WorkerState, answer};
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::table::{Answers, Image, Table};
-use pointsman::wire::{Fault, HEADER_OCTETS, Message, Name, Query, Rcode, Record, RecordType, ask};
+use pointsman_base::{Generation, Named, RegionId};
+use pointsman_dns::{Asker, Counter, Transport, UDP_PAYLOAD, WorkerState, answer};
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_table::{Answers, Image, Table};
+use pointsman_test_support::times;
+use pointsman_wire::{Fault, HEADER_OCTETS, Message, Name, Query, Rcode, Record, RecordType, ask};
 use proptest::prelude::*;
 
 const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
@@ -887,7 +887,7 @@ fn mutated_queries_never_make_it_panic() {
 
 fn runner(cases: u32) -> proptest::test_runner::TestRunner {
     proptest::test_runner::TestRunner::new(ProptestConfig {
-        cases: times::times(cases),
+        cases: times(cases),
         failure_persistence: None,
         ..ProptestConfig::default()
     })

@@ -10,7 +10,7 @@ use fastrand::Rng;
 mod tables;
 #[path = "../fuzz/targets.rs"]
 mod targets;
-use crate::times;
+use pointsman_test_support::times;
 
 /// Number of mutated inputs for each target.
 const PACKETS: u32 = 40_000;
@@ -78,7 +78,7 @@ fn seed() -> u64 {
 fn feed(target: &str, inputs: u32, function: impl Fn(&[u8]) + std::panic::RefUnwindSafe) {
     let seeds = seeds(target);
     let mut rng = Rng::with_seed(seed());
-    let made = (0..times::times(inputs)).map(|_| mutate(&mut rng, &seeds));
+    let made = (0..times(inputs)).map(|_| mutate(&mut rng, &seeds));
     for input in seeds.iter().cloned().chain(made) {
         if std::panic::catch_unwind(|| function(&input)).is_err() {
             panic!("{target} fails on b\"{}\"", input.escape_ascii());

@@ -1,165 +1,124 @@
-//! Checks the architecture: a module imports only from modules above it in `src/lib.rs`, pure modules do no
-//! I/O and read no clock, rim modules do not import each other, and `unsafe` is in one file.
+//! The rules of the architecture that Cargo cannot enforce: which dependencies a crate may declare, and which parts of
+//! the standard library the pure crates may use.
 #![allow(clippy::unwrap_used, reason = "a test that cannot read the sources has failed")]
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-const RIM: [&str; 6] = ["probe", "agent", "serve", "notify", "store", "sys"];
-/// The first rim module; all modules above it are pure.
-const FIRST_RIM: &str = "io";
-const UNSAFE_HOME: &str = "src/serve/mmsg.rs";
+use pointsman_test_support::repository;
 
-/// Text that pure code must not contain, and the reason.
-const WORLD: [(&str, &str); 12] = [
-    ("tokio::", "it neither waits nor schedules"),
-    ("std::fs", "it reads no files"),
-    ("std::env", "it has no environment"),
-    ("std::thread", "it starts no threads"),
-    ("std::process", "it starts no processes"),
-    ("Instant::now", "time is an argument"),
-    ("SystemTime::now", "time is an argument"),
-    ("Timestamp::now", "time is an argument"),
-    ("Zoned::now", "time is an argument"),
-    ("UdpSocket", "it has no sockets"),
-    ("TcpStream", "it has no sockets"),
-    ("Rng::new", "randomness is an argument"),
+/// Crates that act on the outside world. They share `io`, and do not depend on each other.
+const ADAPTERS: [&str; 6] = ["probe", "agent", "serve", "notify", "store", "sys"];
+/// All other crates that are not pure. A new crate is pure unless it is listed.
+const IMPURE: [&str; 7] = ["io", "log", "rfc2136", "control", "admin", "demo", "test-support"];
+const IO_LIBRARIES: [&str; 9] =
+    ["tokio", "mio", "socket2", "rustix", "reqwest", "hyper", "redb", "metrics", "tracing-subscriber"];
+const UNSAFE_FILE: &str = "crates/serve/src/mmsg.rs";
+
+/// Text that pure code must not contain. Clippy finds the calls that read a clock (`clippy.toml`).
+const EFFECTS: [&str; 8] = [
+    "std::fs",
+    "std::env",
+    "std::thread",
+    "std::process",
+    "UdpSocket",
+    "TcpStream",
+    "Rng::new",
+    "Zoned::now",
 ];
 
-/// The locks of hickory-server's zone handlers are Tokio's. In pure code they are free, and this keeps Tokio from
-/// pausing the code that takes them.
-const UNPAUSED: &str = "tokio::task::unconstrained";
-
-struct Module {
-    name: String,
-    files: Vec<(PathBuf, String)>,
+fn pure_crates() -> Vec<String> {
+    let all = fs::read_dir(repository().join("crates")).unwrap();
+    let all = all.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let pure: Vec<_> =
+        all.filter(|name| !ADAPTERS.iter().chain(&IMPURE).any(|other| other == name)).collect();
+    assert!(pure.iter().any(|name| name == "decide"), "{pure:?}");
+    pure
 }
 
-/// The modules in the order of lib.rs, each with the text of its files without their unit tests.
-fn modules() -> Vec<Module> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let lib = fs::read_to_string(root.join("src/lib.rs")).unwrap();
-    let names = lib.lines().filter_map(|line| line.strip_prefix("pub mod ")?.strip_suffix(';'));
-    let modules: Vec<Module> = names
-        .map(|name| {
-            let mut files = Vec::new();
-            gather(&root.join("src").join(name), &mut files);
-            let files = files.into_iter().map(|path| {
-                let text = fs::read_to_string(&path).unwrap();
-                let text = text.split("#[cfg(test)]").next().unwrap_or_default().to_owned();
-                (path.strip_prefix(root).unwrap().to_owned(), text)
-            });
-            Module { name: name.to_owned(), files: files.collect() }
-        })
-        .collect();
-    assert!(modules.len() > 15, "lib.rs lists its modules as `pub mod name;`");
-    modules
+/// The packages that a crate depends on, directly or not, outside its tests.
+fn dependencies(name: &str) -> Vec<String> {
+    let tree = Command::new(env!("CARGO"))
+        .args(["tree", "--frozen", "--edges", "normal", "--prefix", "none", "--package"])
+        .arg(format!("pointsman-{name}"))
+        .current_dir(repository())
+        .output()
+        .unwrap();
+    assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
+    let tree = String::from_utf8(tree.stdout).unwrap();
+    tree.lines().skip(1).filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
 }
 
-fn gather(directory: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            gather(&path, files);
-        } else if path.ends_with("tests.rs") {
-            // Unit tests in a file of their own.
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
-    }
+fn source_files(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let files = entries.flat_map(|path| if path.is_dir() { source_files(&path) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
 }
 
-/// Lines without comments. String literals are left in, which is good enough to find paths.
-fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.lines()
-        .enumerate()
-        .map(|(n, line)| (n + 1, line.split("//").next().unwrap_or_default()))
-        .filter(|(_, line)| !line.trim().is_empty())
-}
-
-/// Names that follow `crate::` in a line, including those inside `use crate::{a::B, c}`.
-fn imports(line: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for (at, _) in line.match_indices("crate::") {
-        let rest = &line[at + "crate::".len()..];
-        let word = |text: &str| -> String {
-            text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
-        };
-        match rest.strip_prefix('{') {
-            Some(list) => found.extend(list.split(',').map(word)),
-            None => found.push(word(rest)),
-        }
-    }
-    found.retain(|name| !name.is_empty());
-    found
+/// The numbered lines of a source file, without comments and without its module of unit tests.
+fn code(text: &str) -> Vec<(usize, &str)> {
+    let mut in_tests = false;
+    let lines = (1..).zip(text.lines()).filter(|(_, line)| {
+        in_tests = *line == "mod tests {" || (in_tests && *line != "}");
+        !in_tests
+    });
+    lines.map(|(number, line)| (number, line.split("//").next().unwrap_or_default())).collect()
 }
 
 #[test]
-fn modules_import_only_from_those_above() {
-    let modules = modules();
-    let order: BTreeMap<&str, usize> =
-        modules.iter().enumerate().map(|(n, module)| (module.name.as_str(), n)).collect();
-    let mut complaints = Vec::new();
-    let mut seen = 0;
-    for module in &modules {
-        for (path, text) in &module.files {
-            for (n, line) in code(text) {
-                for import in imports(line) {
-                    let Some(&theirs) = order.get(import.as_str()) else { continue };
-                    seen += 1;
-                    let mine = order[module.name.as_str()];
-                    let place = format!("{}:{n}", path.display());
-                    if theirs > mine {
-                        complaints.push(format!("{place}: {} must not import {import}", module.name));
-                    }
-                    let rim = |name: &str| RIM.contains(&name);
-                    if theirs != mine && rim(&import) && rim(&module.name) {
-                        complaints.push(format!("{place}: the rim's {} must not know {import}", module.name));
-                    }
-                }
+fn pure_crates_depend_on_no_io_library() {
+    let pure = pure_crates();
+    for name in &pure {
+        for package in dependencies(name) {
+            let is_impure =
+                package.strip_prefix("pointsman-").is_some_and(|own| !pure.iter().any(|it| it == own));
+            assert!(
+                !is_impure && !IO_LIBRARIES.contains(&&*package),
+                "{name} is pure, but depends on {package}"
+            );
+        }
+    }
+    assert!(dependencies("io").iter().any(|package| package == "tokio"));
+}
+
+#[test]
+fn adapters_do_not_depend_on_each_other() {
+    for name in ADAPTERS {
+        for package in dependencies(name) {
+            let own = package.strip_prefix("pointsman-");
+            assert!(!own.is_some_and(|own| ADAPTERS.contains(&own)), "{name} depends on {package}");
+        }
+    }
+}
+
+#[test]
+fn pure_crates_have_no_effects() {
+    let mut findings = Vec::new();
+    for name in pure_crates() {
+        let files = source_files(&repository().join("crates").join(name));
+        for path in files.iter().filter(|path| !path.ends_with("tests.rs")) {
+            for (number, line) in code(&fs::read_to_string(path).unwrap()) {
+                let found = EFFECTS.iter().filter(|effect| line.contains(*effect));
+                findings.extend(found.map(|effect| format!("{}:{number}: `{effect}`", path.display())));
             }
         }
     }
-    assert!(seen > 50, "only {seen} imports found: does this test still read them?");
-    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+    assert!(findings.is_empty(), "pure code gets these from its caller:\n{}", findings.join("\n"));
 }
 
 #[test]
-fn pure_modules_do_not_touch_the_world() {
-    let mut complaints = Vec::new();
-    for module in modules().iter().take_while(|module| module.name != FIRST_RIM) {
-        for (path, text) in &module.files {
-            for (n, line) in code(text) {
-                for (word, why) in WORLD {
-                    if line.replace(UNPAUSED, "").contains(word) {
-                        complaints.push(format!("{}:{n}: `{word}` in pure code: {why}", path.display()));
-                    }
-                }
-            }
-        }
-    }
-    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+fn only_one_file_allows_unsafe_code() {
+    let files = ["crates", "src"].into_iter().flat_map(|folder| source_files(&repository().join(folder)));
+    let allowing: Vec<_> =
+        files.filter(|path| fs::read_to_string(path).unwrap().contains("unsafe_code")).collect();
+    assert_eq!(allowing, [repository().join(UNSAFE_FILE)]);
 }
 
 #[test]
-fn unsafe_has_one_home() {
-    for module in modules() {
-        for (path, text) in module.files {
-            let at_home = path == Path::new(UNSAFE_HOME);
-            let found = code(&text).find(|(_, line)| {
-                line.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "unsafe")
-            });
-            if let (Some((n, _)), false) = (found, at_home) {
-                panic!("{}:{n}: `unsafe` belongs into {UNSAFE_HOME}", path.display());
-            }
-        }
-    }
-}
-
-#[test]
-fn this_test_sees_a_wrong_import() {
-    assert_eq!(imports("use crate::base::{Mono, Now};"), ["base"]);
-    assert_eq!(imports("    let x: crate::serve::Server = crate::cli::run();"), ["serve", "cli"]);
-    assert_eq!(imports("use crate::{agent::Agents, io};"), ["agent", "io"]);
+fn the_scan_skips_unit_tests_only() {
+    let text =
+        "#[cfg(test)]\nmod tests;\nuse std::fs; // why\nmod tests {\n    use std::env;\n}\nuse std::thread;";
+    let found: Vec<_> = code(text).into_iter().filter(|(_, line)| line.contains("std")).collect();
+    assert_eq!(found, [(3, "use std::fs; "), (7, "use std::thread;")]);
 }

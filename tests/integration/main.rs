@@ -2,8 +2,6 @@
 //!
 //! Each module is an area: `make test ONLY=policy` runs one.
 
-#[path = "../common/times.rs"]
-mod times;
 #[path = "../zoo/mod.rs"]
 mod zoo;
 

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use pointsman::sys;
+use pointsman_sys as sys;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -218,6 +218,7 @@ fn quoted_after(word: &str) -> BTreeSet<String> {
     }
     let mut source = String::new();
     read(&root().join("src"), &mut source);
+    read(&root().join("crates"), &mut source);
     let after =
         source.split(word).skip(1).filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next());
     after.map(str::to_owned).collect()
@@ -231,7 +232,7 @@ fn every_metric_and_log_event_is_listed() {
         .flat_map(quoted_after)
         .filter(|name| name.starts_with("pointsman_"))
         .collect();
-    let kinds = std::fs::read_to_string(root().join("src/decide/event.rs")).unwrap();
+    let kinds = std::fs::read_to_string(root().join("crates/decide/src/event.rs")).unwrap();
     let kinds = kinds.split("fn kind").nth(1).unwrap().split("\n    }\n").next().unwrap().to_owned();
     let mut events: BTreeSet<String> = kinds.split('"').skip(1).step_by(2).map(str::to_owned).collect();
     events.extend(quoted_after("event = "));

@@ -5,12 +5,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman::base::{Mistakes, Severity, SourceText};
-use pointsman::config::yaml::{self, Node, Value};
-use pointsman::config::{self, Environment};
-use pointsman::{sys, workflow};
+use pointsman_base::{Mistakes, Severity, SourceText};
+use pointsman_config::yaml::{self, Node, Value};
+use pointsman_config::{self as config, Environment};
+use pointsman_sys as sys;
+use pointsman_workflow as workflow;
 
-use crate::times::every;
+use pointsman_test_support::every;
 
 /// A text with one mistake in it, and the line of the mistake.
 struct Changed {
@@ -176,7 +177,7 @@ fn complaints(source: &Arc<SourceText>, read: impl Fn(&Arc<SourceText>) -> Mista
             }
         }
         let errors: Vec<_> = mistakes.iter().filter(|mistake| mistake.severity == Severity::Error).collect();
-        let there = |mistake: &&pointsman::base::Mistake| {
+        let there = |mistake: &&pointsman_base::Mistake| {
             let place = &mistake.place;
             // A value that is checked only after parts of the text were combined is quoted in the message
             // instead of located.

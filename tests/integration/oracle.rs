@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::times;
 use crate::zoo;
 use hickory_proto::op::Message as TheirMessage;
 use hickory_proto::rr::LowerName;
@@ -21,10 +20,11 @@ use hickory_server::net::xfer::Protocol;
 use hickory_server::server::{Request, RequestHandler, ResponseHandle};
 use hickory_server::store::in_memory::InMemoryZoneHandler;
 use hickory_server::zone_handler::{AxfrPolicy, Catalog, ZoneType};
-use pointsman::base::{Generation, Named};
-use pointsman::dns::{Asker, Transport, WorkerState, answer};
-use pointsman::table::{Image, Table};
-use pointsman::wire::{Message, Name, Rcode, Record, RecordType, ask};
+use pointsman_base::{Generation, Named};
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_table::{Image, Table};
+use pointsman_test_support::times;
+use pointsman_wire::{Message, Name, Rcode, Record, RecordType, ask};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
@@ -279,7 +279,7 @@ impl Oracle<'_> {
     }
 
     fn closest_encloser<'n>(&self, name: &'n [u8]) -> &'n [u8] {
-        pointsman::wire::suffixes(name).skip(1).find(|above| self.exists(above)).unwrap_or(name)
+        pointsman_wire::suffixes(name).skip(1).find(|above| self.exists(above)).unwrap_or(name)
     }
 
     fn ask_hickory(&self, entries: &[Entry], name: &[u8], rtype: RecordType) -> Reply {
@@ -319,7 +319,7 @@ impl Oracle<'_> {
 }
 
 fn is_at_or_below(name: &[u8], above: &[u8]) -> bool {
-    pointsman::wire::is_at_or_under(name, above)
+    pointsman_wire::is_at_or_under(name, above)
 }
 
 fn is_below(name: &[u8], above: &[u8]) -> bool {
@@ -327,7 +327,7 @@ fn is_below(name: &[u8], above: &[u8]) -> bool {
 }
 
 fn record_of((owner, rtype, rdata): &Entry) -> Record {
-    let class = pointsman::wire::Class::IN;
+    let class = pointsman_wire::Class::IN;
     Record { owner: owner.clone(), rtype: *rtype, class, ttl: TTL, rdata: rdata.clone() }
 }
 
@@ -407,7 +407,7 @@ pub fn rtype() -> impl Strategy<Value = RecordType> {
 fn agrees_with_hickory() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let met = std::cell::RefCell::new(BTreeSet::new());
-    let cases = times::times(600);
+    let cases = times(600);
     let mut runner = TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
     let zones = prop::collection::vec(line(), 0..14).prop_map(zone_text);
     let questions =

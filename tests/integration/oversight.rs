@@ -6,12 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::base::{Mono, Now, Timestamp};
-use pointsman::decide::oversight::AlertKind;
-use pointsman::decide::{Daemon, EvenIf, LeaderWrite, Order, Restored, Setup, SharedEvent, What};
-use pointsman::sim::World;
-use pointsman::sys;
-use pointsman::workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, Outcome, PROMOTION};
+use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_decide::oversight::AlertKind;
+use pointsman_decide::{Daemon, EvenIf, LeaderWrite, Order, Restored, Setup, SharedEvent, What};
+use pointsman_sim::World;
+use pointsman_sys as sys;
+use pointsman_workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, Outcome, PROMOTION};
 
 /// Two daemons that share a store which takes every write at once.
 struct Sites {

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use crate::zoo;
 use fastrand::Rng;
-use pointsman::base::{Generation, Health, Index, Mono, Named, Prefix, RegionId, ServiceId, SourceText};
-use pointsman::config::{self, AllDown, Config, Environment, Service, SwitchedBy};
-use pointsman::dns::{Asker, Transport, WorkerState, answer};
-use pointsman::geo::{World, parse_networks, read_mmdb};
-use pointsman::region::{
+use pointsman_base::{Generation, Health, Index, Mono, Named, Prefix, RegionId, ServiceId, SourceText};
+use pointsman_config::{self as config, AllDown, Config, Environment, Service, SwitchedBy};
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_geo::{World, parse_networks, read_mmdb};
+use pointsman_region::{
     Audience, Choice, Dial, Eligibility, Membership, Pick, Rule, Scene, Serving, Tree, UNKNOWN, choose,
     reasons,
 };
-use pointsman::table::{Answers, Client, Drawn, Image, SetId, Table};
-use pointsman::wire::{Message, Name, RecordType, ShowName, ShowRdata, ask};
+use pointsman_table::{Answers, Client, Drawn, Image, SetId, Table};
+use pointsman_wire::{Message, Name, RecordType, ShowName, ShowRdata, ask};
 
 const REGIONS: [&str; 5] = ["eu", "us", "ap", "sa", "af"];
 const HEAD: &str = "\

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use pointsman::sim::database::run;
+use pointsman_sim::database::run;
 
-use crate::times;
+use pointsman_test_support::times;
 
 /// How many seeds run by default.
 const SEEDS: u32 = 1500;
@@ -60,7 +60,7 @@ fn no_commit_is_lost_unannounced() {
     let count = match (number("SEED"), number("SEEDS")) {
         (Some(_), None) => 1,
         (_, Some(seeds)) => seeds,
-        _ => times::times(SEEDS).into(),
+        _ => times(SEEDS).into(),
     };
     let (mut reached, mut failed) = (BTreeMap::<&str, u64>::new(), Vec::new());
     for seed in (0..count).map(|offset| first.wrapping_add(offset)) {

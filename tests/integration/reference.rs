@@ -5,40 +5,40 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use pointsman::base::SourceText;
-use pointsman::config::yaml::{self, Node, Value};
-use pointsman::sys;
+use pointsman_base::SourceText;
+use pointsman_config::yaml::{self, Node, Value};
+use pointsman_sys as sys;
 
 const CONFIG: &str = "config/reference.yaml";
 const WORKFLOW: &str = "config/workflows/reference.yaml";
-const CONFIG_SHAPES: &str = "src/config/spec";
-const WORKFLOW_SHAPES: &str = "src/workflow/file/shape.rs";
-const SECRET_SHAPES: &str = "src/base/secret.rs";
+const CONFIG_SHAPES: &str = "crates/config/src/spec";
+const WORKFLOW_SHAPES: &str = "crates/workflow/src/file/shape.rs";
+const SECRET_SHAPES: &str = "crates/base/src/secret.rs";
 const COLUMNS_MAX: usize = 110;
 
 /// Enums whose variants are values in files, and the reference that must show each of them.
 const WORDS: [(&str, &str, &str); 21] = [
-    ("src/config/model", "Silence", CONFIG),
-    ("src/config/model", "SeriesRule", CONFIG),
-    ("src/config/model", "NoData", CONFIG),
-    ("src/config/model", "SerialPolicy", CONFIG),
-    ("src/config/model", "DynamicNames", CONFIG),
-    ("src/sign/policy.rs", "Layout", CONFIG),
-    ("src/config/model", "Mode", CONFIG),
-    ("src/config/model", "HttpMethod", CONFIG),
-    ("src/config/model", "ExitCodes", CONFIG),
-    ("src/config/dns_options.rs", "CookieHandling", CONFIG),
-    ("src/config/model", "Carries", CONFIG),
-    ("src/config/model", "Carried", CONFIG),
-    ("src/config/model", "SilentMeans", CONFIG),
-    ("src/config/model", "UnreachableWriter", CONFIG),
-    ("src/config/model", "SwitchedBy", CONFIG),
-    ("src/config/model", "AllDown", CONFIG),
-    ("src/config/model", "MailTls", CONFIG),
-    ("src/base/health.rs", "Health", CONFIG),
-    ("src/workflow/model.rs", "Jitter", WORKFLOW),
-    ("src/workflow/model.rs", "OnFailure", WORKFLOW),
-    ("src/workflow/op/database.rs", "DatabaseRole", WORKFLOW),
+    ("crates/config/src/model", "Silence", CONFIG),
+    ("crates/config/src/model", "SeriesRule", CONFIG),
+    ("crates/config/src/model", "NoData", CONFIG),
+    ("crates/config/src/model", "SerialPolicy", CONFIG),
+    ("crates/config/src/model", "DynamicNames", CONFIG),
+    ("crates/sign/src/policy.rs", "Layout", CONFIG),
+    ("crates/config/src/model", "Mode", CONFIG),
+    ("crates/config/src/model", "HttpMethod", CONFIG),
+    ("crates/config/src/model", "ExitCodes", CONFIG),
+    ("crates/config/src/dns_options.rs", "CookieHandling", CONFIG),
+    ("crates/config/src/model", "Carries", CONFIG),
+    ("crates/config/src/model", "Carried", CONFIG),
+    ("crates/config/src/model", "SilentMeans", CONFIG),
+    ("crates/config/src/model", "UnreachableWriter", CONFIG),
+    ("crates/config/src/model", "SwitchedBy", CONFIG),
+    ("crates/config/src/model", "AllDown", CONFIG),
+    ("crates/config/src/model", "MailTls", CONFIG),
+    ("crates/base/src/health.rs", "Health", CONFIG),
+    ("crates/workflow/src/model.rs", "Jitter", WORKFLOW),
+    ("crates/workflow/src/model.rs", "OnFailure", WORKFLOW),
+    ("crates/workflow/src/op/database.rs", "DatabaseRole", WORKFLOW),
 ];
 
 fn root() -> PathBuf {

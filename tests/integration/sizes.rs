@@ -4,9 +4,9 @@
 
 use std::fmt::Write as _;
 
-use pointsman::decide::{Daemon, Restored};
-use pointsman::io::Clock;
-use pointsman::sys;
+use pointsman_decide::{Daemon, Restored};
+use pointsman_io::Clock;
+use pointsman_sys as sys;
 
 use crate::alloc::octets;
 

@@ -5,18 +5,19 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use pointsman::base::{Generation, Named, SourceText};
-use pointsman::dns::{Asker, Transport, WorkerState, answer};
-use pointsman::geo::{World, parse_networks};
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::table::{Answers, Image, Table, Viewers};
-use pointsman::wire::{Message, Name, RecordType, ask};
-use pointsman::zone::{self, Zone, ZoneView};
+use pointsman_base::{Generation, Named, SourceText};
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_geo::{World, parse_networks};
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_table::{Answers, Image, Table, Viewers};
+use pointsman_wire::{Message, Name, RecordType, ask};
+use pointsman_zone::{self as zone, Zone, ZoneView};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
 use crate::oracle::{line, name, rtype, zone_text};
-use crate::{times, zoo};
+use crate::zoo;
+use pointsman_test_support::times;
 
 const OFFICE: &str = "10.1.2.3";
 const LAB: &str = "10.9.0.1";
@@ -156,7 +157,7 @@ fn merged(common: &Zone, view: &Zone) -> Zone {
 /// A view is answered like a zone in which its records stand in place of the common ones.
 #[test]
 fn a_view_is_answered_like_a_zone_of_its_own() {
-    let config = Config { cases: times::times(600), failure_persistence: None, ..Config::default() };
+    let config = Config { cases: times(600), failure_persistence: None, ..Config::default() };
     let zones = prop::collection::vec(line(), 0..14).prop_map(zone_text);
     let views = prop::collection::vec(line(), 1..8);
     let questions = prop::collection::vec((name(), rtype()), 16);

@@ -58,7 +58,7 @@ impl Mocks {
             }
             while let Ok((stream, _)) = webhook.accept() {
                 if let Some(text) = receive(&stream) {
-                    writeln!(log, "{} {text}", pointsman::io::Clock.now().wall).unwrap();
+                    writeln!(log, "{} {text}", pointsman_io::Clock.now().wall).unwrap();
                     received.lock().unwrap().push(text);
                 }
             }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use pointsman::config::HostPort;
-use pointsman::io::mysql::{self, Login};
-use pointsman::io::{Contact, Net};
+use pointsman_config::HostPort;
+use pointsman_io::mysql::{self, Login};
+use pointsman_io::{Contact, Net};
 use tokio::runtime::{Builder, Runtime};
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 

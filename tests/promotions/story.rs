@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pointsman::io::Clock;
+use pointsman_io::Clock;
 
 use crate::common::Scratch;
 

@@ -11,11 +11,11 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use pointsman::agent::Agents;
-use pointsman::base::{SecretRef, Token};
-use pointsman::config::{HostPort, MailTls};
-use pointsman::io::Net;
-use pointsman::workflow::{
+use pointsman_agent::Agents;
+use pointsman_base::{SecretRef, Token};
+use pointsman_config::{HostPort, MailTls};
+use pointsman_io::Net;
+use pointsman_workflow::{
     Act, Call, CapacityHook, CapacityOp, DialOp, ExecOp, ExecutionId, HttpObserve, HttpOp, Mailboxes,
     NotifyOp, Op, Outcome, PagerdutyService, Provider, Receiver, Retry, Text, Until, WaitOp,
 };
@@ -539,7 +539,7 @@ async fn wait_waits() {
 
     // A restart does not begin the wait again.
     let minute = wait(Until::Elapsed(Duration::from_secs(60)), 1);
-    let began = |seconds| Some(pointsman::io::Clock.now().wall - Duration::from_secs(seconds));
+    let began = |seconds| Some(pointsman_io::Clock.now().wall - Duration::from_secs(seconds));
     let observed = |seconds| Call { act: Act::Observe, began: began(seconds), ..call(minute.clone()) };
     is_not_applied(&perform(&observed(20)).await, Retry::Backoff, "of 1m are left");
     is_applied(&perform(&observed(61)).await, "waited for 1m");

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pointsman::workflow::{ExecutionView, State};
+use pointsman_workflow::{ExecutionView, State};
 use rskafka::client::ClientBuilder;
 use rskafka::client::partition::{Compression, UnknownTopicHandling};
 use rskafka::record::{Record, RecordAndOffset};
@@ -62,7 +62,7 @@ impl World {
         let [old, new] = self.database.each_ref().map(|server| server.port);
         let [points, app] = [("points", "points"), ("app", "apples")].map(|(name, value)| {
             match self.database[0].password(name, value) {
-                pointsman::base::SecretRef::File(path) => path.display().to_string(),
+                pointsman_base::SecretRef::File(path) => path.display().to_string(),
                 other => panic!("not a file: {other}"),
             }
         });

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use pointsman::wire::{AskEdns, Message, Name, RecordType, ask_by_edns};
+use pointsman_wire::{AskEdns, Message, Name, RecordType, ask_by_edns};
 
 use crate::common::daemon::{Daemon, Said, binary, pointsman};
 use crate::common::{Program, Scratch, find, now, ports, until};

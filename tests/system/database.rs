@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::base::{SecretRef, Token};
-use pointsman::cluster::{LogMark, WriterLog};
-use pointsman::config::{MaximumLag, UnreachableWriter};
-use pointsman::io::{Clock, Net};
-use pointsman::workflow::{
+use pointsman_agent::Agents;
+use pointsman_base::{SecretRef, Token};
+use pointsman_cluster::{LogMark, WriterLog};
+use pointsman_config::{MaximumLag, UnreachableWriter};
+use pointsman_io::{Clock, Net};
+use pointsman_workflow::{
     Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, ExecutionId, Hazard, Op, Outcome, Owed,
     Retry,
 };

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::cluster::{GtidSet, LogMark, WriterLog};
-use pointsman::config::{MaximumLag, UnreachableWriter};
-use pointsman::io::{Clock, Net};
-use pointsman::workflow::{
+use pointsman_agent::Agents;
+use pointsman_cluster::{GtidSet, LogMark, WriterLog};
+use pointsman_config::{MaximumLag, UnreachableWriter};
+use pointsman_io::{Clock, Net};
+use pointsman_workflow::{
     Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, Op, Outcome, Retry,
 };
 

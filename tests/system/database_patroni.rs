@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use pointsman::base::SecretRef;
-use pointsman::cluster::{LogMark, WriterLog};
-use pointsman::config::{MaximumLag, PatroniRest, UnreachableWriter};
-use pointsman::io::Clock;
-use pointsman::workflow::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, Retry, State};
+use pointsman_base::SecretRef;
+use pointsman_cluster::{LogMark, WriterLog};
+use pointsman_config::{MaximumLag, PatroniRest, UnreachableWriter};
+use pointsman_io::Clock;
+use pointsman_workflow::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, Retry, State};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::patroni::Region;
@@ -141,7 +141,7 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_by_itself() 
     let back = applied(apply(PROMOTE, unasked).await, "east was promoted");
     let owed = back.owed.expect("west is to be fenced as soon as it has a leader");
     assert_eq!(owed.region, "west");
-    let pointsman::workflow::Op::Database(fence) = owed.op else { panic!("{:?}", owed.op) };
+    let pointsman_workflow::Op::Database(fence) = owed.op else { panic!("{:?}", owed.op) };
 
     // Its store is back, and with it a second primary, which nobody can write to once the fence is up.
     regions.west.start_store();

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::io::Net;
-use pointsman::workflow::{DatabaseOp, Finding, Op, Retry, script};
+use pointsman_agent::Agents;
+use pointsman_io::Net;
+use pointsman_workflow::{DatabaseOp, Finding, Op, Retry, script};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
@@ -60,7 +60,7 @@ async fn all_missing_rights_come_as_one_script_that_mends_them() {
     pair.east.sql("ALTER ROLE pointsman NOINHERIT");
     pair.east.wait_for(&pair.west);
     let findings = look(&pair.writer("west")).await;
-    pair.east.sql(&pointsman::workflow::script(&findings));
+    pair.east.sql(&pointsman_workflow::script(&findings));
     pair.east.wait_for(&pair.west);
     assert_eq!(found(&pair.writer("west")).await, "");
 }
@@ -143,7 +143,7 @@ async fn the_daemon_tells_today_what_would_stop_a_workflow_tonight() {
     })
     .await;
     let mut daemon = Daemon::prepare("ready");
-    let pointsman::base::SecretRef::File(password) = pair.east.password("points", "points") else { panic!() };
+    let pointsman_base::SecretRef::File(password) = pair.east.password("points", "points") else { panic!() };
     let gone = ports::free();
     daemon.write(
         "pointsman.yaml",

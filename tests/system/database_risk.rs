@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::base::SecretRef;
-use pointsman::cluster::{LogMark, WriterLog};
-use pointsman::config::{MaximumLag, UnreachableWriter};
-use pointsman::io::Net;
-use pointsman::workflow::{Call, DatabaseOp, DatabaseRole, Outcome, Retry};
+use pointsman_agent::Agents;
+use pointsman_base::SecretRef;
+use pointsman_cluster::{LogMark, WriterLog};
+use pointsman_config::{MaximumLag, UnreachableWriter};
+use pointsman_io::Net;
+use pointsman_workflow::{Call, DatabaseOp, DatabaseRole, Outcome, Retry};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::{ports, until};

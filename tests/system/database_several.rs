@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::cluster::WriterLog;
-use pointsman::io::Net;
-use pointsman::workflow::DatabaseRole::{Reader, Writer};
-use pointsman::workflow::{Call, DatabaseOp, ExecutionId, Op, Outcome, Retry, State};
+use pointsman_agent::Agents;
+use pointsman_cluster::WriterLog;
+use pointsman_io::Net;
+use pointsman_workflow::DatabaseRole::{Reader, Writer};
+use pointsman_workflow::{Call, DatabaseOp, ExecutionId, Op, Outcome, Retry, State};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::postgres::Postgres;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use pointsman::workflow::{Call, DatabaseNode, DatabaseRole, Outcome, Retry};
+use pointsman_workflow::{Call, DatabaseNode, DatabaseRole, Outcome, Retry};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use crate::common;
 use crate::common::daemon::{Daemon, binary};
 use crate::zoo;
-use pointsman::base::{Generation, Named};
-use pointsman::dns::{Asker, Counter, Transport, UDP_PAYLOAD, WorkerState, answer};
-use pointsman::table::{Image, Table};
-use pointsman::wire::{Message, Name, Opcode, Rcode, RecordType, ask};
+use pointsman_base::{Generation, Named};
+use pointsman_dns::{Asker, Counter, Transport, UDP_PAYLOAD, WorkerState, answer};
+use pointsman_table::{Image, Table};
+use pointsman_wire::{Message, Name, Opcode, Rcode, RecordType, ask};
 
 const APEX: &str = "gtm.example.com";
 const PATIENCE: Duration = Duration::from_secs(10);

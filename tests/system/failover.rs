@@ -9,8 +9,8 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use pointsman::base::{Health, Timestamp, show_span};
-use pointsman::workflow::{ExecutionView, StageView, State};
+use pointsman_base::{Health, Timestamp, show_span};
+use pointsman_workflow::{ExecutionView, StageView, State};
 use tokio::time::sleep;
 
 use crate::common::client::{Answer, Client, Seen, query};
@@ -253,7 +253,7 @@ impl Database {
     fn cluster(&self) -> String {
         let [points, app] = [("points", "points"), ("app", "apples")].map(|(name, value)| {
             match self.west.password(name, value) {
-                pointsman::base::SecretRef::File(path) => path.display().to_string(),
+                pointsman_base::SecretRef::File(path) => path.display().to_string(),
                 other => panic!("not a file: {other}"),
             }
         });

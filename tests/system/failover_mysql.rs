@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use pointsman::workflow::State;
+use pointsman_workflow::State;
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::mysql_pair::{Kind, Server};

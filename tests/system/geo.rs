@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use crate::common::daemon::Daemon;
 use crate::common::{find, until};
-use pointsman::decide::view::GeoView;
-use pointsman::wire::{Message, Name, RecordType, ask};
+use pointsman_decide::view::GeoView;
+use pointsman_wire::{Message, Name, RecordType, ask};
 use serde_json::{Value, json};
 
 /// The daemon looks at the files every 100 ms; the rest is for slow machines.

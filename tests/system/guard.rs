@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::StatusCode;
-use pointsman::agent::{Agents, Guard, GuardedServer, Guards, forget};
-use pointsman::config::{EtcdStore, HostPort};
-use pointsman::io::Clock;
-use pointsman::workflow::{Call, DatabaseOp, Retry, State};
+use pointsman_agent::{Agents, Guard, GuardedServer, Guards, forget};
+use pointsman_config::{EtcdStore, HostPort};
+use pointsman_io::Clock;
+use pointsman_workflow::{Call, DatabaseOp, Retry, State};
 
 use crate::common::daemon::{BINARY, Daemon, complete};
 use crate::common::etcd::Etcd;

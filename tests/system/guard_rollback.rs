@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::agent::{Agents, Guard, GuardedServer, Guards, forget};
-use pointsman::io::Clock;
-use pointsman::workflow::{DatabaseOp, State};
+use pointsman_agent::{Agents, Guard, GuardedServer, Guards, forget};
+use pointsman_io::Clock;
+use pointsman_workflow::{DatabaseOp, State};
 
 use crate::common::daemon::{BINARY, Daemon, complete};
 use crate::common::etcd::Etcd;

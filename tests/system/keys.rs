@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use crate::common::daemon::{Daemon, Said, complete};
 use crate::common::{Scratch, find, until};
-use pointsman::base::Timestamp;
-use pointsman::sign::{Algorithm, KeyRing, KeyState, Role};
-use pointsman::sys::{KeyDirectory, signing_key};
-use pointsman::wire::{AskEdns, Message, Name, RecordType, ShowRdata, ask, ask_by_edns};
+use pointsman_base::Timestamp;
+use pointsman_sign::{Algorithm, KeyRing, KeyState, Role};
+use pointsman_sys::{KeyDirectory, signing_key};
+use pointsman_wire::{AskEdns, Message, Name, RecordType, ShowRdata, ask, ask_by_edns};
 use serde_json::Value;
 
 /// Each wait of a rollover takes only a second or two here; the rest is for slow machines.
@@ -95,7 +95,7 @@ fn key_files_fit_other_programs() {
             let path = here.join(format!("{}-{nth}", algorithm.word()));
             let directory = KeyDirectory::lock(&path).unwrap();
             let mut ring = KeyRing::new();
-            let layout = pointsman::sign::Layout::Csk;
+            let layout = pointsman_sign::Layout::Csk;
             let both = ["private", "key"].map(|ending| here.join(format!("{stem}.{ending}")));
             let bad = [both[0].clone(), here.join("none.private")];
             directory.import(&mut ring, layout, &bad, now).unwrap_err();
@@ -516,7 +516,7 @@ fn a_key_that_no_parent_was_told_of_binds_nobody() {
     let said = daemon.cli(&["reload"]);
     assert!(said.succeeded(), "{said}");
     assert!(answered(daemon.dns(), RecordType::DNSKEY).is_empty());
-    let between = pointsman::io::Clock.now().wall;
+    let between = pointsman_io::Clock.now().wall;
     daemon.write("pointsman.yaml", &signed);
     let said = daemon.cli(&["reload"]);
     assert!(said.succeeded(), "{said}");

@@ -10,10 +10,10 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
-use pointsman::agent::Agents;
-use pointsman::base::{SecretRef, Token};
-use pointsman::io::Net;
-use pointsman::workflow::{Act, Call, CapacityOp, ExecutionId, Op, Outcome, Provider, Retry, Workloads};
+use pointsman_agent::Agents;
+use pointsman_base::{SecretRef, Token};
+use pointsman_io::Net;
+use pointsman_workflow::{Act, Call, CapacityOp, ExecutionId, Op, Outcome, Provider, Retry, Workloads};
 use serde_json::{Value, json};
 
 use crate::common::daemon::{Daemon, complete};

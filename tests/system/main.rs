@@ -5,8 +5,6 @@
 
 #[path = "../common/mod.rs"]
 mod common;
-#[path = "../common/times.rs"]
-mod times;
 #[path = "../zoo/mod.rs"]
 mod zoo;
 

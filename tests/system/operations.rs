@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::common::client::addresses;
 use crate::common::daemon::{BINARY, Daemon, Said, binary, complete, pointsman};
 use crate::common::{Program, Scratch, find, lacks, now, ports, until};
-use pointsman::wire::{Message, Name, RecordType, ask};
+use pointsman_wire::{Message, Name, RecordType, ask};
 use rustix::process::{Pid, Resource, Rlimit};
 
 const EU: &str = "192.0.2.10";
@@ -711,7 +711,7 @@ fn prometheus_takes_the_metrics_and_the_alerts() {
         "pointsman_store_quota_bytes",
         "pointsman_store_size_bytes",
     ];
-    let source = include_str!("../../src/control/telemetry.rs");
+    let source = include_str!("../../crates/control/src/telemetry.rs");
     assert!(elsewhere.iter().all(|metric| source.matches(&format!("\"{metric}\"")).count() > 1));
     let missing: Vec<_> = used.difference(&exposed).filter(|metric| !elsewhere.contains(*metric)).collect();
     assert!(missing.is_empty(), "{missing:?} are not among {exposed:?}");

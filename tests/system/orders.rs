@@ -5,8 +5,8 @@
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::base::SecretRef;
-use pointsman::workflow::{ExecutionView, State};
+use pointsman_base::SecretRef;
+use pointsman_workflow::{ExecutionView, State};
 
 use crate::common::daemon::{BINARY, Daemon, Said, complete};
 use crate::common::postgres::Postgres;

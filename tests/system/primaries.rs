@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::base::{SecretRef, Token};
-use pointsman::config::TsigAlgorithm;
-use pointsman::io::Net;
-use pointsman::workflow::{Act, Call, ExecutionId, Op, State, UpdateKey, UpdateOp, ZoneHost};
+use pointsman_agent::Agents;
+use pointsman_base::{SecretRef, Token};
+use pointsman_config::TsigAlgorithm;
+use pointsman_io::Net;
+use pointsman_workflow::{Act, Call, ExecutionId, Op, State, UpdateKey, UpdateOp, ZoneHost};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::shop::Shop;

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::base::{CheckId, Token};
-use pointsman::config::CheckKind;
-use pointsman::health::Finding;
-use pointsman::io::{Clock, Net};
-use pointsman::probe;
-use pointsman::workflow::{Act, Call, ExecutionId, Op, Until, WaitOp};
+use pointsman_agent::Agents;
+use pointsman_base::{CheckId, Token};
+use pointsman_config::CheckKind;
+use pointsman_health::Finding;
+use pointsman_io::{Clock, Net};
+use pointsman_probe as probe;
+use pointsman_workflow::{Act, Call, ExecutionId, Op, Until, WaitOp};
 
 use crate::common::servers::{Server, certificates};
 use crate::common::{Program, Scratch, config, find, ports, until_async};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::workflow::{ExecutionView, State};
+use pointsman_workflow::{ExecutionView, State};
 
 use crate::common::daemon::{Daemon, Said, complete};
 use crate::common::postgres::Postgres;
@@ -47,7 +47,7 @@ impl World {
         let [(points, _), (app, _)] =
             [("points", "points"), ("app", "apples")].map(|(name, value)| {
                 match self.fra.password(name, value) {
-                    pointsman::base::SecretRef::File(path) => (path.display().to_string(), ()),
+                    pointsman_base::SecretRef::File(path) => (path.display().to_string(), ()),
                     other => panic!("not a file: {other}"),
                 }
             });

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use pointsman::base::Timestamp;
+use pointsman_base::Timestamp;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::base::Timestamp;
-use pointsman::store::Reader;
-use pointsman::workflow::State;
+use pointsman_base::Timestamp;
+use pointsman_store::Reader;
+use pointsman_workflow::State;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use pointsman::agent::Worker;
-use pointsman::workflow::State;
+use pointsman_agent::Worker;
+use pointsman_workflow::State;
 use serde_json::json;
 
 use crate::common::daemon::{Daemon, binary, complete};

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use pointsman::base::{CheckId, SourceText};
-use pointsman::config::{Config, Environment};
-use pointsman::health::Finding;
-use pointsman::io::Net;
-use pointsman::probe::{Probes, Report};
+use pointsman_base::{CheckId, SourceText};
+use pointsman_config::{Config, Environment};
+use pointsman_health::Finding;
+use pointsman_io::Net;
+use pointsman_probe::{Probes, Report};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -118,7 +118,7 @@ async fn no_more_probes_at_once_than_the_site_allows() {
     let checks: Vec<String> = (0..60).map(|_| http(target.server.port(), "200ms", "200ms")).collect();
     let text = text(&checks).replace("{name: here}", "{name: here, probes_max: 7}");
     let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    let (config, warnings) = pointsman::config::parse(&SourceText::new("c.yaml", text), &around).unwrap();
+    let (config, warnings) = pointsman_config::parse(&SourceText::new("c.yaml", text), &around).unwrap();
     let warnings = warnings.render(false);
     assert!(warnings.contains("60 probes are under way at once, and `probes_max` allows 7"), "{warnings}");
     let (probes, mut reports) = Probes::start(&Net::new(), &Arc::new(config));

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::base::parse_span;
+use pointsman_base::parse_span;
 use rustix::process::Signal;
 
 use crate::common::daemon::{BINARY, Daemon, complete};

@@ -11,13 +11,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use pointsman::base::{Generation, RegionId, ServiceId};
-use pointsman::config::DnsLimits;
-use pointsman::dns::Counter;
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::serve::{Server, Sockets};
-use pointsman::table::{Answers, Table};
-use pointsman::wire::{Message, Name, Rcode, RecordType, ask};
+use pointsman_base::{Generation, RegionId, ServiceId};
+use pointsman_config::DnsLimits;
+use pointsman_dns::Counter;
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_serve::{Server, Sockets};
+use pointsman_table::{Answers, Table};
+use pointsman_wire::{Message, Name, Rcode, RecordType, ask};
 
 use crate::common::{lacks, ports};
 use crate::zoo;

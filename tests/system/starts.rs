@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::workflow::{Cause, State};
+use pointsman_workflow::{Cause, State};
 
 use crate::common::daemon::{BINARY, Daemon, at_time, binary, complete};
 use crate::common::{ports, until};

@@ -12,12 +12,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use pointsman::base::Prefix;
-use pointsman::config::{Carries, DnsLimits};
-use pointsman::dns::{Counter, Counts};
-use pointsman::io::{Certificate, PemFiles};
-use pointsman::serve::{Server, Sockets};
-use pointsman::wire::{Message, Name, Rcode, RecordType, ask};
+use pointsman_base::Prefix;
+use pointsman_config::{Carries, DnsLimits};
+use pointsman_dns::{Counter, Counts};
+use pointsman_io::{Certificate, PemFiles};
+use pointsman_serve::{Server, Sockets};
+use pointsman_wire::{Message, Name, Rcode, RecordType, ask};
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};

@@ -5,8 +5,8 @@ use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use pointsman::config::TsigAlgorithm;
-use pointsman::wire::{Rcode, RecordType};
+use pointsman_config::TsigAlgorithm;
+use pointsman_wire::{Rcode, RecordType};
 
 use crate::common::daemon::Daemon;
 use crate::common::unbound::Unbound;

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use pointsman::wire::RecordType;
+use pointsman_wire::RecordType;
 
 use crate::common::daemon::Daemon;
 use crate::common::unbound::Unbound;

@@ -23,7 +23,7 @@ use hickory_server::net::runtime::TokioRuntimeProvider;
 use hickory_server::net::tcp::TcpClientStream;
 use hickory_server::net::tls::tls_exchange;
 use hickory_server::net::xfer::{DnsExchange, DnsHandle, FirstAnswer};
-use pointsman::wire::{AskEdns, Message, Name, RecordType, ask, ask_by_edns};
+use pointsman_wire::{AskEdns, Message, Name, RecordType, ask, ask_by_edns};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pointsman::control::STOP_WAIT;
-use pointsman::workflow::{StageState, State};
+use pointsman_control::STOP_WAIT;
+use pointsman_workflow::{StageState, State};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::common::daemon::{BINARY, Daemon, ZONE, binary, command_of, complete};

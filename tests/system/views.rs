@@ -4,7 +4,7 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use pointsman::wire::{Message, Name, RecordType, ask};
+use pointsman_wire::{Message, Name, RecordType, ask};
 
 use crate::common::daemon::Daemon;
 use crate::common::unbound::Unbound;

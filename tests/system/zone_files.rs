@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use crate::common::daemon::{Daemon, binary};
 use crate::common::{Scratch, until};
-use pointsman::sys::load_zone;
-use pointsman::wire::{Message, Name, Rcode, RecordType, ask};
+use pointsman_sys::load_zone;
+use pointsman_wire::{Message, Name, Rcode, RecordType, ask};
 
 /// Timeout for everything that a test waits for, on a slow machine.
 const PATIENCE: Duration = Duration::from_secs(20);

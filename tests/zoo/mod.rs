@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::base::{Generation, Health, Mono, Prefix, RegionId, SourceText};
-use pointsman::config::{self, Config, Environment};
-use pointsman::dns::{Asker, Transport, WorkerState, answer};
-use pointsman::geo::{World, read_mmdb};
-use pointsman::region::{Audience, Choice, Eligibility, Membership, Pick, Scene, Serving, choose};
-use pointsman::table::{Answers, CookieSecret, DnsRuntime, Image, Table};
-use pointsman::wire::{Message, Name, RecordType, ask};
-use pointsman::zone::{self, Zone};
+use pointsman_base::{Generation, Health, Mono, Prefix, RegionId, SourceText};
+use pointsman_config::{self as config, Config, Environment};
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_geo::{World, read_mmdb};
+use pointsman_region::{Audience, Choice, Eligibility, Membership, Pick, Scene, Serving, choose};
+use pointsman_table::{Answers, CookieSecret, DnsRuntime, Image, Table};
+use pointsman_wire::{Message, Name, RecordType, ask};
+use pointsman_zone::{self as zone, Zone};
 
 /// A zone with every kind of record, wildcards, delegations, aliases and empty non-terminals.
 pub const ZONE: &str = "\

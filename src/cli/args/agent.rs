@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-
-use crate::sys::Format;
+use pointsman_sys::Format;
 
 #[derive(Subcommand, Debug)]
 pub enum AgentCommand {

@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use pointsman_base::parse_span;
+use pointsman_sys::Format;
 use reqwest::Url;
-
-use crate::base::parse_span;
-use crate::sys::Format;
 
 #[derive(Args, Debug)]
 pub struct GuardArguments {

@@ -17,10 +17,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-
-use crate::base::{Prefix, parse_span, show_span};
-use crate::control::UPGRADE_WAIT_MAX;
-use crate::sys::Format;
+use pointsman_base::{Prefix, parse_span, show_span};
+use pointsman_control::UPGRADE_WAIT_MAX;
+use pointsman_sys::Format;
 
 /// A health-sensing global traffic manager.
 #[derive(Parser, Debug)]

@@ -1,7 +1,7 @@
 //! Cassandra: `PasswordAuthenticator` and `CassandraAuthorizer` over TLS with client certificates.
 
-use pointsman::config::Level;
-use pointsman::io::TrustFiles;
+use pointsman_config::Level;
+use pointsman_io::TrustFiles;
 
 use crate::common::cassandra::{Cassandra, PORT};
 use crate::common::net::Net;

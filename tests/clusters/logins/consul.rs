@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::cluster::Standing;
+use pointsman_cluster::Standing;
 
 use crate::common::{Program, find, find_foreign, ports, until};
 use crate::logins::{House, START, WRONG};

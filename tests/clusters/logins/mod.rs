@@ -22,12 +22,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::cluster::{
+use pointsman_cluster::{
     Judgement, Linearizable, LinearizableResult, Memory, NodeView, Round, Standing, judge,
 };
-use pointsman::config::Config;
-use pointsman::io::{Clock, Net};
-use pointsman::probe::cluster;
+use pointsman_config::Config;
+use pointsman_io::{Clock, Net};
+use pointsman_probe::cluster;
 
 use crate::common;
 use crate::common::servers::{Certificates, certificates_by};

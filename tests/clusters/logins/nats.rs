@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::config::HostPort;
-use pointsman::io::wire::Wire;
-use pointsman::io::{Contact, Net, TrustFiles};
+use pointsman_config::HostPort;
+use pointsman_io::wire::Wire;
+use pointsman_io::{Contact, Net, TrustFiles};
 
 use crate::common::{Program, find, find_foreign, ports, until, until_async};
 use crate::logins::{House, RIGHT, START, WRONG};
@@ -72,7 +72,7 @@ async fn make_stream(house: &House, port: u16, connect: &str, first: bool) {
             loop {
                 let line = wire.line(contact).await?;
                 if line.contains("\"PROBE\",\"s") {
-                    return Ok::<_, pointsman::io::Failure>(());
+                    return Ok::<_, pointsman_io::Failure>(());
                 }
                 assert!(!line.starts_with("-ERR"), "{line}");
             }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::cluster::{NodeView, Standing};
+use pointsman_cluster::{NodeView, Standing};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::common::{Program, find, ports, until};

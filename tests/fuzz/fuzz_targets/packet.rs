@@ -1,7 +1,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use pointsman::table::Table;
+use pointsman_table::Table;
 
 #[path = "../tables.rs"]
 mod tables;

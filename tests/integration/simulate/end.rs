@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman::base::Mono;
+use pointsman_base::Mono;
 
 use super::site::Site;
 

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use pointsman::base::SourceText;
-use pointsman::config::{self, Environment};
-use pointsman::decide::Setup;
-use pointsman::table::Image;
-use pointsman::workflow::parse;
+use pointsman_base::SourceText;
+use pointsman_config::{self as config, Environment};
+use pointsman_decide::Setup;
+use pointsman_table::Image;
+use pointsman_workflow::parse;
 
 use crate::zoo;
 
@@ -169,6 +169,7 @@ impl Layout {
         let workflows = workflows.collect();
         let zone = zoo::zone("example.com", "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\n");
         let (image, _) = Image::build(&[zone], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
-        Setup::new(config, image, workflows, Vec::new()).armed(Arc::default(), None)
+        Setup::new(config, image, workflows, Vec::new(), pointsman_rfc2136::evaluate)
+            .armed(Arc::default(), None)
     }
 }

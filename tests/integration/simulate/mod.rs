@@ -35,7 +35,7 @@ use fastrand::Rng;
 use self::layout::Layout;
 use self::run::Report;
 use self::trouble::Timed;
-use crate::times;
+use pointsman_test_support::times;
 
 /// How many seeds the tests try.
 const SEEDS: u32 = 15;
@@ -92,7 +92,7 @@ fn whatever_happens_the_rules_hold() {
     let count = match (number("SEED"), number("SEEDS")) {
         (Some(_), None) => 1,
         (_, Some(seeds)) => seeds,
-        _ => times::times(SEEDS).into(),
+        _ => times(SEEDS).into(),
     };
     let (mut started, mut confirmed, mut restored, mut stalled, mut failed) = (0, 0, 0, 0, Vec::new());
     for seed in FOUND.iter().copied().chain(first..first + count) {

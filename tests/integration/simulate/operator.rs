@@ -1,8 +1,8 @@
 //! An operator who knows what is really so, and answers what workflows ask.
 
-use pointsman::base::Now;
-use pointsman::decide::{Daemon, EvenIf, What};
-use pointsman::workflow::{Subject, Word};
+use pointsman_base::Now;
+use pointsman_decide::{Daemon, EvenIf, What};
+use pointsman_workflow::{Subject, Word};
 
 use super::targets::Targets;
 

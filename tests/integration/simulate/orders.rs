@@ -5,9 +5,9 @@ use std::fmt;
 use std::time::Duration;
 
 use fastrand::Rng;
-use pointsman::base::{Mono, Timestamp};
-use pointsman::decide::{EvenIf, Guard, Order, What};
-use pointsman::region::OverrideKind;
+use pointsman_base::{Mono, Timestamp};
+use pointsman_decide::{EvenIf, Guard, Order, What};
+use pointsman_region::OverrideKind;
 
 use super::layout::{Layout, SERVICES, WORKFLOWS};
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman::decide::{Changes, Head};
+use pointsman_decide::{Changes, Head};
 
 use super::rules::Broken;
 use super::site::Site;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pointsman::base::Mono;
-use pointsman::config::{AllDown, Config};
-use pointsman::decide::{Changes, Daemon, Head, Write};
-use pointsman::region::Eligibility;
-use pointsman::transfer::ZoneState;
-use pointsman::workflow::{Call, Cause, ExecutionId, Record};
+use pointsman_base::Mono;
+use pointsman_config::{AllDown, Config};
+use pointsman_decide::{Changes, Daemon, Head, Write};
+use pointsman_region::Eligibility;
+use pointsman_transfer::ZoneState;
+use pointsman_workflow::{Call, Cause, ExecutionId, Record};
 
 /// A rule that was broken.
 #[derive(Clone, Debug)]

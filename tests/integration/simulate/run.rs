@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fastrand::Rng;
-use pointsman::base::Mono;
-use pointsman::decide::{Event, KeyChange, Leader, Order, What};
-use pointsman::workflow::{Act, Call, Outcome};
+use pointsman_base::Mono;
+use pointsman_decide::{Event, KeyChange, Leader, Order, What};
+use pointsman_workflow::{Act, Call, Outcome};
 
 use super::end::{agreement, in_force};
 use super::layout::Layout;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman::base::Mono;
-use pointsman::decide::{Attempt, Changes, Feed, Interruption, KeyChange, Leader, SharedEvent, SharedWork};
+use pointsman_base::Mono;
+use pointsman_decide::{Attempt, Changes, Feed, Interruption, KeyChange, Leader, SharedEvent, SharedWork};
 
 use super::store::{Answer, Ask, LEASE, NO_SPACE};
 

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::base::{Mono, Now, Timestamp};
-use pointsman::config::CheckKind;
-use pointsman::decide::{
+use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_config::CheckKind;
+use pointsman_decide::{
     Daemon, Event, KeyChange, Order, OrderResult, Setup, SharedEvent, Ticket, What, Write,
 };
-use pointsman::health::{Look, Target};
-use pointsman::sim::{Kept, World};
-use pointsman::transfer::ZoneState;
-use pointsman::workflow::{Call, Memory, Op, Outcome, Receipt};
+use pointsman_health::{Look, Target};
+use pointsman_sim::{Kept, World};
+use pointsman_transfer::ZoneState;
+use pointsman_workflow::{Call, Memory, Op, Outcome, Receipt};
 
 use super::rules::{Broken, answers};
 use super::session::Session;

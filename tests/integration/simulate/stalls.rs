@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman::base::Mono;
-use pointsman::workflow::State;
+use pointsman_base::Mono;
+use pointsman_workflow::State;
 
 use super::rules::Broken;
 use super::site::Site;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman::base::Mono;
-use pointsman::decide::{Attempt, Campaign, Changes, KeyChange};
+use pointsman_base::Mono;
+use pointsman_decide::{Attempt, Campaign, Changes, KeyChange};
 
 /// How long a lease lasts without being renewed, as the configuration says.
 pub const LEASE: Duration = Duration::from_secs(5);

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman::base::Timestamp;
-use pointsman::config::Config;
-use pointsman::sim::World;
-use pointsman::workflow::{Act, Call, DatabaseOp, DatabaseRole, Fence, Memory, Op, Outcome, Owed, Retry};
+use pointsman_base::Timestamp;
+use pointsman_config::Config;
+use pointsman_sim::World;
+use pointsman_workflow::{Act, Call, DatabaseOp, DatabaseRole, Fence, Memory, Op, Outcome, Owed, Retry};
 
 /// The role of a PostgreSQL server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

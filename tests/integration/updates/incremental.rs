@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pointsman::base::{Generation, SourceText, Timestamp};
-use pointsman::config::Config;
-use pointsman::dns::{Asker, Transport, WorkerState, answer};
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::sign::{Algorithm, Flags, Pkcs8, SignatureTimes, SigningKey, ZoneKeys};
-use pointsman::table::{Answers, Change, Found, Image, Signed, Signing, Table};
-use pointsman::transfer::{Records, digest};
-use pointsman::update::{Rrset, UpdatedSet, Updates};
-use pointsman::wire::{AskEdns, Message, Name, RecordType, ask_by_edns};
-use pointsman::zone::{self, Zone, ZoneView, parse_rdata};
+use pointsman_base::{Generation, SourceText, Timestamp};
+use pointsman_config::Config;
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_sign::{Algorithm, Flags, Pkcs8, SignatureTimes, SigningKey, ZoneKeys};
+use pointsman_table::{Answers, Change, Found, Image, Signed, Signing, Table};
+use pointsman_transfer::{Records, digest};
+use pointsman_update::{Rrset, UpdatedSet, Updates};
+use pointsman_wire::{AskEdns, Message, Name, RecordType, ask_by_edns};
+use pointsman_zone::{self as zone, Zone, ZoneView, parse_rdata};
 
 use super::{config, seeds};
 use crate::zoo;

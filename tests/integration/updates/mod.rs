@@ -9,8 +9,8 @@ mod model;
 
 use std::path::PathBuf;
 
-use pointsman::base::SourceText;
-use pointsman::config::{self, Config, Environment};
+use pointsman_base::SourceText;
+use pointsman_config::{self as config, Config, Environment};
 
 /// A configuration of one site with these further lines.
 fn config(lines: &str) -> Config {
@@ -24,5 +24,5 @@ fn config(lines: &str) -> Config {
 /// The seeds of a test that takes this many of them by default.
 fn seeds(count: u32) -> impl Iterator<Item = u64> {
     let first: u64 = std::env::var("PROPTEST_RNG_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
-    (0..crate::times::times(count).into()).map(move |nth: u64| first * 1000 + nth)
+    (0..pointsman_test_support::times(count).into()).map(move |nth: u64| first * 1000 + nth)
 }

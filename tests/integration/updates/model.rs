@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::base::{Mono, Now, Timestamp};
-use pointsman::decide::{Daemon, Order, OrderResult, Restored, Setup, What, zone_text};
-use pointsman::table::{Image, Table, lines};
-use pointsman::transfer::{Records, Serial};
-use pointsman::wire::write_base64;
-use pointsman::workflow::Engine;
+use pointsman_base::{Mono, Now, Timestamp, base64};
+use pointsman_decide::{Daemon, Order, OrderResult, Restored, Setup, What, zone_text};
+use pointsman_table::{Image, Table, lines};
+use pointsman_transfer::{Records, Serial};
+use pointsman_workflow::Engine;
 use serde_json::{Value, json};
 
 use super::message::Update;
@@ -91,7 +90,8 @@ impl Model {
             String::from_iter(sets)
         );
         let (image, _) = Image::build(&[zoo::zone("x.test", &text)], &config).unwrap();
-        Setup::new(Arc::new(config), image, Vec::new(), Vec::new()).armed(Arc::default(), before)
+        Setup::new(Arc::new(config), image, Vec::new(), Vec::new(), pointsman_rfc2136::evaluate)
+            .armed(Arc::default(), before)
     }
 }
 
@@ -180,8 +180,7 @@ fn update(site: &mut Site, model: &mut Model, rng: &mut fastrand::Rng, stores: b
     if let Some(data) = &data {
         update = update.with(&format!("{name} 60 {rtype} {data}"));
     }
-    let mut message = String::new();
-    write_base64(&update.octets(), &mut message).unwrap();
+    let message = base64(update.octets());
     let answer = site
         .order(What::Update { zone: "x.test".to_owned(), message, client: None, unsigned: false }, stores);
     if data.is_some() && !model.allows(name, &[rtype]) {

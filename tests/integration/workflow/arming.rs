@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::base::{Mono, Now, SourceText, Timestamp, Token};
-use pointsman::decide::{Ahead, Daemon, Order, OrderResult, Restored, Setup, What};
-use pointsman::health::{Finding, Sample};
-use pointsman::table::Image;
-use pointsman::workflow::{Engine, Fence, Memory, Record, State, parse};
+use pointsman_base::{Mono, Now, SourceText, Timestamp, Token};
+use pointsman_decide::{Ahead, Daemon, Order, OrderResult, Restored, Setup, What};
+use pointsman_health::{Finding, Sample};
+use pointsman_table::Image;
+use pointsman_workflow::{Engine, Fence, Memory, Record, State, parse};
 
 use crate::workflow::flows::{EVENTFUL, RIVAL, config, flip, plan};
 use crate::workflow::rules::{perform, settle, view};
@@ -35,7 +35,7 @@ fn daemon(state: &BTreeMap<String, serde_json::Value>, epoch: u64, head: u64) ->
         panic!()
     };
     let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).unwrap();
-    let setup = Setup::new(config, image, vec![workflow], Vec::new());
+    let setup = Setup::new(config, image, vec![workflow], Vec::new(), pointsman_rfc2136::evaluate);
     let epoch = epoch + Ahead::read(state).by;
     let restored =
         Restored { epoch, head, state: state.clone(), engine: Engine::new(epoch), replayed: Vec::new() };

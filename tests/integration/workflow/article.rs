@@ -1,6 +1,6 @@
 //! The workflow file from the article runs unchanged and in its order, even if the process is killed at any point.
 
-use pointsman::workflow::State;
+use pointsman_workflow::State;
 
 use crate::workflow::flows::{flip, plan};
 use crate::workflow::run::Run;
@@ -60,7 +60,7 @@ fn a_stage_that_fails_stops_it_there() {
         if run.batch.is_some() {
             run.stored();
         } else if let Some(call) = run.calls.first() {
-            let never = pointsman::workflow::Retry::Never;
+            let never = pointsman_workflow::Retry::Never;
             let fate = if call.stage.starts_with("promote") { Fate::Refused(never) } else { Fate::Honest };
             run.perform(0, fate);
         } else if run.engine.is_empty() {

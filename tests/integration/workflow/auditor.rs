@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman::workflow::{
+use pointsman_workflow::{
     Act, Call, Cause, ExecutionId, OnFailure, Op, Outcome, Plan, PlannedStage, Record, Recovery, Stamp,
     Subject, Then, Word, recovery,
 };

@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use pointsman::base::{Health, Mono};
-use pointsman::workflow::{
+use pointsman_base::{Health, Mono};
+use pointsman_workflow::{
     Gate, NodeRole, ObligationId, Plan, Retry, Seen, SeenDatabase, SeenNode, SeenRegion, Subject, Word,
 };
 use proptest::prelude::*;
 
-use crate::times::times;
 use crate::workflow::flows::{APART, EVENTFUL, RIVAL, by, flip, plan};
 use crate::workflow::parts::THERE_AND_BACK;
 use crate::workflow::run::{Run, automation_off};
 use crate::workflow::world::{AFTER, Fate};
+use pointsman_test_support::times;
 
 const WORDS: [Word; 9] = [
     Word::Approve,
@@ -173,7 +173,7 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
         Move::Start(flow, generation) => {
             let plan = &plans[usize::from(flow) % plans.len()];
             let cause = match generation % 8 {
-                0 => pointsman::workflow::Cause::Person(by("by hand")),
+                0 => pointsman_workflow::Cause::Person(by("by hand")),
                 n => flip(u64::from(n)),
             };
             let _ = run.start(plan, cause);

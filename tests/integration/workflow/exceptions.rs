@@ -1,6 +1,6 @@
 //! `on_failure: continue`: whatever happens to the stage, the workflow goes on, and its final state names the stage.
 
-use pointsman::workflow::{Act, Engine, Outcome, Record, Retry, State, Subject, Then, Word};
+use pointsman_workflow::{Act, Engine, Outcome, Record, Retry, State, Subject, Then, Word};
 
 use crate::workflow::auditor::Auditor;
 use crate::workflow::flows::{flip, plan};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman::workflow::{Cause, Engine, Outcome, OwedFence, PROMOTION, Record, Retry, Shut, Token, Word};
+use pointsman_workflow::{Cause, Engine, Outcome, OwedFence, PROMOTION, Record, Retry, Shut, Token, Word};
 
 use crate::workflow::flows::{RIVAL, by, plan};
 use crate::workflow::rules::{begun, of, perform, say, settle, view};

@@ -1,8 +1,8 @@
 //! Workflows for these tests, parsed from text like any other.
 
-use pointsman::base::{Health, SourceText};
-use pointsman::config::{self, Config, Environment};
-use pointsman::workflow::{By, Cause, Plan, Wish, parse};
+use pointsman_base::{Health, SourceText};
+use pointsman_config::{self as config, Config, Environment};
+use pointsman_workflow::{By, Cause, Plan, Wish, parse};
 
 pub const CONFIG: &str = r#"
 version: 1

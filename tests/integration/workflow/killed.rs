@@ -11,16 +11,16 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
 use std::time::{Duration, SystemTime};
 
-use pointsman::base::{Mono, Now, Timestamp};
-use pointsman::store::{Batch, Event, Opened, Reader, Store, marks, workflow_records};
-use pointsman::workflow::{
+use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_store::{Batch, Event, Opened, Reader, Store, marks, workflow_records};
+use pointsman_workflow::{
     Act, Call, Engine, ExecutionView, Gate, Outcome, Record, Recovery, Retry, State, Step, Subject, Word,
     recovery,
 };
 
-use crate::times::times;
 use crate::workflow::auditor::Auditor;
 use crate::workflow::flows::{by, flip, plan};
+use pointsman_test_support::times;
 
 const DIRECTORY: &str = "POINTSMAN_TEST_ENGINE";
 const EXECUTIONS: u32 = 6;
@@ -235,8 +235,8 @@ fn check(directory: &Path, round: u32) {
     let mut auditor = Auditor::default();
     let mut last: Option<ExecutionView> = None;
     for record in reader.records(0, usize::MAX).unwrap() {
-        let stamp = pointsman::workflow::Stamp {
-            token: pointsman::workflow::Token { epoch: record.epoch, index: record.index },
+        let stamp = pointsman_workflow::Stamp {
+            token: pointsman_workflow::Token { epoch: record.epoch, index: record.index },
             at: record.at,
         };
         let record = Record::read(&record.kind, &record.body).unwrap().unwrap();

@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use pointsman::workflow::{Act, Call, Intent, Plan, Record, Retry, State, Subject, Word};
+use pointsman_workflow::{Act, Call, Intent, Plan, Record, Retry, State, Subject, Word};
 
-use crate::times::every;
 use crate::workflow::flows::{EVENTFUL, flip, plan};
 use crate::workflow::run::Run;
 use crate::workflow::world::{AFTER, Fate};
+use pointsman_test_support::every;
 
 /// The outcome of each call, by stage and attempt.
 fn fate(call: &Call, region_is_back: bool) -> Fate {

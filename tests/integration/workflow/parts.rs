@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use pointsman::workflow::{Act, Call, Outcome, Retry, State, Subject, Word};
+use pointsman_workflow::{Act, Call, Outcome, Retry, State, Subject, Word};
 
 use crate::workflow::flows::{by, flip, plan, plan_to};
 use crate::workflow::rules::{begun, perform, refused, say, settle, state, view, whole};
@@ -214,7 +214,7 @@ stages:
     assert_eq!(over(&run), (State::SucceededWithExceptions, "`here` failed".to_owned()));
 
     let mut run = Run::new(5);
-    run.start(&plan_to(flow, "region-b"), pointsman::workflow::Cause::Person(by("back"))).unwrap();
+    run.start(&plan_to(flow, "region-b"), pointsman_workflow::Cause::Person(by("back"))).unwrap();
     settle(&mut run);
     perform(&mut run, "there", Fate::Honest);
     assert_eq!(run.world.order, ["there"]);

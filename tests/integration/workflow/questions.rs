@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use pointsman::base::{Health, Mono};
-use pointsman::workflow::{
+use pointsman_base::{Health, Mono};
+use pointsman_workflow::{
     Cause, NodeRole, Refusal, Retry, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService, State, Word,
 };
 
@@ -143,7 +143,7 @@ fn whatever_waits_for_a_person_ends_with_the_outage_that_began_it() {
             settle(&mut run);
         }
         ended(&run, "region-b serves again since");
-        let late = refused(&mut run, pointsman::workflow::Subject::Execution(id), Word::Approve);
+        let late = refused(&mut run, pointsman_workflow::Subject::Execution(id), Word::Approve);
         assert!(late.contains("is over since") && late.contains("region-b serves again"), "{waits}: {late}");
         assert!(run.world.done.keys().all(|key| key.ends_with("/prescale")), "{waits}: {:?}", run.world.done);
         // The next outage can be handled, on the same database too.
@@ -157,7 +157,7 @@ fn each_that_waits_ends_with_the_outage() {
     run.start(&plan(APART), flip(1)).unwrap();
     settle(&mut run);
     let of = run.engine.executions(run.now).map(|view| view.id).find(|id| id.0.starts_with("apart")).unwrap();
-    run.order(pointsman::workflow::Subject::Execution(of), Word::Pause).unwrap();
+    run.order(pointsman_workflow::Subject::Execution(of), Word::Pause).unwrap();
     settle(&mut run);
     for stage in ["one", "two"] {
         perform(&mut run, stage, Fate::Refused(Retry::Backoff));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman::workflow::{
+use pointsman_workflow::{
     Cause, Engine, ExecutionView, Gate, Heard, ObligationId, Op, Outcome, Plan, Refusal, Retry, State, Step,
     Subject, Word,
 };
@@ -597,7 +597,7 @@ fn an_operator_may_write_an_obligation_off() {
 fn words_that_do_not_fit_are_refused_with_what_would() {
     let mut run = begun(EVENTFUL);
     let id = view(&run).id;
-    let unknown = Subject::Execution(pointsman::workflow::ExecutionId("eventful-7-xxxx".into()));
+    let unknown = Subject::Execution(pointsman_workflow::ExecutionId("eventful-7-xxxx".into()));
     assert!(refused(&mut run, unknown, Word::Pause).contains("there is no execution `eventful-7-xxxx`"));
     let nowhere = Subject::Stage { execution: id.clone(), stage: "promot".into() };
     assert!(refused(&mut run, nowhere, Word::Skip).contains("has no stage `promot`, only prescale, demote"));
@@ -638,7 +638,7 @@ fn a_journal_that_cannot_be_is_refused_with_its_index() {
     let replay = |skip: usize| -> Vec<_> {
         let records = run.journal.records.iter().enumerate().filter(|(n, _)| *n != skip);
         records
-            .map(|(_, (stamp, record, _))| pointsman::workflow::Replayed {
+            .map(|(_, (stamp, record, _))| pointsman_workflow::Replayed {
                 stamp: *stamp,
                 record: record.clone(),
                 open: true,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pointsman::base::{Mono, Now, Timestamp};
-use pointsman::workflow::{
+use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_workflow::{
     Act, By, Call, Cause, Decision, Engine, Entry, Gate, Heard, Mark, ObligationId, Outcome, Plan, Receipt,
     Record, Refusal, Replayed, Retry, Seen, StageView, Stamp, State, Step, Subject, Thread, Token, Word,
 };

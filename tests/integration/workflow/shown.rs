@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use pointsman::base::Health;
-use pointsman::workflow::{
+use pointsman_base::Health;
+use pointsman_workflow::{
     ExecutionView, NodeRole, Outcome, Retry, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService, Subject,
     Word, headline,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman::workflow::{Act, Call, DatabaseRole, Op, Outcome, Owed, Recovery, Retry, recovery};
+use pointsman_workflow::{Act, Call, DatabaseRole, Op, Outcome, Owed, Recovery, Retry, recovery};
 
 /// How a target responds to a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::config::{CheckKind, DnsCheck, DnsExpect, DnsRecords, ExpectedRecord};
-use pointsman::health::Finding;
-use pointsman::wire::{Name, Rcode, RecordType};
-use pointsman::zone;
+use pointsman_config::{CheckKind, DnsCheck, DnsExpect, DnsRecords, ExpectedRecord};
+use pointsman_health::Finding;
+use pointsman_wire::{Name, Rcode, RecordType};
+use pointsman_zone as zone;
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman::base::{CheckId, SecretRef};
-use pointsman::config::{CheckKind, ExecCheck, ExitCodes, HeaderValue, IcmpCheck};
-use pointsman::health::Finding;
-use pointsman::io::Net;
-use pointsman::probe;
+use pointsman_base::{CheckId, SecretRef};
+use pointsman_config::{CheckKind, ExecCheck, ExitCodes, HeaderValue, IcmpCheck};
+use pointsman_health::Finding;
+use pointsman_io::Net;
+use pointsman_probe as probe;
 
 use crate::checks::{TIMEOUT, fails, passes, run, unknown};
 use crate::common::{self, Scratch, daemon, find, until};

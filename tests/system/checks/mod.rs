@@ -17,14 +17,14 @@ use std::time::Duration;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::routing::get;
 use axum::{Json, Router};
-use pointsman::base::{CheckId, SecretRef};
-use pointsman::config::{
+use pointsman_base::{CheckId, SecretRef};
+use pointsman_config::{
     CheckKind, HeaderValue, HostPort, HttpCheck, HttpExpect, HttpMethod, Match, Source, StatusRange,
     TcpCheck, TlsCheck, TlsVersion,
 };
-use pointsman::health::{Finding, Sample};
-use pointsman::io::Net;
-use pointsman::probe;
+use pointsman_health::{Finding, Sample};
+use pointsman_io::Net;
+use pointsman_probe as probe;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::config::{CheckKind, HttpCheck, HttpExpect, Match, TcpCheck, TcpTls, TlsCheck, TlsVersion};
+use pointsman_config::{CheckKind, HttpCheck, HttpExpect, Match, TcpCheck, TcpTls, TlsCheck, TlsVersion};
 
 use crate::checks::nginx::Nginx;
 use crate::checks::{at, fails, http, passes, run, unknown};

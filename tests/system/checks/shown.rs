@@ -134,14 +134,14 @@ fn a_configuration_says_what_is_wrong_with_its_checks() {
             "version: 1\nmode: observe\nsite: {{name: here}}\nlisten: {{dns: [\"127.0.0.1:5353\"]}}\n\
              regions:\n  eu:\n    layers:\n      reach:\n        - {check}\n"
         );
-        let around = pointsman::config::Environment {
+        let around = pointsman_config::Environment {
             directory: std::env::temp_dir(),
             state: None,
             runtime: None,
             processors: 2,
             site: None,
         };
-        match pointsman::config::parse(&pointsman::base::SourceText::new("test.yaml", text), &around) {
+        match pointsman_config::parse(&pointsman_base::SourceText::new("test.yaml", text), &around) {
             Ok(_) => String::new(),
             Err(mistakes) => mistakes.render(false),
         }

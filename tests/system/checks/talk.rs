@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman::config::{CheckKind, Match, TcpCheck};
+use pointsman_config::{CheckKind, Match, TcpCheck};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

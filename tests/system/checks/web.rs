@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use pointsman::base::SecretRef;
-use pointsman::config::{
+use pointsman_base::SecretRef;
+use pointsman_config::{
     CheckKind, HeaderValue, HttpCheck, HttpExpect, HttpMethod, HttpVersion, JsonTest, JsonWanted, Match,
     TlsCheck, TlsVersion,
 };
-use pointsman::health::Finding;
+use pointsman_health::Finding;
 use regex::bytes::Regex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -173,7 +173,7 @@ async fn follows_redirects_only_if_asked_and_so_far() {
     fails(see(check("/nowhere", 5)).await, "connection refused by 127.0.0.1:1 (redirected there by ");
     fails(see(check("/odd", 5)).await, "neither http:// nor https://");
     // An expected redirect status is the answer, and is not followed.
-    let wanted = vec![pointsman::config::StatusRange { first: 302, last: 302 }];
+    let wanted = vec![pointsman_config::StatusRange { first: 302, last: 302 }];
     passes(see(HttpCheck { status: wanted, ..check("/nowhere", 5) }).await, "status 302");
 
     // 303 changes the method to GET, 308 keeps method and body.

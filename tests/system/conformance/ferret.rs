@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman::wire::{Name, Rcode, RecordType};
+use pointsman_wire::{Name, Rcode, RecordType};
 use serde::Deserialize;
 
 use super::reply::{ANSWER, AUTHORITY, Reply, ours, table};

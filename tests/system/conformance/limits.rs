@@ -1,6 +1,6 @@
 //! Names, record sets and messages of the maximum length that the protocol allows, and slightly longer ones.
 
-use pointsman::wire::{Class, HEADER_OCTETS, Message, NAME_OCTETS_MAX, Name, Rcode, RecordType, ask};
+use pointsman_wire::{Class, HEADER_OCTETS, Message, NAME_OCTETS_MAX, Name, Rcode, RecordType, ask};
 
 use super::reply::{ANSWER, Reply, engine, table};
 

@@ -5,11 +5,11 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use pointsman::base::{Generation, Mistakes, Named, SourceText};
-use pointsman::dns::{Asker, Transport, WorkerState, answer};
-use pointsman::table::{Image, Table};
-use pointsman::wire::{Field, Message, Name, Rcode, Record, RecordType, ask, split_rdata};
-use pointsman::zone;
+use pointsman_base::{Generation, Mistakes, Named, SourceText};
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_table::{Image, Table};
+use pointsman_wire::{Field, Message, Name, Rcode, Record, RecordType, ask, split_rdata};
+use pointsman_zone as zone;
 
 /// The parts of a reply that are compared.
 #[derive(Clone, PartialEq, Eq)]

@@ -10,7 +10,7 @@ mod services;
 
 use std::time::Duration;
 
-use pointsman::workflow::{ExecutionView, State};
+use pointsman_workflow::{ExecutionView, State};
 
 use self::proxy::Proxy;
 use crate::common::daemon::{Daemon, binary, complete};
@@ -18,7 +18,7 @@ use crate::common::etcd::Etcd;
 use crate::common::kafka::Kafka;
 use crate::common::servers::Server;
 use crate::common::{Program, ports, until};
-use crate::times::every;
+use pointsman_test_support::every;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const REGIONS: [&str; 2] = ["eu", "us"];

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman::wire::RecordType;
+use pointsman_wire::RecordType;
 
 use crate::common::cloud::Cloud;
 use crate::common::daemon::{Daemon, ZONE, complete};

@@ -4,7 +4,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use pointsman::wire::RecordType;
+use pointsman_wire::RecordType;
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::unbound::Unbound;

@@ -1,11 +1,11 @@
 //! The engine's answers from a signed zone, each of which must be provable.
 
-use pointsman::base::{Generation, RegionId};
-use pointsman::dns::{Asker, Counter, Transport, answer};
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::sign::{Algorithm, Flags, KeyUse, SignatureTimes, ZoneKeys};
-use pointsman::table::{Answers, DnsRuntime, Image, Table, Unions};
-use pointsman::wire::{Message, Rcode, Record, RecordType, ShowName, ask, name_len, read_bitmap};
+use pointsman_base::{Generation, RegionId};
+use pointsman_dns::{Asker, Counter, Transport, answer};
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_sign::{Algorithm, Flags, KeyUse, SignatureTimes, ZoneKeys};
+use pointsman_table::{Answers, DnsRuntime, Image, Table, Unions};
+use pointsman_wire::{Message, Rcode, Record, RecordType, ShowName, ask, name_len, read_bitmap};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ safe       DS    12345 13 2 0000000000000000000000000000000000000000000000000000
 
 const TYPES: [u16; 16] = [1, 28, 2, 5, 6, 15, 16, 33, 39, 43, 47, 48, 59, 60, 65, 255];
 
-fn pick(name: &str, _: &pointsman::config::Service) -> Pick {
+fn pick(name: &str, _: &pointsman_config::Service) -> Pick {
     let (eu, us) = (region(0, 1), region(1, 3));
     match name {
         "spread" => Pick::One(vec![eu, us]),
@@ -407,7 +407,7 @@ fn names_that_match_a_service_are_signed_as_the_service_answers() {
         (1, RecordType::A, Proof::Positive),
         (1, RecordType::AAAA, Proof::Positive),
     ] {
-        let choose = |_: &str, _: &pointsman::config::Service| Pick::One(vec![region(picked, 1)]);
+        let choose = |_: &str, _: &pointsman_config::Service| Pick::One(vec![region(picked, 1)]);
         let chosen = choices(&config.services, choose, zoo::SERVICE_TTL);
         let table = table(&image, &config.services, &signed, &chosen);
         let mut asking = Asking::new(&table);

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use pointsman::base::{Named, SourceText, Timestamp};
-use pointsman::sign::{Account, Algorithm, Kept, ZoneKeys};
-use pointsman::table::{Image, Signed, Signing};
-use pointsman::zone;
+use pointsman_base::{Named, SourceText, Timestamp};
+use pointsman_sign::{Account, Algorithm, Kept, ZoneKeys};
+use pointsman_table::{Image, Signed, Signing};
+use pointsman_zone as zone;
 
 use crate::dnssec::signed::{NOW, name, one_key};
 

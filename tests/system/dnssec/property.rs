@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use pointsman::base::{Named, RegionId, ServiceId};
-use pointsman::config::{Records, Service};
-use pointsman::dns::{Counter, Transport};
-use pointsman::region::Pick;
-use pointsman::sign::Algorithm;
-use pointsman::table::Image;
-use pointsman::wire::{Rcode, RecordType};
+use pointsman_base::{Named, RegionId, ServiceId};
+use pointsman_config::{Records, Service};
+use pointsman_dns::{Counter, Transport};
+use pointsman_region::Pick;
+use pointsman_sign::Algorithm;
+use pointsman_table::Image;
+use pointsman_wire::{Rcode, RecordType};
 use proptest::prelude::*;
 
 use crate::dnssec::signed::*;
-use crate::times::times;
 use crate::zoo;
+use pointsman_test_support::times;
 
 const APEX: &str = "example.com";
 const TYPES: [u16; 14] = [1, 28, 2, 5, 6, 15, 16, 33, 39, 43, 47, 48, 65, 255];

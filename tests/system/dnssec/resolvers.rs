@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use pointsman::base::RegionId;
-use pointsman::config::Config;
-use pointsman::region::Pick;
-use pointsman::serve::{Server, Sockets};
-use pointsman::sign::{Algorithm, ZoneKeys};
-use pointsman::table::{Image, Signed, Table};
-use pointsman::wire::{Message, Rcode, RecordType, ShowRdata, ask};
+use pointsman_base::RegionId;
+use pointsman_config::Config;
+use pointsman_region::Pick;
+use pointsman_serve::{Server, Sockets};
+use pointsman_sign::{Algorithm, ZoneKeys};
+use pointsman_table::{Image, Signed, Table};
+use pointsman_wire::{Message, Rcode, RecordType, ShowRdata, ask};
 
 use crate::common::unbound::Unbound;
 use crate::common::{Scratch, find};

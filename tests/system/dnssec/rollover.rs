@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use pointsman::base::{RegionId, Timestamp};
-use pointsman::region::Pick;
-use pointsman::serve::{Server, Sockets};
-use pointsman::sign::{
+use pointsman_base::{RegionId, Timestamp};
+use pointsman_region::Pick;
+use pointsman_serve::{Server, Sockets};
+use pointsman_sign::{
     Algorithm, Flags, KeyPolicy, KeyRecord, KeyRing, KeyState, Layout, Role, SigningKey, Timing, ZoneKeys,
 };
-use pointsman::table::{Image, Table};
-use pointsman::wire::{Name, Rcode, RecordType, ShowRdata};
+use pointsman_table::{Image, Table};
+use pointsman_wire::{Name, Rcode, RecordType, ShowRdata};
 
 use crate::common::unbound::Unbound;
 use crate::dnssec::resolvers::{addresses, is_secure, now, resolve};

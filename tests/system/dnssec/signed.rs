@@ -3,13 +3,13 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use pointsman::base::{Named, RegionId, ServiceId, Timestamp};
-use pointsman::config::Service;
-use pointsman::dns::{Asker, Transport, WorkerState, answer};
-use pointsman::region::{Audience, Choice, Pick};
-use pointsman::sign::{Algorithm, Flags, KeyUse, SignatureTimes, SigningKey, ZoneKeys};
-use pointsman::table::{Answers, Image, Signed, Signing, Table, Unions};
-use pointsman::wire::{Message, Name, RecordType, ask};
+use pointsman_base::{Named, RegionId, ServiceId, Timestamp};
+use pointsman_config::Service;
+use pointsman_dns::{Asker, Transport, WorkerState, answer};
+use pointsman_region::{Audience, Choice, Pick};
+use pointsman_sign::{Algorithm, Flags, KeyUse, SignatureTimes, SigningKey, ZoneKeys};
+use pointsman_table::{Answers, Image, Signed, Signing, Table, Unions};
+use pointsman_wire::{Message, Name, RecordType, ask};
 
 use crate::dnssec::validator::Validator;
 
@@ -75,7 +75,7 @@ pub fn table(
         .zip(&answers)
         .map(|(service, answers)| unions.compile(image, signed, service, answers));
     let sealed = sealed.collect();
-    Table::new(pointsman::base::Generation(1), Arc::clone(image), answers)
+    Table::new(pointsman_base::Generation(1), Arc::clone(image), answers)
         .with_signatures(Arc::clone(signed), sealed)
 }
 
@@ -106,12 +106,12 @@ impl<'t> Asking<'t> {
     }
 
     pub fn signed(&mut self, name: &str, rtype: RecordType) -> Message {
-        let name = pointsman::wire::Name::parse(name).unwrap();
+        let name = pointsman_wire::Name::parse(name).unwrap();
         self.send(&ask_signed(name.as_wire(), rtype, false), Transport::Tcp)
     }
 
     pub fn plain(&mut self, name: &str, rtype: RecordType) -> Message {
-        self.send(&ask(1, &pointsman::wire::Name::parse(name).unwrap(), rtype, Some(4096)), Transport::Tcp)
+        self.send(&ask(1, &pointsman_wire::Name::parse(name).unwrap(), rtype, Some(4096)), Transport::Tcp)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman::wire::{Message, Rcode, Record, RecordType, ShowName, read_bitmap};
+use pointsman_wire::{Message, Rcode, Record, RecordType, ShowName, read_bitmap};
 use ring::signature::{ECDSA_P256_SHA256_FIXED, ED25519, UnparsedPublicKey};
 
 /// What an answer proves.
@@ -241,7 +241,7 @@ fn sets(section: &[Record]) -> Sets<'_> {
 }
 
 fn types(nsec: &[u8]) -> Vec<RecordType> {
-    let next = pointsman::wire::name_len(nsec).expect("the next name is in full");
+    let next = pointsman_wire::name_len(nsec).expect("the next name is in full");
     read_bitmap(&nsec[next..]).collect()
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::base::Timestamp;
+use pointsman_base::Timestamp;
 use serde_json::Value;
 
 use crate::common::daemon::{Daemon, Said, at_time, binary, tested};
@@ -172,7 +172,7 @@ impl Site {
         site.daemon.write("question", question(&site.execution("shop")).unwrap());
         site.daemon.stop();
 
-        site.daemon.write("time", &pointsman::io::Clock.now().wall.to_string());
+        site.daemon.write("time", &pointsman_io::Clock.now().wall.to_string());
         site.daemon.write("dub.sql", &site.ledger[1].dump("pointsman"));
         let mut files = vec!["state", "question", "time", "dub.sql"];
         if let Some(etcd) = &site.etcd {
@@ -246,10 +246,10 @@ fn opens_whole(store: Store) {
     site.is_whole();
     // The next update moves the zone's sets to keys of their own.
     let mut updater = crate::update_cases::client(&site.daemon);
-    updater.skew = site.time().as_second() - pointsman::io::Clock.now().wall.as_second();
+    updater.skew = site.time().as_second() - pointsman_io::Clock.now().wall.as_second();
     assert_eq!(
         updater.send(&Update::of("gtm.test").with("next 60 A 192.0.2.103")),
-        pointsman::wire::Rcode::NOERROR
+        pointsman_wire::Rcode::NOERROR
     );
     // The same from the store that this version has written.
     site.daemon.stop();

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use pointsman::agent::Agents;
-use pointsman::base::{SecretRef, Token};
-use pointsman::io::Net;
-use pointsman::workflow::{
+use pointsman_agent::Agents;
+use pointsman_base::{SecretRef, Token};
+use pointsman_io::Net;
+use pointsman_workflow::{
     Act, AwsCredentials, Call, ExecutionId, HostedZone, Op, State, UpdateOp, Weights, ZoneHost,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use axum::Router;
 use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};
-use pointsman::base::SecretRef;
-use pointsman::workflow::{Act, AwsCredentials, Op};
+use pointsman_base::SecretRef;
+use pointsman_workflow::{Act, AwsCredentials, Op};
 
 use super::{op, perform, ready};
 use crate::common::Scratch;

@@ -19,7 +19,7 @@ mod zones;
 
 use std::time::Duration;
 
-use pointsman::workflow::State;
+use pointsman_workflow::State;
 
 use self::world::{LEASE, MOVE, PATIENCE, SITES, World};
 use crate::common::daemon::Daemon;

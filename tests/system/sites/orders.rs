@@ -47,7 +47,7 @@ async fn a_repeated_order_is_in_force_at_all_sites() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_fast_clock_does_not_end_a_drain() {
     let Some(mut trio) = Trio::prepare() else { return };
-    let in_two_hours = pointsman::io::Clock.now().wall + Duration::from_secs(7200);
+    let in_two_hours = pointsman_io::Clock.now().wall + Duration::from_secs(7200);
     let Some(fast) = at_time(&tested(), in_two_hours) else { return };
     trio.sites[0].start();
     trio.until_connected();

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use pointsman::workflow::State;
+use pointsman_workflow::State;
 
 use super::world::{LEASE, PATIENCE, SITES, World};
 use crate::common::{Scratch, now, until};

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use pointsman::workflow::State;
+use pointsman_workflow::State;
 use tokio::runtime::Handle;
 
 use super::owner::PROMOTE;

@@ -46,7 +46,7 @@ async fn going_back_keeps_updates_orders_and_history() {
         // A site that counts alone continues above every serial that it or another site may have published.
         let serial_now = serial(&trio.sites[LAST]);
         assert!(serial_now > std::mem::replace(&mut serial_before, serial_now));
-        let ids = |views: &[pointsman::workflow::ExecutionView]| {
+        let ids = |views: &[pointsman_workflow::ExecutionView]| {
             views.iter().map(|it| it.id.clone()).collect::<Vec<_>>()
         };
         assert_eq!(ids(&trio.sites[LAST].executions()), ids(&executions));

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use pointsman::workflow::State;
+use pointsman_workflow::State;
 
 use super::world::{LEASE, MEMBERS, MOVE, PATIENCE, SITES, World, room};
 use crate::common::etcd::Etcd;

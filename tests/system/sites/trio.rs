@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use pointsman::wire::RecordType;
+use pointsman_wire::RecordType;
 use serde_json::Value;
 
 use super::link::Link;

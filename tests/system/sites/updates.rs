@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use pointsman::wire::Rcode;
+use pointsman_wire::Rcode;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::trio::{ADDED, Trio, ZONE, answer, first_release, serial};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use pointsman::base::{Health, SecretRef};
-use pointsman::decide::view::Status;
-use pointsman::region::Duty;
-use pointsman::workflow::{ExecutionId, State};
+use pointsman_base::{Health, SecretRef};
+use pointsman_decide::view::Status;
+use pointsman_region::Duty;
+use pointsman_workflow::{ExecutionId, State};
 
 use crate::common::daemon::{Daemon, Said, complete};
 use crate::common::etcd::Etcd;

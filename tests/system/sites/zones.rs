@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pointsman::wire::RecordType;
+use pointsman_wire::RecordType;
 
 use super::PATIENCE;
 use super::world::room;

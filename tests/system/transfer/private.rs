@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman::wire::{Message, Name, Rcode, RecordType, ask};
+use pointsman_wire::{Message, Name, Rcode, RecordType, ask};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::version::{TLS12, TLS13};

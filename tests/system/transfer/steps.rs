@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use crate::zoo;
 use fastrand::Rng;
-use pointsman::base::{Generation, Named, SourceText};
-use pointsman::config::{Permission, TransferRules, TsigAlgorithm};
-use pointsman::dns::{Asker, Counter, Opened, Transport, WorkerState, answer, open};
-use pointsman::table::{Change, Image, Table, lines};
-use pointsman::transfer::{History, Key, Records, Signer, Step, TsigKeys, ZoneState, Zones};
-use pointsman::wire::{Message, Name, Rcode, RecordType, ask};
+use pointsman_base::{Generation, Named, SourceText};
+use pointsman_config::{Permission, TransferRules, TsigAlgorithm};
+use pointsman_dns::{Asker, Counter, Opened, Transport, WorkerState, answer, open};
+use pointsman_table::{Change, Image, Table, lines};
+use pointsman_transfer::{History, Key, Records, Signer, Step, TsigKeys, ZoneState, Zones};
+use pointsman_wire::{Message, Name, Rcode, RecordType, ask};
 
 const SECONDARY: Asker = Asker { client: CLIENT, transport: Transport::Tcp };
 const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
@@ -19,8 +19,7 @@ const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 fn image(text: &str, child: Option<&str>) -> Arc<Image> {
     let parse = |text: &str, origin: &str| {
         let source = SourceText::new("zone", text);
-        let zone =
-            pointsman::zone::parse(&source, &Name::parse(origin).unwrap(), &mut |_| Err(String::new()));
+        let zone = pointsman_zone::parse(&source, &Name::parse(origin).unwrap(), &mut |_| Err(String::new()));
         zone.unwrap_or_else(|mistakes| panic!("{}\n{text}", mistakes.render(false))).0
     };
     let zones: Vec<_> =
@@ -118,7 +117,7 @@ fn differences_lead_from_version_to_version() {
         }
         let newest = versions.last().unwrap();
         for (nth, version) in versions[..4].iter().enumerate() {
-            let since = history.since(pointsman::transfer::Serial(nth as u32 + 1)).unwrap();
+            let since = history.since(pointsman_transfer::Serial(nth as u32 + 1)).unwrap();
             assert_eq!(
                 apply(contents(version), &since.deleted, &since.added),
                 contents(newest),
@@ -175,7 +174,7 @@ fn messages_carry_what_there_is() {
             let longest = read.sections[0].iter().map(|record| record.rdata.len()).max();
             assert!(message.len() <= 16 * 1024 || longest > Some(15 * 1024), "{}", message.len());
             for record in &read.sections[0] {
-                pointsman::transfer::push_record(
+                pointsman_transfer::push_record(
                     &mut records,
                     &record.owner,
                     record.rtype,
@@ -485,7 +484,7 @@ fn who_may_be_anybody_costs_next_to_nothing() {
     versions.windows(2).for_each(|two| history.push(step(&two[0], &two[1])));
     assert_eq!(history.len(), 2);
     (state.history, state.soa) = (Arc::new(history), versions[2].soa(0));
-    state.serial = pointsman::transfer::Serial(3);
+    state.serial = pointsman_transfer::Serial(3);
     table = table.with_zones(Arc::new(Zones::new(vec![Arc::new(state)], Arc::default())));
     let cookie = zoo::cookie(CLIENT, NOW);
     let mut worker = worker();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pointsman::wire::{Message, Name, Rcode, RecordType, is_at_or_under};
+use pointsman_wire::{Message, Name, Rcode, RecordType, is_at_or_under};
 
 use super::peers::Kind;
 use crate::conformance::reply::{ADDITIONAL, ANSWER, AUTHORITY, Reply};

@@ -11,15 +11,15 @@ mod zones;
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use pointsman::table::Table;
-use pointsman::wire::{HEADER_OCTETS, Message, Name, RecordType};
+use pointsman_table::Table;
+use pointsman_wire::{HEADER_OCTETS, Message, Name, RecordType};
 
 use self::compare::{Case, KNOWN, compare};
 use self::peers::{Kind, Peer};
 use self::zones::{Made, any_case, labels, make, prepend};
 use super::reply::{ADDITIONAL, Reply, engine, table};
 use crate::common::Scratch;
-use crate::times;
+use pointsman_test_support::times;
 
 const ZONES: u32 = 240;
 const QUESTIONS: usize = 60;
@@ -66,7 +66,7 @@ fn question(rng: &mut Rng, made: &Made) -> Option<Asked> {
     let rtype = RecordType(*rng.choice(TYPES).expect("there are some"));
     let over_tcp = rng.bool();
     let payload = *rng.choice(&[None, Some(512), Some(1232), Some(4096)]).expect("there are some");
-    let mut query = pointsman::wire::ask(rng.u16(..), &Name::parse(&name).ok()?, rtype, payload);
+    let mut query = pointsman_wire::ask(rng.u16(..), &Name::parse(&name).ok()?, rtype, payload);
     let dnssec_ok = payload.is_some() && rng.bool();
     if dnssec_ok {
         let flags_at = query.len() - 4;
@@ -112,7 +112,7 @@ fn agrees_with_knot_nsd_and_bind() {
     let seed = std::env::var("POINTSMAN_TEST_SEED").ok().map_or(1, |seed| seed.parse().expect("a number"));
     let mut rng = Rng::with_seed(seed);
     let scratch = Scratch::new("differential");
-    let zones: Vec<Made> = (0..times::times(ZONES)).map(|nth| make(&mut rng, &format!("z{nth}"))).collect();
+    let zones: Vec<Made> = (0..times(ZONES)).map(|nth| make(&mut rng, &format!("z{nth}"))).collect();
     for (nth, made) in zones.iter().enumerate() {
         std::fs::write(scratch.path().join(format!("{nth}.zone")), &made.text).unwrap();
     }

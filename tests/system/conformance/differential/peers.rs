@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman::wire::{Message, Name, Rcode, RecordType, ask};
+use pointsman_wire::{Message, Name, Rcode, RecordType, ask};
 
 use super::zones::Made;
 use crate::common::{Program, Scratch, find, now, ports};

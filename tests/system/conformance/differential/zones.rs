@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use fastrand::Rng;
-use pointsman::wire::{NAME_OCTETS_MAX, Name};
+use pointsman_wire::{NAME_OCTETS_MAX, Name};
 
 /// Few labels, so that names collide. Some are unusual: with a dot, with bytes that are not letters, in upper case.
 const LABELS: &[&str] = &[

@@ -1,0 +1,68 @@
+//! `POST /v1/workflows/NAME/run`: other programs start a workflow, with a token.
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::{Request, StatusCode};
+use axum::response::{IntoResponse, Response};
+use metrics::counter;
+use pointsman_control::DaemonStopped;
+use pointsman_decide::{EvenIf, Order, What};
+use serde::Deserialize;
+
+use super::api::Shared;
+use super::inbound::{Refused, authorize, body};
+use super::socket::carry_out;
+
+/// Largest request, in bytes.
+const BYTES_MAX: usize = 16 * 1024;
+
+/// What to start, and why.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Start {
+    from: String,
+    to: Option<String>,
+    reason: String,
+    #[serde(default)]
+    parameters: BTreeMap<String, serde_json::Value>,
+}
+
+pub(super) async fn run(
+    State(shared): State<Shared>,
+    Path(workflow): Path<String>,
+    request: Request<Body>,
+) -> Response {
+    match read(&shared, &workflow, request).await {
+        Ok(order) => carry_out(&shared.handle, order).await,
+        Err(refused) => {
+            counter!("pointsman_push_refused_total", "to" => "workflow", "why" => refused.word).increment(1);
+            refused.into_response()
+        }
+    }
+}
+
+async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Order, Refused> {
+    let setup = shared.handle.look(|daemon, _| std::sync::Arc::clone(daemon.setup())).await;
+    let setup = setup.map_err(|DaemonStopped| {
+        Refused::new(StatusCode::SERVICE_UNAVAILABLE, "closed", "the daemon is stopping")
+    })?;
+    authorize(request.headers(), setup.token_to_start(name).as_ref()).await?;
+    let body = body(request, BYTES_MAX).await?;
+    let Start { from, to, reason, parameters } = serde_json::from_slice(&body).map_err(|why| {
+        let words = format!(
+            "{why}. Expected is JSON like {{\"from\": \"REGION\", \"reason\": \"…\"}}, with `to` and `parameters` if need be"
+        );
+        Refused::new(StatusCode::BAD_REQUEST, "rubbish", words)
+    })?;
+    let text = |value: serde_json::Value| match value {
+        serde_json::Value::String(text) => text,
+        other => other.to_string(),
+    };
+    let parameters = parameters.into_iter().map(|(name, value)| (name, text(value))).collect();
+    setup.admit(name, &parameters).map_err(|why| Refused::new(StatusCode::CONFLICT, "rubbish", why))?;
+    let (workflow, even_if) = (name.to_owned(), EvenIf::default());
+    let what = What::Run { workflow, activate: to, deactivate: from, parameters, even_if };
+    Ok(Order { owner: "webhook".to_owned(), reason, what })
+}

@@ -1,0 +1,208 @@
+//! The daemon's side: hands a call to whichever agent takes it first.
+//!
+//! Etcd alone says what became of a call. So a command may get lost in Kafka, come late or twice: before the daemon
+//! calls it not applied, it closes the request, and no agent acts on that any more.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use pointsman_base::{Timestamp, Token};
+use pointsman_config::Bus;
+use pointsman_io::{Clock, Deadline, Net};
+use pointsman_workflow::{Act, Call, Outcome, RemoteOp};
+
+use super::command::Message;
+use super::keys::Keys;
+use super::semaphore::{Kept, Opened, Request, Seen};
+use super::topic::Topic;
+use crate::remote::Order;
+use crate::unknown;
+
+/// Time that is left to close a request which nobody has answered.
+const CLOSE_MAX: Duration = Duration::from_millis(500);
+/// Time until a message is sent again after an error.
+const AGAIN: Duration = Duration::from_millis(200);
+
+/// A call that is being made.
+struct Asking<'a> {
+    call: String,
+    token: Token,
+    act: Act,
+    net: &'a Net,
+    bus: &'a Bus,
+    message: Message,
+    /// When the agent has to be done.
+    until: Timestamp,
+    /// What was last in the way of the call, until its message has arrived.
+    obstacle: Mutex<Option<String>>,
+}
+
+pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, deadline: Deadline) -> Outcome {
+    let order = Order::of(call, &op.op);
+    let now = Clock.now();
+    let until = now.after(Duration::try_from_secs_f64(order.timeout_seconds).unwrap_or_default()).wall;
+    let asking = Asking {
+        call: call.idempotency_key(),
+        token: call.token,
+        act: call.act,
+        net,
+        bus,
+        message: Message::of(&order, now.wall, until),
+        until,
+        obstacle: Mutex::default(),
+    };
+    let soon = deadline.less(CLOSE_MAX.min(deadline.left() / 4));
+    match soon.bound(asking.begin()).await {
+        Err(_) => {
+            let why = asking.met(None).unwrap_or_else(|| "no answer in time".to_owned());
+            asking.unbegun(&format!("etcd: {why}"))
+        }
+        Ok(Err(outcome)) => outcome,
+        Ok(Ok((mut keys, opened))) => {
+            let answer = asking.answer(keys.clone(), opened == Opened::Send);
+            match soon.bound(answer).await {
+                Ok(outcome) => outcome,
+                Err(_) => match deadline.bound(asking.close(&mut keys)).await {
+                    Ok(outcome) => outcome,
+                    Err(_) => unknown("etcd does not answer, so that the call cannot be taken back"),
+                },
+            }
+        }
+    }
+}
+
+impl Asking<'_> {
+    /// Notes what is in the way now, and returns what was before.
+    fn met(&self, obstacle: Option<String>) -> Option<String> {
+        std::mem::replace(&mut self.obstacle.lock().unwrap_or_else(PoisonError::into_inner), obstacle)
+    }
+
+    /// The outcome while no agent can have heard of the call.
+    fn unbegun(&self, why: &str) -> Outcome {
+        match self.act {
+            Act::Apply => Outcome::Unreachable { reason: why.to_owned(), shut: None },
+            Act::Observe => unknown(why),
+        }
+    }
+
+    /// Makes this the newest call of its stage, which keeps all earlier ones out. `Err`: the outcome, if no agent is
+    /// needed for it.
+    async fn begin(&self) -> Result<(Keys, Opened), Outcome> {
+        let mut keys = Keys::connect(&self.bus.etcd).await.map_err(|why| self.unbegun(&why))?;
+        loop {
+            match self.open(&keys).await {
+                Ok(Some(Opened::Answer(outcome))) => return Err(outcome),
+                Ok(Some(opened)) => {
+                    self.met(None);
+                    return Ok((keys, opened));
+                }
+                // Something has changed meanwhile.
+                Ok(None) => {}
+                Err(why) => {
+                    self.met(Some(why));
+                    keys.mend().await;
+                }
+            }
+        }
+    }
+
+    async fn open(&self, keys: &Keys) -> Result<Option<Opened>, String> {
+        let seen = keys.read(&self.call).await?;
+        let opened = match seen.open(self.token, self.act) {
+            Ok(opened) => opened,
+            Err(stale) => return Ok(Some(Opened::Answer(stale))),
+        };
+        let request = Request {
+            token: self.token,
+            deadline: self.until,
+            digest: self.message.digest(),
+            open: opened == Opened::Send,
+            lease: keys.grant().await?,
+        };
+        Ok(keys.request(&self.call, &seen, &request).await?.then_some(opened))
+    }
+
+    /// Sends the command if that is needed, and waits for the answer.
+    async fn answer(&self, mut keys: Keys, send: bool) -> Outcome {
+        let sent = async {
+            if send {
+                self.send().await;
+            }
+            std::future::pending().await
+        };
+        let heard = async {
+            loop {
+                let seen = keys.read(&self.call).await;
+                if let Ok(seen) = &seen
+                    && let Some(outcome) = seen.answer(self.token)
+                {
+                    return outcome;
+                }
+                let changed = match &seen {
+                    Ok(seen) => keys.changed(&self.call, seen).await,
+                    Err(why) => Err(why.clone()),
+                };
+                if changed.is_err() {
+                    keys.mend().await;
+                }
+            }
+        };
+        tokio::select! {
+            outcome = heard => outcome,
+            outcome = sent => outcome,
+        }
+    }
+
+    async fn send(&self) {
+        loop {
+            let sent = match Topic::connect(self.net, &self.bus.kafka).await {
+                Ok(topic) => topic.send(&self.message, Clock.now().wall).await,
+                Err(why) => Err(why),
+            };
+            let arrived = sent.is_ok();
+            self.met(sent.err());
+            if arrived {
+                return;
+            }
+            tokio::time::sleep(AGAIN).await;
+        }
+    }
+
+    /// Closes the request, so that no agent begins it any more, and tells what became of the call.
+    async fn close(&self, keys: &mut Keys) -> Outcome {
+        loop {
+            if let Ok(seen) = keys.read(&self.call).await {
+                if let Some(outcome) = seen.answer(self.token) {
+                    return outcome;
+                }
+                if let Some(outcome) = self.at_work(&seen) {
+                    return outcome;
+                }
+                if let Some(Kept { value: request, .. }) = &seen.request {
+                    let closed = Request { open: false, ..request.clone() };
+                    if let Ok(true) = keys.request(&self.call, &seen, &closed).await {
+                        return self.unanswered();
+                    }
+                }
+            }
+            keys.mend().await;
+        }
+    }
+
+    fn at_work(&self, seen: &Seen) -> Option<Outcome> {
+        let started =
+            seen.started.as_ref().filter(|started| seen.locked && started.value.token <= self.token)?;
+        Some(unknown(format!("agent {} is still at work", started.value.agent)))
+    }
+
+    fn unanswered(&self) -> Outcome {
+        match (self.act, self.met(None)) {
+            (_, Some(why)) => self.unbegun(&why),
+            (Act::Apply, None) => {
+                let topic = &self.bus.kafka.topic;
+                self.unbegun(&format!("no agent has taken it from topic `{topic}` in time"))
+            }
+            (Act::Observe, None) => unknown("no agent has looked in time"),
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Whether the agents of a topic could act. All of them are asked, since any may get the call; and by way of etcd, so that
+//! the topic holds calls alone.
+//!
+//! ```text
+//! PREFIX agents/TOPIC/NAME         an agent is there (its lease)                  agent
+//! PREFIX questions/TOPIC/LEASE     an operation (the daemon's lease)              daemon
+//! PREFIX findings/LEASE/NAME       what is in its way (the same lease)            agent
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_config::Bus;
+use pointsman_io::{Deadline, Net};
+use pointsman_workflow::{Finding, Op, RemoteOp};
+use serde::{Deserialize, Serialize};
+
+use super::keys::{Keys, Lease};
+use super::topic::Topic;
+use crate::remote::Worker;
+
+/// Time that is kept to take a question back.
+const CLOSE_MAX: Duration = Duration::from_millis(500);
+
+/// What an agent says of itself.
+#[derive(Serialize, Deserialize)]
+struct Presence {
+    /// An agent of one's own need not answer questions.
+    #[serde(default)]
+    answers: bool,
+}
+
+/// The daemon's side: what is in the way of an operation.
+pub(crate) async fn ready(net: &Net, op: &RemoteOp, bus: &Bus, deadline: Deadline) -> Vec<Finding> {
+    let found = deadline.bound(async {
+        Topic::connect(net, &bus.kafka).await?;
+        let keys = Keys::connect(&bus.etcd).await?;
+        ask(&keys, &bus.kafka.topic, &op.op, deadline.less(CLOSE_MAX))
+            .await
+            .map_err(|why| format!("etcd: {why}"))
+    });
+    let found = found.await.unwrap_or_else(|late| Err(late.to_string()));
+    let found = found.unwrap_or_else(|why| vec![Finding::stops(why)]);
+    found
+        .into_iter()
+        .map(|found| Finding { what: format!("agent `{}`: {}", op.agent, found.what), ..found })
+        .collect()
+}
+
+async fn ask(keys: &Keys, topic: &str, op: &Op, until: Deadline) -> Result<Vec<Finding>, String> {
+    let (mut agents, _) = keys.list::<Presence>(&format!("agents/{topic}/")).await?;
+    if agents.is_empty() {
+        return Ok(vec![Finding::stops(format!("none takes calls from topic `{topic}`"))]);
+    }
+    agents.retain(|_, agent| agent.answers);
+    let lease = keys.lease().await?;
+    keys.publish(&format!("questions/{topic}/{}", lease.id), op, lease.id).await?;
+    let folder = format!("findings/{}/", lease.id);
+    let mut answers: BTreeMap<String, Vec<Finding>> = loop {
+        let (answers, revision) = keys.list(&folder).await?;
+        if agents.keys().all(|name| answers.contains_key(name)) {
+            break answers;
+        }
+        match until.bound(keys.changed_in(&folder, revision)).await {
+            Ok(changed) => changed?,
+            Err(_) => break answers,
+        }
+    };
+    keys.release(lease).await;
+    let each = agents.keys().flat_map(|name| {
+        let found = answers.remove(name).unwrap_or_else(|| vec![Finding::stops("no answer in time")]);
+        found.into_iter().map(move |found| Finding { what: format!("{name}: {}", found.what), ..found })
+    });
+    Ok(each.collect())
+}
+
+/// The agent's side: says that it is there for as long as the lease lasts.
+pub(super) async fn register(keys: &Keys, topic: &str, name: &str, lease: &Lease) -> Result<(), String> {
+    keys.publish(&format!("agents/{topic}/{name}"), &Presence { answers: true }, lease.id).await
+}
+
+/// The agent's side: answers questions, until etcd fails.
+pub(super) async fn answer(
+    keys: &Keys,
+    topic: &str,
+    name: &str,
+    worker: &Arc<Worker>,
+) -> Result<Infallible, String> {
+    let folder = format!("questions/{topic}/");
+    let mut taken = BTreeSet::new();
+    loop {
+        let (questions, revision) = keys.list::<Op>(&folder).await?;
+        taken.retain(|id| questions.contains_key(id));
+        for (id, op) in questions.into_iter().filter(|(id, _)| taken.insert(id.clone())) {
+            let Ok(lease) = id.parse() else { continue };
+            let (keys, worker, key) = (keys.clone(), Arc::clone(worker), format!("findings/{id}/{name}"));
+            // If this fails, the daemon reports that no answer came.
+            tokio::spawn(async move { keys.publish(&key, &worker.ready(&op).await, lease).await });
+        }
+        keys.changed_in(&folder, revision).await?;
+    }
+}

@@ -1,0 +1,208 @@
+//! A Kafka topic: writes commands to it, and reads them from each of its partitions.
+
+use std::time::Duration;
+
+use pointsman_base::{Timestamp, stable_hash};
+use pointsman_config::{KafkaMechanism, KafkaTopic};
+use pointsman_io::{Clock, Net, TrustFiles, read_secret};
+use rskafka::BackoffConfig;
+use rskafka::chrono::{DateTime, Utc};
+use rskafka::client::error::{Error, ProtocolError, RequestError};
+use rskafka::client::partition::{Compression, OffsetAt, PartitionClient, UnknownTopicHandling};
+use rskafka::client::{Client, ClientBuilder, Credentials, SaslConfig};
+use rskafka::record::{Record, RecordAndOffset};
+
+use super::command::Message;
+
+/// How long one request may take, with its retries.
+const REQUEST_MAX: Duration = Duration::from_secs(5);
+/// Time for pauses between the library's own attempts, which it makes on two levels. Callers try again anyway, and say why.
+const RETRIES_MAX: Duration = Duration::from_millis(300);
+/// How long a broker waits for a message before it says that there is none.
+const QUIET_MAX: Duration = Duration::from_secs(1);
+/// Most octets of messages that are read at once.
+const READ_MAX: i32 = 4 << 20;
+
+/// A connection to the brokers of a topic.
+pub(super) struct Topic {
+    client: Client,
+    name: String,
+    /// The numbers of its partitions; there is at least one.
+    pub partitions: Vec<i32>,
+}
+
+/// What was found at one place of a partition: a message, or why there is none to be read.
+pub(super) struct Found {
+    pub offset: i64,
+    pub message: Result<Message, String>,
+}
+
+/// Where to begin to read a partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum From {
+    /// With the messages that were written then.
+    Time(Timestamp),
+    /// At this place.
+    Offset(i64),
+}
+
+/// A partition, and how far it was read.
+pub(super) struct Reader {
+    client: PartitionClient,
+    pub next: i64,
+}
+
+impl Topic {
+    pub async fn connect(net: &Net, kafka: &KafkaTopic) -> Result<Self, String> {
+        bound(async {
+            let brokers = kafka.brokers.iter().map(ToString::to_string).collect();
+            let mut builder =
+                ClientBuilder::new(brokers).client_id("pointsman").backoff_config(BackoffConfig {
+                    init_backoff: Duration::from_millis(50),
+                    max_backoff: RETRIES_MAX,
+                    base: 2.0,
+                    deadline: Some(RETRIES_MAX),
+                });
+            let deadline = Clock.deadline(REQUEST_MAX);
+            if let Some(tls) = &kafka.tls {
+                let files = TrustFiles { ca: tls.ca.clone(), identity: tls.identity.clone() };
+                let trust = net.trust(&files, deadline).await.map_err(|why| why.words)?;
+                builder = builder.tls_config(trust.config());
+            }
+            if let Some(login) = &kafka.login {
+                let password = read_secret(&login.password, deadline).await.map_err(|why| why.words)?;
+                let shown = Credentials::new(login.user.clone(), password.reveal().to_owned());
+                builder = builder.sasl_config(match login.mechanism {
+                    KafkaMechanism::Plain => SaslConfig::Plain(shown),
+                    KafkaMechanism::ScramSha256 => SaslConfig::ScramSha256(shown),
+                    KafkaMechanism::ScramSha512 => SaslConfig::ScramSha512(shown),
+                });
+            }
+            let client = builder.build().await.map_err(|why| words(&why))?;
+            let topics = client.list_topics().await.map_err(|why| words(&why))?;
+            let topic =
+                topics.into_iter().find(|topic| topic.name == kafka.topic && !topic.partitions.is_empty());
+            let topic = topic.ok_or_else(|| format!("there is no topic `{}`", kafka.topic))?;
+            Ok(Self { client, name: topic.name, partitions: topic.partitions.into_iter().collect() })
+        })
+        .await
+    }
+
+    async fn partition(&self, number: i32) -> Result<PartitionClient, String> {
+        let client = self.client.partition_client(&self.name, number, UnknownTopicHandling::Error);
+        client.await.map_err(|why| words(&why))
+    }
+
+    /// Returns once all replicas that are in sync have the message. It may be there after an error, or twice.
+    pub async fn send(&self, message: &Message, now: Timestamp) -> Result<(), String> {
+        let at = stable_hash(&message.key) % self.partitions.len() as u64;
+        let record = Record {
+            key: Some(message.key.clone()),
+            value: Some(message.body.clone()),
+            headers: message.headers.clone(),
+            timestamp: moment(now),
+        };
+        bound(async {
+            let partition = self.partition(self.partitions[at as usize]).await?;
+            partition.produce(vec![record], Compression::NoCompression).await.map_err(|why| words(&why))
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Begins to read a partition.
+    pub async fn read(&self, number: i32, from: From) -> Result<Reader, String> {
+        bound(async {
+            let client = self.partition(number).await?;
+            let offset = async |at| client.get_offset(at).await.map_err(|why| words(&why));
+            let next = match from {
+                From::Offset(next) => next,
+                From::Time(time) => match offset(OffsetAt::Timestamp(moment(time))).await? {
+                    // There is none as young.
+                    ..0 => offset(OffsetAt::Latest).await?,
+                    next => next,
+                },
+            };
+            Ok(Reader { client, next })
+        })
+        .await
+    }
+}
+
+impl Reader {
+    /// The next messages, or none if there were none for a while.
+    pub async fn next(&mut self) -> Result<Vec<Found>, String> {
+        let mut fetched = self.fetch(READ_MAX).await?;
+        if fetched.as_ref().is_err_and(is_unreadable) {
+            // One batch that cannot be read spoils the answer for those before it. With a limit that none fits into, the
+            // first one comes alone.
+            fetched = self.fetch(1).await?;
+        }
+        match fetched {
+            Ok((records, _)) => {
+                let found: Vec<Found> = records
+                    .into_iter()
+                    .map(|found| {
+                        let Record { key, value, headers, .. } = found.record;
+                        let (key, body) = (key.unwrap_or_default(), value.unwrap_or_default());
+                        Found { offset: found.offset, message: Ok(Message { key, headers, body }) }
+                    })
+                    .collect();
+                self.next = found.last().map_or(self.next, |last| last.offset + 1);
+                Ok(found)
+            }
+            // Old messages were deleted, or the topic was made anew.
+            Err(Error::ServerError { protocol_error: ProtocolError::OffsetOutOfRange, .. }) => {
+                let first = self.client.get_offset(OffsetAt::Earliest);
+                self.next = bound(async { first.await.map_err(|why| words(&why)) }).await?;
+                Ok(Vec::new())
+            }
+            Err(why) if is_unreadable(&why) => {
+                let offset = self.next;
+                self.next += 1;
+                Ok(vec![Found { offset, message: Err(words(&why)) }])
+            }
+            Err(why) => Err(words(&why)),
+        }
+    }
+
+    async fn fetch(&self, octets: i32) -> Result<Result<(Vec<RecordAndOffset>, i64), Error>, String> {
+        let wait = i32::try_from(QUIET_MAX.as_millis()).unwrap_or(i32::MAX);
+        // The library takes the limit as the first number beyond it.
+        bound(async { Ok(self.client.fetch_records(self.next, 1..octets + 1, wait).await) }).await
+    }
+}
+
+/// Whether the fault lies in the messages, such as a compression that is unknown here.
+fn is_unreadable(why: &Error) -> bool {
+    match why {
+        Error::Request(why) => {
+            matches!(why, RequestError::ReadError(_) | RequestError::ReadVersionedError(_))
+        }
+        // The library has the same error for what brokers say of themselves.
+        Error::InvalidResponse(why) => why.to_lowercase().contains("timestamp"),
+        _ => false,
+    }
+}
+
+/// The library waits for a silent broker for as long as TCP does.
+async fn bound<T>(asked: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let answer = tokio::time::timeout(REQUEST_MAX, asked).await;
+    answer.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(|why| format!("Kafka: {why}"))
+}
+
+fn moment(at: Timestamp) -> DateTime<Utc> {
+    DateTime::from_timestamp_millis(at.as_millisecond()).unwrap_or_default()
+}
+
+fn words(error: &Error) -> String {
+    let mut inner: &dyn std::error::Error = error;
+    while let Some(source) = inner.source() {
+        inner = source;
+    }
+    match inner.downcast_ref() {
+        Some(Error::ServerError { protocol_error, .. }) => protocol_error.to_string(),
+        // Retries hide the reason in their text.
+        _ => inner.to_string().rsplit("Source: ").next().unwrap_or_default().to_owned(),
+    }
+}

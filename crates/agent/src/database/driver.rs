@@ -1,0 +1,362 @@
+//! Performs one attempt: observes, asks the rules, and performs their steps, until there is an outcome.
+
+use std::time::Duration;
+
+use pointsman_base::Timestamp;
+use pointsman_io::{Clock, Deadline};
+use pointsman_promotion::{
+    self as promotion, Admission, Awaited, Notes, Plan, Request, Role, ServerId, State, Step, Verdict,
+};
+use pointsman_workflow::{Act, DatabaseRole, Outcome, Retry, TookOver, with_phrases};
+
+use super::patroni;
+use super::report::Report;
+use super::server::{Depth, Entry, Fencing, Server};
+use super::survey::Survey;
+use super::task::Task;
+use crate::{not_applied, unknown};
+
+/// How much later than its deadline an attempt is aborted if a step does not keep to it.
+const GRACE: Duration = Duration::from_millis(500);
+/// Time between two observations while the attempt waits.
+const OBSERVE_EVERY: Duration = Duration::from_millis(150);
+/// A promotion that an attempt requested just before it died shows within this time, because the standby had replayed
+/// everything before the request.
+const SETTLES_WITHIN: Duration = Duration::from_secs(2);
+/// Part of the time limit that a wait leaves for the outcome.
+const RESERVE: Duration = Duration::from_secs(2);
+
+pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
+    let mut report = Report::new(task, S::unfence);
+    let attempt = async { Attempt::<S>::open(task, &mut report).await.run().await };
+    match tokio::time::timeout(task.deadline.left() + GRACE, attempt).await {
+        Ok(Ok(done)) => done,
+        Ok(Err(outcome)) => report.unfinished(outcome),
+        Err(_) if report.requested && !report.promoted => {
+            report.unfinished(unknown("the time is up in the middle of the promotion"))
+        }
+        Err(_) if task.call.act == Act::Observe => unknown("the time is up"),
+        Err(_) => report.unfinished(not_applied("the time is up", Retry::Backoff)),
+    }
+}
+
+struct Attempt<'a, 'r, S> {
+    task: Task<'a>,
+    survey: Survey<'a, S>,
+    report: &'r mut Report<'a>,
+    key: String,
+    began: Timestamp,
+    done: Vec<Step>,
+    patient: bool,
+    /// The states of the servers that this attempt has fenced.
+    fenced: Vec<(ServerId, State)>,
+    took_over: Option<TookOver>,
+}
+
+impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
+    async fn open(task: Task<'a>, report: &'r mut Report<'a>) -> Self {
+        let began = Clock.now().wall;
+        // Clients wait meanwhile, so servers that cannot change the outcome get one short try.
+        let all_matter = task.call.act == Act::Apply && task.op.spanning_patroni().is_none();
+        let survey = Survey::open(task, |id| all_matter || task.op.nodes[id].region == task.op.region).await;
+        let key = task.call.idempotency_key();
+        Self {
+            task,
+            survey,
+            report,
+            key,
+            began,
+            done: Vec::new(),
+            patient: true,
+            fenced: Vec::new(),
+            took_over: None,
+        }
+    }
+
+    fn request(&self) -> Request<'_> {
+        let Task { call, op, .. } = self.task;
+        Request {
+            op,
+            act: call.act,
+            key: &self.key,
+            token: call.token,
+            approval: call.approval(),
+            began: self.began,
+            done: &self.done,
+            patient: self.patient,
+        }
+    }
+
+    /// Whether the call promotes a server itself.
+    fn promotes(&self) -> bool {
+        let Task { call, op, .. } = self.task;
+        call.act == Act::Apply && op.role == DatabaseRole::Writer && op.spanning_patroni().is_none()
+    }
+
+    async fn run(mut self) -> crate::Step<Outcome> {
+        if self.promotes() {
+            let snapshot = self.survey.snapshot();
+            for id in promotion::shut_out(snapshot, &self.request()) {
+                self.report.found_shut(id, snapshot.state(id));
+            }
+            self.report.saw_all = (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
+        }
+        let outcome = match self.converge().await {
+            Err(outcome @ (Outcome::NotApplied { .. } | Outcome::Ask { .. })) => outcome,
+            other => return other,
+        };
+        if self.promotes() && !self.report.requested && !self.report.shut.is_empty() {
+            let given_back = self.give_back().await;
+            self.report.gave_back(given_back);
+        }
+        Err(outcome)
+    }
+
+    async fn converge(&mut self) -> crate::Step<Outcome> {
+        let task = self.task;
+        let (stream, settled) = (task.catch_up(), task.deadline.within(SETTLES_WITHIN));
+        self.observe(false).await?;
+        loop {
+            let (awaited, why) = match promotion::assess(self.survey.snapshot(), &self.request()) {
+                Verdict::Go(plan) | Verdict::Already(plan) => {
+                    for step in &plan.steps {
+                        self.perform(&plan, step).await?;
+                        self.done.push(step.clone());
+                    }
+                    if plan.steps.last() == Some(&Step::Recheck) {
+                        continue;
+                    }
+                    return self.report.finished(&plan, self.survey.snapshot());
+                }
+                Verdict::Wait { awaited, why } => (awaited, why),
+                Verdict::Ask { mut question, hazards } => {
+                    // A daemon of release 0.1 sends back only the text.
+                    if task.call.hazards.is_none() {
+                        question = with_phrases(&question, &hazards);
+                    }
+                    return Err(Outcome::Ask { question, hazards, shut: None });
+                }
+                Verdict::Refuse(refusals) => {
+                    let is_final = refusals.iter().any(|refusal| refusal.retry == Retry::Never);
+                    let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();
+                    return Err(not_applied(
+                        reasons.join(". "),
+                        if is_final { Retry::Never } else { Retry::Backoff },
+                    ));
+                }
+                Verdict::Unreachable(reason) => return Err(Outcome::Unreachable { reason, shut: None }),
+                Verdict::Stale(reason) => return Err(Outcome::Stale { reason }),
+            };
+            let waited = |until: Deadline| async move { until.sleep(OBSERVE_EVERY).await.is_ok() };
+            match awaited {
+                Awaited::Stream(id) => {
+                    self.survey.locked(id).await?.reconnect(task).await?;
+                    if !waited(stream).await {
+                        return Err(not_applied(why, Retry::Backoff));
+                    }
+                }
+                Awaited::SignOfLife => self.patient = waited(task.before_promotion()).await,
+                Awaited::Disconnect(left) => {
+                    if left > task.before_promotion().left() || !waited(task.before_promotion()).await {
+                        return Err(not_applied(why, Retry::After(left + Duration::from_secs(1))));
+                    }
+                }
+                Awaited::Patroni | Awaited::EarlierAttempt => {
+                    let was_patient = std::mem::replace(&mut self.patient, !settled.over());
+                    if !waited(task.deadline.less(RESERVE)).await {
+                        match awaited {
+                            Awaited::Patroni => return Err(not_applied(why, Retry::Backoff)),
+                            _ if was_patient && !self.patient => {}
+                            _ => return Err(unknown(why)),
+                        }
+                    }
+                }
+            }
+            self.observe(!matches!(awaited, Awaited::Stream(_) | Awaited::EarlierAttempt)).await?;
+        }
+    }
+
+    /// Takes a snapshot that the rules can rely on. `retry`: servers that have not answered are tried again.
+    async fn observe(&mut self, mut retry: bool) -> crate::Step<()> {
+        loop {
+            // Without the lock, the candidate may show the middle of another attempt.
+            if let Some(id) = self.unlocked_candidate() {
+                self.survey.locked(id).await?;
+            }
+            match std::mem::take(&mut retry) {
+                true => self.survey.retry(Depth::Defects).await,
+                false => self.survey.refresh(Depth::Defects).await,
+            }
+            // A fence was on the server's disk before the standby could replay it, and outlasts its session.
+            for (id, state) in &self.fenced {
+                self.survey.assume(*id, state);
+            }
+            if self.unlocked_candidate().is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn unlocked_candidate(&self) -> Option<ServerId> {
+        let (snapshot, request) = (self.survey.snapshot(), self.request());
+        let may_lock = self.promotes() && promotion::superseded(snapshot, &request).is_none();
+        promotion::candidate(snapshot, &request).filter(|id| may_lock && !self.survey.is_locked(*id))
+    }
+
+    async fn perform(&mut self, plan: &Plan, step: &Step) -> crate::Step<()> {
+        let task = self.task;
+        let (guards, cluster) = (&task.agents.guards, &task.op.cluster);
+        let region = |id: &ServerId| task.op.nodes[*id].region.as_str();
+        let writer =
+            || plan.writer.ok_or_else(|| not_applied("no server is to be the writer", Retry::Backoff));
+        match step {
+            Step::AllowWriter => guards.open(cluster, &task.op.region, task.before_promotion()).await,
+            Step::CatchUp(of) => self.replay(writer()?, *of, task.catch_up()).await,
+            Step::Replay(of) => self.replay(writer()?, *of, task.before_promotion()).await,
+            Step::Fence { server, record, was_writer } => {
+                self.fence(*server, Fencing { record: *record, was_writer: *was_writer }).await
+            }
+            Step::StopByGuard(id) => {
+                self.report.barred(region(id), true);
+                guards.close(cluster, region(id), &self.key, task.before_promotion()).await
+            }
+            Step::Bar(id) => {
+                if guards.bar(cluster, region(id), &self.key).await? {
+                    self.report.barred(region(id), false);
+                }
+                Ok(())
+            }
+            Step::Switchover { leader, names } => {
+                self.survey.locked(*leader).await?;
+                patroni::switch_over(task, &task.op.nodes[*leader], names, &mut self.report.requested).await
+            }
+            Step::Recheck => {
+                self.observe(!plan.unfenced.is_empty() || task.op.spanning_patroni().is_some()).await
+            }
+            Step::Promote => {
+                let id = writer()?;
+                pointsman_log::info!(region = region(&id), "promoting");
+                let cut = self.survey.locked(id).await?.promote(task, &mut self.report.requested).await?;
+                self.report.took_over(&cut);
+                self.took_over = Some(cut);
+                Ok(())
+            }
+            Step::Admit(admission) => self.admit(writer()?, plan, *admission).await,
+            Step::Count { server, against } => self.count(plan, *server, against.as_ref()).await,
+            Step::Follow(server) => {
+                self.follow(plan, *server).await;
+                Ok(())
+            }
+        }
+    }
+
+    async fn replay(&mut self, standby: ServerId, of: ServerId, until: Deadline) -> crate::Step<()> {
+        let Some(log) = self.survey.snapshot().state(of).map(|state| state.log.clone()) else {
+            return Ok(());
+        };
+        self.survey.session(standby)?.replay(self.task, &log, until).await
+    }
+
+    async fn fence(&mut self, id: ServerId, fencing: Fencing) -> crate::Step<()> {
+        let (task, mut shut) = (self.task, None);
+        let session = self.survey.locked(id).await?;
+        let fenced = session.fence(task, fencing, &mut shut).await;
+        // Applications lose nothing by the fence of a server that is not their writer.
+        if let Some(roles) = shut.filter(|_| fencing.was_writer || !self.promotes()) {
+            self.report.shut_out(id, roles);
+        }
+        let fence = fenced.map_err(|outcome| self.report.unfenceable(id, outcome))?;
+        let state = self.survey.look(id).await?;
+        self.report.fenced(id, fence, state);
+        self.fenced.push((id, state.clone()));
+        Ok(())
+    }
+
+    async fn admit(&mut self, id: ServerId, plan: &Plan, admission: Admission) -> crate::Step<()> {
+        let task = self.task;
+        let nodes = || plan.unfenced.iter().map(|id| &task.op.nodes[*id]);
+        let owed = nodes().map(|node| node.region.as_str()).find(|region| *region != task.op.region);
+        let unfenced = Some(nodes().map(|node| node.target.address.to_string()).collect());
+        let mut entry =
+            Entry { number: None, owed, notes: Notes { loss: plan.loss, unfenced, ..Notes::default() } };
+        let accepted_writes =
+            self.survey.snapshot().state(id).is_some_and(|state| state.role == Role::Writer);
+        let session = self.survey.locked(id).await?;
+        if let Admission::New { number, after } = admission {
+            let cut = match self.took_over.take() {
+                Some(cut) => cut,
+                None => session
+                    .cut(task)
+                    .await
+                    .map(|cut| TookOver { late: cut.late && accepted_writes, ..cut })?,
+            };
+            self.took_over = Some(TookOver { after, ..cut });
+            entry.number = Some(number);
+            (entry.notes.promoted, entry.notes.took_over) = (Some(task.call.token), self.took_over.clone());
+        }
+        (self.report.requested, self.report.promoted) = (true, true);
+        let roles = session.admit(task, &entry).await?;
+        let proof = session.prove(task, &entry).await?;
+        self.report.admitted(&roles, proof);
+        self.survey.look(id).await.map(drop)
+    }
+
+    /// A count that fails does not fail a stage, because clients wait for the next one. An obligation is retried.
+    async fn count(&mut self, plan: &Plan, id: ServerId, against: Option<&TookOver>) -> crate::Step<()> {
+        let Some(cut) = against.or(self.took_over.as_ref()) else { return Ok(()) };
+        let counted = match self.survey.session(id) {
+            Ok(session) => session.count(self.task, cut).await.map_err(|error| error.failure.words),
+            Err(outcome) => Err(outcome.words().1.to_owned()),
+        };
+        if let (Err(why), Some(_)) = (&counted, &self.task.op.owed) {
+            return Err(not_applied(
+                format!("the lost commits cannot be counted yet: {why}"),
+                Retry::Backoff,
+            ));
+        }
+        let is_nothing = counted.as_ref().is_ok_and(|counted| counted.is_nothing());
+        // The operator must hear that a server on a timeline of its own cannot be rewound, whatever it holds.
+        let has_branched = self.survey.snapshot().state(id).is_some_and(|state| {
+            matches!(state.log, promotion::Log::Wal { timeline, .. } if cut.timeline.is_some_and(|at| at < timeline))
+        });
+        self.report.counted(id, plan, self.survey.snapshot(), counted);
+        if is_nothing || has_branched {
+            self.follow(plan, id).await;
+        }
+        Ok(())
+    }
+
+    async fn follow(&mut self, plan: &Plan, id: ServerId) {
+        let task = self.task;
+        let writer =
+            plan.writer.and_then(|writer| Some((writer, self.survey.snapshot().state(writer)?.clone())));
+        let Some((writer, state)) = writer.filter(|_| task.call.act == Act::Apply) else { return };
+        let said = match self.survey.locked(id).await {
+            Ok(session) => session.follow(task, (&task.op.nodes[writer], &state)).await,
+            Err(outcome) => Some(outcome.words().1.to_owned()),
+        };
+        self.report.remarks.extend(said);
+    }
+
+    /// Lets applications write at the old writer again. Returns it with its roles, or why the fence stays.
+    async fn give_back(&mut self) -> Result<(ServerId, Vec<String>), String> {
+        let (task, reason) = (self.task, |outcome: Outcome| outcome.words().1.to_owned());
+        self.survey.refresh(Depth::State).await;
+        promotion::give_back(self.survey.snapshot(), &self.request())?;
+        let servers: Vec<ServerId> = self.survey.snapshot().reachable().map(|(id, _)| id).collect();
+        for id in &servers {
+            self.survey.locked(*id).await.map_err(reason)?;
+        }
+        if task.call.attempt > 1 || servers.len() > 2 {
+            task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|_| "the time of the attempt is up")?;
+        }
+        self.survey.refresh(if task.op.patroni.is_some() { Depth::Defects } else { Depth::State }).await;
+        let id = promotion::give_back(self.survey.snapshot(), &self.request())?;
+        if !servers.iter().all(|id| self.survey.is_locked(*id)) {
+            return Err("a session has ended meanwhile".to_owned());
+        }
+        let entry = Entry { number: None, owed: None, notes: Notes::default() };
+        let roles = self.survey.session(id).map_err(reason)?.admit(task, &entry).await.map_err(reason)?;
+        Ok((id, roles))
+    }
+}

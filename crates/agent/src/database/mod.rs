@@ -1,0 +1,107 @@
+//! Gives the writer role of a database to a region, or takes it away.
+//!
+//! Nothing is decided here. [`survey`] observes the servers, [`pointsman_promotion::assess`] decides, and [`driver`]
+//! performs the steps through the [`server::Server`] of the product.
+//!
+//! Every step is idempotent. A later attempt finds what an earlier one has done and continues from there; an attempt
+//! with a newer token first ends the sessions of an older one.
+
+mod bootstrap;
+mod driver;
+mod mysql;
+mod patroni;
+mod postgres;
+mod pulse;
+mod report;
+mod server;
+mod survey;
+mod task;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
+pub(super) use pulse::Pulses;
+
+use pointsman_decide::oversight::ObservedServer;
+use pointsman_io::{Clock, Deadline};
+use pointsman_promotion::{self as promotion, Role};
+use pointsman_workflow::{Call, DatabaseOp, Fence, Finding, Memory, Outcome};
+
+use self::server::{Depth, Server};
+use self::survey::Survey;
+use self::task::Task;
+use super::Agents;
+
+pub(super) async fn perform(agents: &Agents, call: &Call, op: &DatabaseOp, deadline: Deadline) -> Outcome {
+    let task = Task { agents, call, op, deadline };
+    match op.mysql {
+        Some(_) => Box::pin(driver::perform::<mysql::Node>(task)).await,
+        None => Box::pin(driver::perform::<postgres::Node>(task)).await,
+    }
+}
+
+/// Tests whether the writer could be moved now. Changes nothing.
+pub(super) async fn ready(agents: &Agents, op: &DatabaseOp, deadline: Deadline) -> Vec<Finding> {
+    let call = task::inspection("ready", op, deadline);
+    let task = Task { agents, call: &call, op, deadline };
+    match op.mysql {
+        Some(_) => Box::pin(readiness::<mysql::Node>(task)).await,
+        None => Box::pin(readiness::<postgres::Node>(task)).await,
+    }
+}
+
+async fn readiness<S: Server>(task: Task<'_>) -> Vec<Finding> {
+    let mut survey = Survey::<S>::open(task, |_| true).await;
+    let earlier = survey.snapshot().clone();
+    survey.refresh(Depth::Notes).await;
+    let mut findings = promotion::readiness(survey.snapshot(), &earlier, task.op);
+    for (id, state) in survey.snapshot().reachable() {
+        let (region, writes) = (&task.op.nodes[id].region, state.role != Role::Standby);
+        let trouble = task.agents.guards.trouble(&task.op.cluster, region, writes).await;
+        findings.extend(trouble.map(Finding::stops));
+    }
+    findings
+}
+
+/// Asks all servers for their role. One that cannot be the writer because of Patroni is left out.
+pub(super) async fn observed(agents: &Agents, op: &DatabaseOp, patience: Duration) -> Vec<ObservedServer> {
+    // A survey gives each server a quarter of the time. A server that misses it may get a bar, so the limit is generous.
+    let deadline = Clock.deadline(patience * 4);
+    let call = task::inspection("roles", op, deadline);
+    let task = Task { agents, call: &call, op, deadline };
+    let snapshot = match op.mysql {
+        Some(_) => Box::pin(Survey::<mysql::Node>::open(task, |_| false)).await.snapshot().clone(),
+        None => Box::pin(Survey::<postgres::Node>::open(task, |_| false)).await.snapshot().clone(),
+    };
+    let answering = snapshot.reachable().map(|(id, state)| (id, Some(state.role)));
+    let roles = answering.chain(snapshot.absent().map(|(id, _)| (id, None)));
+    roles.map(|(id, role)| ObservedServer { region: op.nodes[id].region.clone(), role }).collect()
+}
+
+/// Reads the fence records of all servers, for a daemon whose own state may be older.
+pub(super) async fn remembered(agents: &Agents, op: &DatabaseOp, patience: Duration) -> Vec<Memory> {
+    let deadline = Clock.deadline(patience);
+    let call = task::inspection("memory", op, deadline);
+    let task = Task { agents, call: &call, op, deadline };
+    let mut memories = match op.mysql {
+        Some(_) => join_all((0..op.nodes.len()).map(|id| memory::<mysql::Node>(task, id))).await,
+        None => join_all((0..op.nodes.len()).map(|id| memory::<postgres::Node>(task, id))).await,
+    };
+    memories.sort_by(|one, other| one.region.cmp(&other.region));
+    memories
+}
+
+async fn memory<S: Server>(task: Task<'_>, id: usize) -> Memory {
+    let spec = &task.op.nodes[id];
+    let record = async { S::open(task, spec, task.deadline.left()).await?.record(task).await };
+    let fence = |record: promotion::Record| Fence {
+        token: record.token,
+        writer: (!record.is_fence()).then_some(record.region),
+        by: record.key,
+        since: record.since,
+    };
+    let says = record.await.map(|record| record.map(fence)).map_err(|error| error.failure.words);
+    Memory { cluster: task.op.cluster.clone(), region: spec.region.clone(), says }
+}

@@ -1,0 +1,95 @@
+//! Makes the other servers follow a new writer, if a user for replication is configured and nothing is lost by it.
+
+use pointsman_config::{HostPort, PostgresTls};
+use pointsman_io::mysql::{Product, ServerRole, quoted};
+use pointsman_io::read_secret;
+use pointsman_workflow::DatabaseNode;
+
+use super::changes::stop_replicating;
+use super::fence::seal;
+use super::node::Node;
+use crate::Step;
+use crate::database::task::Task;
+
+/// The longest password that MySQL's `CHANGE REPLICATION SOURCE` takes (error 3056).
+const PASSWORD_MAX: usize = 32;
+
+/// Why this server would refuse the configured login for replication; `None` if it would not.
+pub(super) async fn obstacle(node: &Node, task: Task<'_>) -> Option<String> {
+    let (_, password) = task.op.mysql.as_ref()?.replication.as_ref()?;
+    match read_secret(password.as_ref()?, task.statement()).await {
+        Err(failure) => Some(failure.words),
+        Ok(password) => (node.state.product == Product::Mysql && password.reveal().len() > PASSWORD_MAX)
+            .then(|| format!("MySQL takes at most {PASSWORD_MAX} characters: give that user a shorter one")),
+    }
+}
+
+/// Makes a server replicate from the writer; returns what was done, or what there is to do, for operators.
+pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNode) -> String {
+    let (region, new) = (task.op.name_of(&node.spec), task.op.name_of(writer));
+    let Some((user, password)) = task.op.mysql.as_ref().and_then(|op| op.replication.as_ref()) else {
+        let statements = statements(node, &writer.target.address, task, ("'…'", "'…'"));
+        return format!("to let {region} follow {new}, there: {};", statements.join("; "));
+    };
+    let password = match password {
+        None => String::new(),
+        Some(place) => match read_secret(place, task.statement()).await {
+            Ok(secret) => secret.reveal().to_owned(),
+            Err(failure) => return format!("{region} does not follow {new} yet: {}", failure.words),
+        },
+    };
+    let statements = statements(node, &writer.target.address, task, (&quoted(user), &quoted(&password)));
+    match change(node, task, &statements).await {
+        Ok(()) => format!("{region} follows {new}"),
+        Err(outcome) => format!("{region} does not follow {new} yet: {}", outcome.words().1),
+    }
+}
+
+async fn change(node: &mut Node, task: Task<'_>, statements: &[String]) -> Step<()> {
+    for statement in statements {
+        match statement.starts_with("STOP") {
+            true => stop_replicating(node, task, statement).await?,
+            false => node.change(task, "cannot follow the new writer", statement).await?,
+        }
+    }
+    seal(node, task).await
+}
+
+/// `user` and `password` as they are written in SQL.
+fn statements(node: &Node, to: &HostPort, task: Task<'_>, (user, password): (&str, &str)) -> Vec<String> {
+    let encrypted = task.op.nodes.iter().any(|known| known.target.tls != PostgresTls::Disable);
+    let (host, port) = (quoted(&to.host), to.port);
+    let mut all = Vec::new();
+    if node.role() == ServerRole::Replica {
+        // Without a reset, which would forget its certificates, the verification of the source, and its retries.
+        all.push("STOP REPLICA".to_owned());
+    }
+    let tls = |option: &str| if encrypted { format!(", {option} = 1") } else { String::new() };
+    match node.state.product {
+        Product::Mariadb => {
+            if node.role() != ServerRole::Replica {
+                // What it wrote itself counts as received.
+                all.push("SET GLOBAL gtid_slave_pos = @@global.gtid_binlog_pos".to_owned());
+            }
+            all.push(format!(
+                "CHANGE MASTER TO MASTER_HOST = {host}, MASTER_PORT = {port}, MASTER_USER = {user}, \
+                 MASTER_PASSWORD = {password}, MASTER_USE_GTID = slave_pos{}",
+                tls("MASTER_SSL")
+            ));
+        }
+        Product::Mysql => {
+            let change = format!(
+                "CHANGE REPLICATION SOURCE TO SOURCE_HOST = {host}, SOURCE_PORT = {port}, SOURCE_USER = {user}, \
+                 SOURCE_PASSWORD = {password}, SOURCE_AUTO_POSITION = 1{}, GET_SOURCE_PUBLIC_KEY = 1",
+                tls("SOURCE_SSL")
+            );
+            // Before 8.0.23 the same words are MASTER_….
+            all.push(match node.version() < (8, 0, 23) {
+                true => change.replace("REPLICATION SOURCE", "MASTER").replace("SOURCE_", "MASTER_"),
+                false => change,
+            });
+        }
+    }
+    all.push("START REPLICA".to_owned());
+    all.into_iter().map(|statement| node.of_replica(&statement)).collect()
+}

@@ -1,0 +1,68 @@
+//! Lets one attempt at a time act on a server, by a named lock of the server, which ends with the session that holds it.
+//!
+//! Connections are numbered as they come. So the session of an attempt that came earlier has a lower number, and is
+//! ended: whatever was left to do there is up to the later attempt. Which of two attempts is the newer one says the fence
+//! record, which is read once the lock is held.
+
+use std::time::Duration;
+
+use pointsman_io::mysql::{MysqlFailure, quoted};
+use pointsman_workflow::Retry;
+
+use super::node::Node;
+use super::record;
+use crate::database::task::{Task, stopped};
+use crate::{Step, not_applied};
+
+/// How long to wait until an earlier attempt's session has ended, after it was killed.
+const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
+/// There is no such session any more.
+const NO_SUCH_SESSION: u16 = 1094;
+
+impl Node {
+    /// Takes the lock, and reads the fence record anew: what was read before may have been an intermediate state.
+    pub(super) async fn take_lock(&mut self, task: Task<'_>) -> Step<()> {
+        let until = task.deadline.within(LOCK_TIME_MAX);
+        let region = self.region().to_owned();
+        let failed = |error: MysqlFailure| stopped(&format!("cannot lock {region}"), &error);
+        let get = format!("SELECT GET_LOCK({}, 0)", name(task));
+        while self.value(task, &get).await.map_err(failed)? != "1" {
+            if let Some((holder, own)) = self.holder(task).await.map_err(failed)? {
+                if holder > own {
+                    let why = format!("{region}: a later attempt is at work on `{}`", task.op.cluster);
+                    return Err(not_applied(why, Retry::Backoff));
+                }
+                match self.sql(task, &format!("KILL {holder}")).await {
+                    Err(MysqlFailure { code: Some(NO_SUCH_SESSION), .. }) | Ok(_) => {}
+                    Err(error) => return Err(failed(error)),
+                }
+            }
+            if until.sleep(Duration::from_millis(50)).await.is_err() {
+                let why = format!("{region}: an earlier attempt's session does not end");
+                return Err(not_applied(why, Retry::Backoff));
+            }
+        }
+        self.record = record::read(self, task).await.map_err(failed)?;
+        record::not_stale(self, task)
+    }
+
+    /// Whether a session of another attempt holds the lock.
+    pub(super) async fn others_at_work(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
+        Ok(self.holder(task).await?.is_some())
+    }
+
+    /// The number of the session that holds the lock, and that of this one; `None` if no other session holds it.
+    async fn holder(&mut self, task: Task<'_>) -> Result<Option<(u64, u64)>, MysqlFailure> {
+        let question = format!("SELECT IS_USED_LOCK({}), CONNECTION_ID()", name(task));
+        let rows = self.sql(task, &question).await?;
+        let mut cells = rows.into_iter().flatten().map(|cell| cell?.parse::<u64>().ok());
+        let holder = cells.next().flatten().zip(cells.next().flatten());
+        Ok(holder.filter(|(holder, own)| holder != own))
+    }
+}
+
+/// The lock's name; MySQL takes 64 characters.
+fn name(task: Task<'_>) -> String {
+    let cluster: String = task.op.cluster.chars().take(50).collect();
+    quoted(&format!("pointsman/{cluster}"))
+}

@@ -1,0 +1,196 @@
+//! MySQL and MariaDB: the same steps, with other means.
+//!
+//! **The fence** is `read_only`: it refuses the writes of all applications, also of transactions that are open, and takes
+//! effect once no commit is under way. With MySQL `super_read_only` shuts out administrators as well, and is kept over
+//! restarts (`SET PERSIST`); with MariaDB the configuration file has to say `read_only = ON`. So an old writer comes back
+//! read-only, even if it was lost before anybody could fence it.
+//!
+//! **The fence record** (`pointsman.fence`) is written before the fence and after it, and replicates like everything else.
+//! A server that a promotion has left behind gets no record: a transaction that only it has would keep it from following
+//! the new writer.
+//!
+//! **Waiting** is for GTIDs: the new writer must have every transaction that the old one had when it was fenced.
+//!
+//! **The promotion** forgets the source, then writes the record, then switches `read_only` off. A server that stops in
+//! between accepts no writes, and the next attempt goes on from there.
+
+mod changes;
+mod fence;
+mod follow;
+mod inspect;
+mod lock;
+mod node;
+mod proof;
+mod record;
+mod rights;
+mod settings;
+mod writers;
+
+use std::time::Duration;
+
+pub(super) use node::Node;
+
+use pointsman_cluster::GtidSet;
+use pointsman_io::mysql::{MysqlFailure, Product, ServerRole, Source};
+use pointsman_io::{Deadline, Failure};
+use pointsman_promotion::{Counted, Defect, Log, Record, Role, State, Stream};
+use pointsman_workflow::{Act, DatabaseNode, TookOver};
+
+use self::settings::Settings;
+use super::pulse::Pulse;
+use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
+use super::task::Task;
+use crate::Step;
+
+/// Too many connections, of all users or of this one.
+const NO_ROOM: [u16; 3] = [1040, 1203, 1226];
+
+impl From<MysqlFailure> for NoAnswer {
+    fn from(error: MysqlFailure) -> Self {
+        Self { soon: error.code.is_some_and(|code| NO_ROOM.contains(&code)), failure: error.failure }
+    }
+}
+
+impl Node {
+    fn log(&self) -> Log {
+        Log::Gtids { executed: self.state.executed.clone(), received: self.state.received.clone() }
+    }
+
+    /// The connection to the source, if there is one.
+    async fn stream(&mut self, task: Task<'_>) -> Result<Option<(Stream, Pulse)>, MysqlFailure> {
+        const HEARTBEATS: &str =
+            "SELECT SUM(count_received_heartbeats) FROM performance_schema.replication_connection_status";
+        let Some(source) = self.state.source.clone().filter(|source| source.connected) else {
+            return Ok(None);
+        };
+        let heartbeats = match self.state.product {
+            Product::Mariadb => 0.0,
+            // The missing privilege is reported as a defect.
+            Product::Mysql => {
+                self.value(task, HEARTBEATS).await.unwrap_or_default().parse().unwrap_or_default()
+            }
+        };
+        let (setting, timeout) = Settings::of(self, task).await?.receiver_timeout();
+        let stream = Stream {
+            from: Some(source.id),
+            position: None,
+            silent_for: None,
+            active: false,
+            timeout,
+            setting,
+        };
+        Ok(Some((stream, Pulse { connection: 0, counter: Some(heartbeats + source.read as f64) })))
+    }
+}
+
+impl Server for Node {
+    async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer> {
+        Ok(Self::connect(task, spec, budget).await?)
+    }
+
+    async fn record(&mut self, task: Task<'_>) -> Result<Option<Record>, NoAnswer> {
+        self.record = record::read(self, task).await?;
+        Ok(self.record.clone())
+    }
+
+    async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
+        let record = self.record(task).await?;
+        let role = match self.refresh(task).await?.role() {
+            ServerRole::Writer | ServerRole::WritableReplica => Role::Writer,
+            ServerRole::Idle => Role::Fenced,
+            ServerRole::Replica => Role::Standby,
+        };
+        let (stream, pulse) = self.stream(task).await?.filter(|_| role == Role::Standby).unzip();
+        let state = State {
+            names: vec![self.state.id.clone()],
+            record,
+            stream,
+            stalled: self.state.source.as_ref().filter(|_| role == Role::Standby).and_then(Source::trouble),
+            late_commits: self.fenced_at.as_ref().map_or(0, |fenced| fenced.lacks(&self.state.executed)),
+            busy: task.call.act == Act::Observe && self.others_at_work(task).await?,
+            ..State::new(role, self.log())
+        };
+        Ok((state, pulse))
+    }
+
+    async fn inspect(&mut self, task: Task<'_>, _: &State, depth: Depth) -> Result<Vec<Defect>, NoAnswer> {
+        Ok(inspect::defects(self, task, depth).await?)
+    }
+
+    async fn lock(&mut self, task: Task<'_>) -> Step<()> {
+        self.take_lock(task).await
+    }
+
+    async fn reconnect(&mut self, task: Task<'_>) -> Step<()> {
+        changes::connect(self, task).await
+    }
+
+    async fn fence(
+        &mut self,
+        task: Task<'_>,
+        fencing: Fencing,
+        shut: &mut Option<Vec<String>>,
+    ) -> Step<Fence> {
+        fence::fence(self, task, fencing, shut).await
+    }
+
+    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> Step<()> {
+        let Log::Gtids { received, .. } = log else { return Ok(()) };
+        changes::replay(self, task, received, until).await
+    }
+
+    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> Step<TookOver> {
+        changes::promote(self, task, requested).await?;
+        self.cut(task).await.map_err(|outcome| changes::half(self.region(), outcome))
+    }
+
+    async fn cut(&mut self, task: Task<'_>) -> Step<TookOver> {
+        self.current(task).await?;
+        Ok(self.log().as_cut().unwrap_or_default())
+    }
+
+    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
+        match self.role() {
+            ServerRole::Writer => {
+                record::write(self, task, pointsman_promotion::Stage::Writer, entry).await?
+            }
+            _ => changes::accept_writes(self, task, entry)
+                .await
+                .map_err(|outcome| changes::half(self.region(), outcome))?,
+        }
+        Ok(Vec::new())
+    }
+
+    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+        changes::prove(self, task, entry).await
+    }
+
+    async fn count(&mut self, _: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
+        let read = if self.state.product == Product::Mysql { GtidSet::mysql } else { GtidSet::mariadb };
+        let odd = || MysqlFailure::from(Failure::rubbish("the record of the promotion has no valid GTIDs"));
+        // The server is not read again: a replica may have got more from the writer since the cut.
+        let transactions = read(&cut.snapshot).ok_or_else(odd)?.lacks(&self.state.received);
+        Ok(Counted { transactions, bytes: None, exact: true })
+    }
+
+    async fn follow(&mut self, task: Task<'_>, (writer, state): (&DatabaseNode, &State)) -> Option<String> {
+        let own = &self.state;
+        if matches!(&state.log, Log::Gtids { executed, .. } if own.executed.lacks_own(&own.id, executed)) {
+            let (name, writer) = (task.op.name_of(&self.spec), task.op.name_of(writer));
+            return Some(format!(
+                "{name} has lost transactions of its own that {writer} has, and replication would skip them: rebuild \
+                 {name} as a copy of {writer}"
+            ));
+        }
+        let follows = self
+            .state
+            .source
+            .as_ref()
+            .is_some_and(|source| source.runs() && state.names.contains(&source.id));
+        if follows { None } else { Some(follow::follow(self, task, writer).await) }
+    }
+
+    fn unfence(_: &[String]) -> String {
+        "SET GLOBAL read_only = OFF".to_owned()
+    }
+}

@@ -1,0 +1,154 @@
+//! One server: a session there, and what the server reports about itself.
+
+use std::time::Duration;
+
+use pointsman_cluster::GtidSet;
+use pointsman_config::PostgresTls;
+use pointsman_io::mysql::{
+    Login, MysqlFailure, NamedRow, Product, Row, ServerRole, ServerState, Session, quoted,
+};
+use pointsman_io::{Contact, Failure, Phases, TrustFiles};
+use pointsman_promotion::Record;
+use pointsman_workflow::DatabaseNode;
+
+use super::record;
+use crate::Step;
+use crate::database::task::{Task, stopped};
+
+/// The oldest versions with all that is needed: roles in the binary log, and the rights that fence.
+const MYSQL_MIN: (u32, u32, u32) = (8, 0, 0);
+const MARIADB_MIN: (u32, u32, u32) = (10, 6, 0);
+/// Until this version MySQL says "slave".
+const REPLICA_SINCE: (u32, u32, u32) = (8, 0, 22);
+
+/// A session at a server.
+pub(in crate::database) struct Node {
+    pub(super) spec: DatabaseNode,
+    pub(super) state: ServerState,
+    /// The fence record, as of the last time that it was read.
+    pub(super) record: Option<Record>,
+    /// The transactions that it had when this session completed a fence.
+    pub(super) fenced_at: Option<GtidSet>,
+    /// This session has asked the replica to connect.
+    pub(super) nudged: bool,
+    session: Session,
+    phases: Phases,
+}
+
+impl Node {
+    pub(super) async fn connect(
+        task: Task<'_>,
+        spec: &DatabaseNode,
+        budget: Duration,
+    ) -> Result<Self, MysqlFailure> {
+        let mut contact = Contact::new(task.deadline.left().min(budget));
+        let target = &spec.target;
+        let mut session = log_in(&mut contact, task, spec, (&target.user, task.op.password.as_ref())).await?;
+        let (name, least) = match session.product() {
+            Product::Mysql => ("MySQL 8.0", MYSQL_MIN),
+            Product::Mariadb => ("MariaDB 10.6", MARIADB_MIN),
+        };
+        if session.version_number() < least {
+            return Err(Failure::rubbish(format!("{} is older than {name}", target.address)).into());
+        }
+        // A session that this program has left ends by itself, and a statement does not wait for a lock for ever.
+        let longest = (task.call.timeout + Duration::from_secs(10)).as_secs();
+        let settings = format!(
+            "SET SESSION autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = 5, innodb_lock_wait_timeout = 5, wait_timeout = {longest}"
+        );
+        session.query(&contact, &settings).await?;
+        let state = session.state(&contact).await?;
+        if let Some(source) = state.source.as_ref().filter(|source| !source.channel.is_empty())
+            && state.product == Product::Mariadb
+        {
+            let channel = format!("SET SESSION default_master_connection = {}", quoted(&source.channel));
+            session.query(&contact, &channel).await?;
+        }
+        let phases = contact.phases;
+        let mut node =
+            Self { spec: spec.clone(), state, record: None, fenced_at: None, nudged: false, session, phases };
+        node.record = record::read(&mut node, task).await?;
+        Ok(node)
+    }
+
+    /// The region it lies in.
+    pub(super) fn region(&self) -> &str {
+        &self.spec.region
+    }
+
+    pub(super) fn role(&self) -> ServerRole {
+        self.state.role()
+    }
+
+    /// The number of the last promotion that this server knows of.
+    pub(super) fn timeline(&self) -> u32 {
+        self.record.as_ref().map_or(0, |record| record.timeline)
+    }
+
+    /// Runs one statement.
+    pub(super) async fn sql(&mut self, task: Task<'_>, sql: &str) -> Result<Vec<Row>, MysqlFailure> {
+        let contact = self.contact(task);
+        self.session.query(&contact, sql).await
+    }
+
+    /// Runs one statement, and returns its rows by the names of their columns.
+    pub(super) async fn named(&mut self, task: Task<'_>, sql: &str) -> Result<Vec<NamedRow>, MysqlFailure> {
+        let contact = self.contact(task);
+        self.session.named(&contact, sql).await
+    }
+
+    /// The first cell of a statement's result; empty if there is none, or if it is NULL.
+    pub(super) async fn value(&mut self, task: Task<'_>, sql: &str) -> Result<String, MysqlFailure> {
+        let rows = self.sql(task, sql).await?;
+        Ok(rows.into_iter().flatten().next().flatten().unwrap_or_default())
+    }
+
+    /// Runs a statement that changes something; `doing` says what, if it fails.
+    pub(super) async fn change(&mut self, task: Task<'_>, doing: &str, sql: &str) -> Step<()> {
+        let done = self.sql(task, sql).await;
+        done.map(drop).map_err(|error| stopped(&format!("{}: {doing}", self.region()), &error))
+    }
+
+    /// Reads the server's state again.
+    pub(super) async fn refresh(&mut self, task: Task<'_>) -> Result<&ServerState, MysqlFailure> {
+        let contact = self.contact(task);
+        self.state = self.session.state(&contact).await?;
+        Ok(&self.state)
+    }
+
+    /// The same, for a step that cannot go on without it.
+    pub(super) async fn current(&mut self, task: Task<'_>) -> Step<&ServerState> {
+        let region = self.region().to_owned();
+        self.refresh(task).await.map_err(|error| stopped(&format!("cannot look at {region}"), &error))
+    }
+
+    /// A statement about replication, in the words of the server's version.
+    pub(super) fn of_replica(&self, statement: &str) -> String {
+        let old = self.state.product == Product::Mysql && self.session.version_number() < REPLICA_SINCE;
+        if old { statement.replace("REPLICA", "SLAVE") } else { statement.to_owned() }
+    }
+
+    /// The version, as far as statements depend on it.
+    pub(super) fn version(&self) -> (u32, u32, u32) {
+        self.session.version_number()
+    }
+
+    fn contact(&self, task: Task<'_>) -> Contact {
+        let mut contact = Contact::new(task.statement().left());
+        contact.phases = self.phases;
+        contact
+    }
+}
+
+/// Logs in as this user.
+pub(super) async fn log_in(
+    contact: &mut Contact,
+    task: Task<'_>,
+    spec: &DatabaseNode,
+    (user, password): (&str, Option<&pointsman_base::SecretRef>),
+) -> Result<Session, MysqlFailure> {
+    let identity = task.op.identity.as_deref().cloned();
+    let trust = TrustFiles { ca: task.op.ca.as_deref().map(Into::into), identity };
+    let tls = (spec.target.tls != PostgresTls::Disable).then_some(&trust);
+    Session::open(contact, task.net(), &Login { address: &spec.target.address, user, password, tls }).await
+}

@@ -1,0 +1,64 @@
+//! Tries a write as a user of the applications, to prove that the server refuses it, or does not any more.
+//!
+//! The write would remove nothing, from a table that this user may not touch. A server that is read-only says so before
+//! it looks at the user's rights, so that the user needs none.
+
+use std::time::Duration;
+
+use pointsman_io::Contact;
+use pointsman_io::mysql::MysqlFailure;
+
+use super::node::{Node, log_in};
+use crate::database::task::Task;
+
+const WRITE: &str = "DELETE FROM pointsman.fence WHERE FALSE";
+/// The server is read-only.
+const READ_ONLY: u16 = 1290;
+/// The user may not do this: the server would accept writes otherwise.
+const NOT_PERMITTED: [u16; 2] = [1044, 1142];
+/// Time limit of the login and the write together.
+const TIME_MAX: Duration = Duration::from_secs(5);
+
+/// What the attempt has shown.
+pub(super) enum Writes {
+    /// No user is configured for this.
+    NotTried,
+    Refused {
+        user: String,
+    },
+    Accepted {
+        user: String,
+    },
+    /// It failed for another reason, which proves nothing.
+    Unproven {
+        why: String,
+    },
+}
+
+pub(super) async fn writes(node: &Node, task: Task<'_>) -> Writes {
+    let Some((user, password)) = &task.op.application.proof else { return Writes::NotTried };
+    let mut contact = Contact::new(task.deadline.left().min(TIME_MAX));
+    let tried = async {
+        let mut session = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await?;
+        session.query(&contact, WRITE).await
+    };
+    let user = user.clone();
+    match tried.await {
+        Err(MysqlFailure { code: Some(READ_ONLY), .. }) => Writes::Refused { user },
+        Err(MysqlFailure { code: Some(code), .. }) if NOT_PERMITTED.contains(&code) => {
+            Writes::Accepted { user }
+        }
+        Ok(_) => Writes::Accepted { user },
+        Err(error) => Writes::Unproven { why: error.to_string() },
+    }
+}
+
+/// The user that proves writes, if it has the privilege with which MariaDB lets it pass `read_only`.
+pub(super) async fn privileged(node: &Node, task: Task<'_>) -> Option<String> {
+    const PASSES: &str = "SELECT 1 FROM information_schema.user_privileges WHERE privilege_type = 'READ_ONLY ADMIN' \
+        AND grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')";
+    let (user, password) = task.op.application.proof.as_ref()?;
+    let mut contact = Contact::new(task.deadline.left().min(TIME_MAX));
+    let mut session = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await.ok()?;
+    session.query(&contact, PASSES).await.ok()?.first().map(|_| user.clone())
+}

@@ -1,0 +1,140 @@
+//! The rights that this program's user lacks, and the statements that grant them.
+//!
+//! They are granted on the writer and replicate: once the writer is dead, nothing can be granted any more.
+
+use std::collections::BTreeSet;
+
+use pointsman_io::mysql::{MysqlFailure, Product};
+
+use super::node::Node;
+use crate::database::task::Task;
+
+/// Until this version MariaDB's SUPER comprises the rights that have names of their own.
+pub(super) const SUPER_IS_LESS_SINCE: (u32, u32, u32) = (10, 11, 0);
+
+/// Each global right, what it is for, and the name by which it is granted if that is another one.
+type Right = (&'static str, &'static str);
+const OF_MYSQL: [Right; 6] = [
+    ("SYSTEM_VARIABLES_ADMIN", "refuse and accept writes"),
+    ("CONNECTION_ADMIN", "end sessions, and write where applications may not"),
+    ("REPLICATION_SLAVE_ADMIN", "stop and start replication"),
+    ("RELOAD", "forget the server that one replicated from"),
+    ("REPLICATION CLIENT", "see how replication goes"),
+    ("PROCESS", "see the applications' sessions"),
+];
+const OF_MARIADB: [Right; 6] = [
+    ("READ_ONLY ADMIN", "refuse and accept writes"),
+    ("CONNECTION ADMIN", "end sessions"),
+    ("REPLICATION SLAVE ADMIN", "stop and start replication"),
+    ("RELOAD", "forget the server that one replicated from"),
+    ("REPLICA MONITOR", "see how replication goes"),
+    ("PROCESS", "see the applications' sessions"),
+];
+const ON_RECORD: [&str; 4] = ["CREATE", "SELECT", "INSERT", "UPDATE"];
+
+/// A right that is missing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Lacking {
+    /// What the user cannot do.
+    pub what: String,
+    /// The statement that grants it.
+    pub grant: String,
+}
+
+impl Node {
+    /// Every right that is missing on this server.
+    pub(super) async fn lacking(&mut self, task: Task<'_>) -> Result<Vec<Lacking>, MysqlFailure> {
+        const RIGHTS: &str = "
+            SELECT '', privilege_type FROM information_schema.user_privileges
+             WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')
+            UNION SELECT REPLACE(table_schema, '\\\\', ''), privilege_type FROM information_schema.schema_privileges
+             WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')";
+        let rows = self.sql(task, RIGHTS).await?;
+        let pairs = rows.into_iter().filter_map(|row| {
+            let mut cells = row.into_iter();
+            Some((cells.next()??, cells.next()??))
+        });
+        let mut has: BTreeSet<(String, String)> = pairs.collect();
+        // The tables above leave out what the user has through its active roles.
+        let grants = self.sql(task, "SHOW GRANTS").await?;
+        has.extend(grants.iter().filter_map(|row| granted(row.first()?.as_deref()?)).flatten());
+        let user = self.value(task, "SELECT CONCAT('`', REPLACE(CURRENT_USER(), '@', '`@`'), '`')").await?;
+        Ok(missing(self.state.product, self.version(), &has, &user))
+    }
+}
+
+/// The privileges in a line of `SHOW GRANTS` that apply to everything or to a whole schema, with that schema.
+fn granted(line: &str) -> Option<Vec<(String, String)>> {
+    let (privileges, rest) = line.strip_prefix("GRANT ")?.split_once(" ON ")?;
+    let schema = rest.split_once(".* TO ")?.0.trim_matches(['`', '"', '*']).replace('\\', "");
+    Some(privileges.split(',').map(|privilege| (schema.clone(), privilege.trim().to_owned())).collect())
+}
+
+/// `has`: rights with the schema that they are for; global ones without.
+fn missing(
+    product: Product,
+    version: (u32, u32, u32),
+    has: &BTreeSet<(String, String)>,
+    user: &str,
+) -> Vec<Lacking> {
+    let has = |schema: &str, right: &str| {
+        [right, "ALL PRIVILEGES"].iter().any(|right| has.contains(&(schema.to_owned(), (*right).to_owned())))
+    };
+    let rights = if product == Product::Mysql { OF_MYSQL } else { OF_MARIADB };
+    let by_super = |right: &str| {
+        let split = right.ends_with("ADMIN") || right.ends_with("MONITOR");
+        product == Product::Mariadb && version < SUPER_IS_LESS_SINCE && split && has("", "SUPER")
+    };
+    // MariaDB grants this right by either name, and lists it by the old one.
+    let listed = |right: &str| has("", right) || (right == "REPLICA MONITOR" && has("", "SLAVE MONITOR"));
+    let global = rights.into_iter().filter(|(right, _)| !listed(right) && !by_super(right));
+    let mut lacking: Vec<Lacking> = global
+        .map(|(right, what)| Lacking {
+            what: what.to_owned(),
+            grant: format!("GRANT {right} ON *.* TO {user};"),
+        })
+        .collect();
+    if ON_RECORD.iter().any(|right| !has("", right) && !has("pointsman", right)) {
+        let rights = ON_RECORD.join(", ");
+        lacking.push(Lacking {
+            what: "write down what it does".to_owned(),
+            grant: format!("GRANT {rights} ON pointsman.* TO {user};"),
+        });
+    }
+    if product == Product::Mysql && !has("", "SELECT") && !has("performance_schema", "SELECT") {
+        lacking.push(Lacking {
+            what: "see whether a server comes back read-only".to_owned(),
+            grant: format!("GRANT SELECT ON performance_schema.* TO {user};"),
+        });
+    }
+    lacking
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn grants(product: Product, version: (u32, u32, u32), has: &[(&str, &str)]) -> Vec<String> {
+        let has = has.iter().map(|(schema, right)| ((*schema).to_owned(), (*right).to_owned())).collect();
+        missing(product, version, &has, "`p`@`%`").into_iter().map(|lacking| lacking.grant).collect()
+    }
+
+    #[test]
+    fn names_what_is_missing_with_the_statement_that_grants_it() {
+        let record = ON_RECORD.map(|right| ("pointsman", right));
+        let mut all: Vec<_> = OF_MARIADB.map(|(right, _)| ("", right)).into();
+        all.extend(record);
+        let new = (11, 4, 2);
+        assert_eq!(grants(Product::Mariadb, new, &all), Vec::<String>::new());
+        assert_eq!(grants(Product::Mariadb, new, &all[1..]), ["GRANT READ_ONLY ADMIN ON *.* TO `p`@`%`;"]);
+        let by_super = [&[("", "SUPER"), ("", "RELOAD"), ("", "PROCESS")], &record[..]].concat();
+        assert_eq!(grants(Product::Mariadb, (10, 6, 12), &by_super), Vec::<String>::new());
+        assert_eq!(grants(Product::Mariadb, new, &by_super).len(), 4);
+        let mut all: Vec<_> = OF_MYSQL.map(|(right, _)| ("", right)).into();
+        all.push(("performance_schema", "SELECT"));
+        assert_eq!(
+            grants(Product::Mysql, (8, 0, 36), &all),
+            ["GRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO `p`@`%`;"]
+        );
+    }
+}

@@ -1,0 +1,87 @@
+//! Counts commits by their transaction ids, which a standby shares with its primary up to its promotion.
+
+use pointsman_io::postgres::SqlFailure;
+use pointsman_promotion::{Counted, Stage};
+use pointsman_workflow::TookOver;
+
+use super::node::Node;
+use crate::Step;
+use crate::database::task::{Task, stopped};
+
+/// Most transactions that are checked one by one.
+const COUNTED_MAX: i64 = 1_000_000;
+/// Most open transactions that a cut lists. It is stored with each obligation.
+const OPEN_MAX: i64 = 1000;
+/// Most transactions after a fence that are checked. One is enough to know that the fence leaks.
+const LATE_MAX: i64 = 1000;
+
+/// The transactions that the server has now.
+pub(super) async fn cut(node: &Node, task: Task<'_>) -> Step<TookOver> {
+    let read = async {
+        let snapshot =
+            node.session.row("SELECT txid_current_snapshot()::text", &[], task.statement()).await?.get(0);
+        let mut cut = TookOver {
+            position: node.facts.replayed.into(),
+            snapshot,
+            timeline: Some(node.facts.timeline),
+            ..TookOver::default()
+        };
+        find_open(node, task, &mut cut).await.map(|()| cut)
+    };
+    read.await.map_err(|error| stopped(&format!("{}: cannot read its transactions", node.region()), &error))
+}
+
+/// Lists the transactions within a cut that the server has not seen commit. A standby's snapshot does not list them.
+pub(super) async fn find_open(node: &Node, task: Task<'_>, cut: &mut TookOver) -> Result<(), SqlFailure> {
+    const OPEN: &str = "
+        SELECT ARRAY(SELECT xid
+                       FROM generate_series(greatest(txid_snapshot_xmin($1::text::txid_snapshot),
+                                                     txid_snapshot_xmax($1::text::txid_snapshot) - $2::bigint),
+                                            txid_snapshot_xmax($1::text::txid_snapshot) - 1) AS xid
+                      WHERE txid_status(xid) IS DISTINCT FROM 'committed'
+                      ORDER BY txid_status(xid) = 'aborted', xid DESC LIMIT $3::bigint)";
+    let row = node.session.row(OPEN, &[&cut.snapshot, &COUNTED_MAX, &OPEN_MAX], task.statement()).await?;
+    cut.open = Some(row.get(0));
+    Ok(())
+}
+
+/// Counts what a replaced server has committed beyond a cut. This program's own fence records are no loss.
+pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Counted, SqlFailure> {
+    const BEYOND: &str = "
+        WITH range AS (SELECT txid_snapshot_xmax($2::text::txid_snapshot) AS first,
+                              txid_snapshot_xmax(txid_current_snapshot()) AS next)
+        SELECT (SELECT count(*)
+                  FROM (SELECT unnest($1::bigint[])
+                        UNION ALL
+                        SELECT generate_series(first, least(next, first + $4::bigint) - 1)) AS late (xid)
+                 WHERE CASE WHEN xid < next THEN txid_status(xid) END = 'committed' AND xid <> ALL ($3::bigint[])),
+               next <= first + $4::bigint, next >= first
+          FROM range";
+    let own = node.record.as_ref().map_or(&[][..], |record| &record.notes.own);
+    let open = cut.open.as_deref().unwrap_or_default();
+    let row = node.session.row(BEYOND, &[&open, &cut.snapshot, &own, &COUNTED_MAX], task.statement()).await?;
+    // A standby may have received commits that it has not replayed.
+    let is_replayed = node.facts.replayed >= node.facts.received || node.facts.starved;
+    // A server on a later timeline has left the common log at its own fork.
+    let fork = node.facts.forked_at.filter(|_| cut.timeline.is_some_and(|at| at < node.facts.timeline));
+    let common = fork.map_or(cut.position, |fork| cut.position.min(fork.into()));
+    // A late cut on a later timeline has a position in the new writer's own log, which says nothing about this one.
+    let is_comparable = !cut.late || cut.timeline.is_none_or(|at| at <= node.facts.timeline);
+    let counted = Counted {
+        transactions: row.get::<_, i64>(0).unsigned_abs(),
+        bytes: is_comparable.then(|| u64::from(node.facts.received).saturating_sub(common)),
+        exact: row.get::<_, bool>(1) && is_replayed && !cut.late,
+    };
+    Ok(counted.by_ids(cut, node.facts.timeline, !node.facts.in_recovery, row.get(2)))
+}
+
+/// Counts the commits after the fence in the server's record.
+pub(super) async fn after_fence(node: &Node, task: Task<'_>) -> Result<u64, SqlFailure> {
+    const LATE: &str = "
+        SELECT count(*)
+          FROM generate_series($1::bigint + 1, least(txid_snapshot_xmax(txid_current_snapshot()) - 1, $1 + $2::bigint)) AS xid
+         WHERE txid_status(xid) IS DISTINCT FROM 'aborted'";
+    let fence = node.record.as_ref().filter(|record| record.stage == Stage::Fenced);
+    let Some(last) = fence.and_then(|fence| fence.notes.own.iter().max()) else { return Ok(0) };
+    Ok(node.session.row(LATE, &[last, &LATE_MAX], task.statement()).await?.get::<_, i64>(0).unsigned_abs())
+}

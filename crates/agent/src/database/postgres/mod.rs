@@ -1,0 +1,200 @@
+//! PostgreSQL, with or without Patroni.
+
+mod branch;
+mod commits;
+mod fence;
+mod inspect;
+mod lock;
+mod node;
+mod notes;
+mod proof;
+mod record;
+mod rights;
+mod sessions;
+mod synchronous;
+mod takeover;
+mod writers;
+mod written;
+
+use std::time::Duration;
+
+use tokio_postgres::error::SqlState;
+
+pub(super) use node::Node;
+
+use pointsman_io::Deadline;
+use pointsman_io::postgres::SqlFailure;
+use pointsman_promotion::{Counted, Defect, Log, Record, Role, State, lsn};
+use pointsman_workflow::{Act, DatabaseNode, TookOver};
+
+use super::pulse::Pulse;
+use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
+use super::task::{Task, stopped};
+use crate::Step;
+
+impl From<SqlFailure> for NoAnswer {
+    fn from(error: SqlFailure) -> Self {
+        // The server is starting up, or has no free connection.
+        let soon =
+            |state: &SqlState| *state == SqlState::CANNOT_CONNECT_NOW || state.code().starts_with("53");
+        Self { soon: error.state.as_ref().is_some_and(soon), failure: error.failure }
+    }
+}
+
+impl Server for Node {
+    async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer> {
+        Ok(Self::connect(task, spec, budget).await?)
+    }
+
+    async fn record(&mut self, task: Task<'_>) -> Result<Option<Record>, NoAnswer> {
+        self.record = record::read(&self.session, &task.op.cluster, task.statement()).await?;
+        Ok(self.record.clone())
+    }
+
+    async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
+        let mut record = self.record(task).await?;
+        // Release 0.1 leaves it to the new writer to tell which transactions were open.
+        if let Some(cut) = record.as_mut().and_then(|record| record.notes.took_over.as_mut())
+            && cut.open.is_none()
+        {
+            commits::find_open(self, task, cut).await?;
+        }
+        let late_commits = commits::after_fence(self, task).await?;
+        let facts = self.refresh(task.statement()).await?.clone();
+        if facts.in_recovery {
+            // A later promotion of this standby, perhaps by hand, has another branch point.
+            branch::forget(self);
+        }
+        let roles = if facts.in_recovery { Vec::new() } else { fence::roles(self, task).await? };
+        let role = match (facts.in_recovery, fence::stands(self, &roles)) {
+            (true, _) => Role::Standby,
+            (false, true) => Role::Fenced,
+            (false, false) => Role::Writer,
+        };
+        let log = Log::Wal {
+            system: facts.system,
+            timeline: facts.timeline,
+            received: facts.received.into(),
+            replayed: facts.replayed.into(),
+            forked_at: facts.forked_at.map(u64::from),
+        };
+        let (stream, pulse) = facts.receiver.unzip();
+        let address = &self.spec.target.address;
+        let state = State {
+            names: vec![format!("{}:{}", address.host, address.port), facts.address],
+            record,
+            stalled: (facts.in_recovery && stream.is_none())
+                .then(|| "it has no connection to the writer".to_owned()),
+            stream,
+            last_commit: facts.last_commit,
+            shut_out: fence::shut_out(&roles),
+            late_commits,
+            busy: task.call.act == Act::Observe && self.others_at_work(task).await?,
+            ..State::new(role, log)
+        };
+        Ok((state, pulse))
+    }
+
+    async fn inspect(
+        &mut self,
+        task: Task<'_>,
+        state: &State,
+        depth: Depth,
+    ) -> Result<Vec<Defect>, NoAnswer> {
+        Ok(inspect::defects(self, task, state, depth).await?)
+    }
+
+    async fn lock(&mut self, task: Task<'_>) -> Step<()> {
+        self.take_lock(task).await
+    }
+
+    async fn fence(
+        &mut self,
+        task: Task<'_>,
+        fencing: Fencing,
+        shut: &mut Option<Vec<String>>,
+    ) -> Step<Fence> {
+        fence::fence(self, task, fencing, shut).await
+    }
+
+    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> Step<()> {
+        takeover::replay(self, task, log.position().into(), until).await
+    }
+
+    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> Step<TookOver> {
+        takeover::promote(self, task, requested).await
+    }
+
+    async fn cut(&mut self, task: Task<'_>) -> Step<TookOver> {
+        let unread = |error| stopped(&format!("{}: cannot read its branch point", self.region()), &error);
+        if let Some(cut) = branch::recall(self, task).await.map_err(unread)? {
+            return Ok(cut);
+        }
+        let cut = commits::cut(self, task).await?;
+        // A recorded promotion has taken over from the timeline before it already.
+        let is_recorded = self
+            .record
+            .as_ref()
+            .is_some_and(|record| !record.is_fence() && record.timeline == self.facts.timeline);
+        let fork = self.facts.forked_at.filter(|_| !is_recorded);
+        let timeline = cut.timeline.map(|timeline| timeline.saturating_sub(fork.is_some().into()));
+        Ok(TookOver { position: fork.map_or(cut.position, u64::from), timeline, late: true, ..cut })
+    }
+
+    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
+        let roles = takeover::give_logins(self, task, entry).await?;
+        branch::forget(self);
+        Ok(roles)
+    }
+
+    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+        takeover::prove(self, task, entry).await
+    }
+
+    async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
+        Ok(commits::beyond(self, task, cut).await?)
+    }
+
+    /// Pointsman cannot change a server's files, so this only gives advice.
+    async fn follow(&mut self, task: Task<'_>, (writer, state): (&DatabaseNode, &State)) -> Option<String> {
+        let (name, address) = (task.op.name_of(&self.spec), &writer.target.address);
+        let (own, newest) = (self.facts.timeline, state.timeline());
+        let record = state.record.as_ref().filter(|record| !record.is_fence());
+        if self.facts.in_recovery {
+            let from = self.facts.receiver.as_ref().and_then(|(stream, _)| stream.from.as_ref());
+            let fork = lsn(record?.notes.took_over.as_ref()?.position);
+            return (task.op.patroni.is_none() && !from.is_some_and(|from| state.names.contains(from))).then(|| {
+                format!(
+                    "{name} does not replicate directly from the writer: unless it cascades from it, point its \
+                     primary_conninfo at {address}, and rewind it (pg_rewind) if it has replayed the old log past {fork}"
+                )
+            });
+        }
+        // Two timelines with the same number may also begin at the same position, and then pass for one.
+        if own >= record.map_or(newest, |record| record.timeline) {
+            return (state.role == Role::Writer).then(|| {
+                format!(
+                    "{} has begun a timeline of its own: rebuild all its servers as copies of the writer ({address}), \
+                     because pg_rewind may corrupt them",
+                    self.region()
+                )
+            });
+        }
+        let behind = format!("{} is on timeline {own} and the writer on {newest}", self.region());
+        Some(match task.op.patroni {
+            Some(_) => format!(
+                "{behind}: to let it follow: patronictl edit-config --set standby_cluster.host={} --set standby_cluster.port={}",
+                address.host, address.port
+            ),
+            None => format!("{behind}: it must be rewound (pg_rewind) before it can follow"),
+        })
+    }
+
+    fn unfence(roles: &[String]) -> String {
+        roles
+            .iter()
+            .map(|role| format!("ALTER ROLE {} LOGIN", record::quoted(role)))
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+}

@@ -1,0 +1,81 @@
+//! Finds what a move leaves behind at the writer, because physical replication does not carry it.
+
+use pointsman_base::listed;
+use pointsman_io::postgres::{Session, SqlFailure};
+use pointsman_promotion::{Concern, Defect};
+
+use super::node::Node;
+use crate::database::task::Task;
+
+/// Most databases that are searched for unlogged tables.
+const DATABASES_MAX: i64 = 20;
+
+/// PostgreSQL 17 can synchronise logical slots to standbys (`failover`). PostgreSQL 12 has `wal_keep_segments`, and 13
+/// and later `wal_keep_size`.
+const QUESTION: &str = "
+SELECT ARRAY(SELECT slot_name::text FROM pg_replication_slots AS slot
+              WHERE slot_type = 'logical' AND NOT temporary AND to_jsonb(slot) ->> 'failover' IS DISTINCT FROM 'true'
+              ORDER BY 1) AS logical,
+       ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1)
+           AS physical,
+       ARRAY(SELECT datname::text FROM pg_database
+              WHERE datallowconn AND NOT datistemplate AND has_database_privilege(oid, 'CONNECT')
+              ORDER BY datname <> $1, datname LIMIT $2) AS databases,
+       (SELECT name FROM pg_settings WHERE name IN ('wal_keep_size', 'wal_keep_segments') AND setting = '0') AS keeps_none,
+       current_setting('wal_log_hints') = 'on' OR current_setting('data_checksums') = 'on' AS rewinds,
+       EXISTS (SELECT FROM pg_stat_activity WHERE backend_type LIKE 'pg_cron%') AS cron";
+
+pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defect>, SqlFailure> {
+    let own = task.op.application.database.as_deref().unwrap_or(&node.spec.target.database);
+    let row = node.session.row(QUESTION, &[&own, &DATABASES_MAX], task.statement()).await?;
+    let name = task.op.name_of(&node.spec);
+    let (mut notes, mut unlogged) = (Vec::new(), Vec::new());
+    let mut note = |what: String| notes.push(Defect::new(Concern::Note, what));
+    let (logical, physical): (Vec<String>, Vec<String>) = (row.get("logical"), row.get("physical"));
+    if !logical.is_empty() {
+        note(format!(
+            "logical replication slots stay behind on {name}: {}. Their consumers miss the changes between their last \
+             position and a new slot",
+            listed(&logical)
+        ));
+    }
+    // Patroni creates the slots of its members on each leader.
+    if !physical.is_empty() && task.op.patroni.is_none() {
+        note(format!(
+            "physical replication slots stay behind on {name}: {}. Create them on the new writer",
+            listed(&physical)
+        ));
+    }
+    for database in row.get::<_, Vec<String>>("databases") {
+        // pg_hba.conf may admit this role to only some databases.
+        let Ok(session) = node.another_session(task, &database).await else { continue };
+        let tables = unlogged_tables(&session, task).await?;
+        unlogged.extend(tables.into_iter().map(|table| format!("{database}.{table}")));
+    }
+    if !unlogged.is_empty() {
+        note(format!("unlogged tables are empty on a new writer: {}", listed(&unlogged)));
+    }
+    if row.get("cron") {
+        note(format!("jobs of pg_cron that run as a superuser continue on {name} after its fence"));
+    }
+    if !row.get::<_, bool>("rewinds") {
+        note(format!(
+            "pg_rewind cannot make {name} a standby after a move: set wal_log_hints = on, which takes a restart"
+        ));
+    }
+    if let Some(setting) = row.get::<_, Option<&str>>("keeps_none") {
+        let what = format!(
+            "{name} retains no WAL, so pg_rewind may fail to make it a standby after a move: {setting} is 0"
+        );
+        let value = if setting == "wal_keep_size" { "1GB" } else { "64" };
+        let fix = [format!("ALTER SYSTEM SET {setting} = '{value}';"), "SELECT pg_reload_conf();".to_owned()];
+        notes.push(Defect::new(Concern::Note, what).fix(fix));
+    }
+    Ok(notes)
+}
+
+async fn unlogged_tables(session: &Session, task: Task<'_>) -> Result<Vec<String>, SqlFailure> {
+    const UNLOGGED: &str = "
+        SELECT ARRAY(SELECT relname::text FROM pg_catalog.pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY 1)";
+    Ok(session.row(UNLOGGED, &[], task.statement()).await?.get(0))
+}

@@ -1,0 +1,92 @@
+//! The rights that this program's database role lacks, and the statements that grant them.
+//!
+//! All of them are granted on the writer and reach the standbys with the log: once the writer is dead, nothing can be
+//! granted any more.
+
+use pointsman_io::postgres::SqlFailure;
+use pointsman_promotion::{Concern, Defect};
+use tokio_postgres::types::FromSql;
+
+use super::node::Node;
+use super::record::quoted;
+use crate::database::task::Task;
+
+/// From this version on, CREATEROLE can alter only roles for which one has the ADMIN option.
+pub(super) const ADMIN_OPTION_SINCE: i32 = 160_000;
+
+/// A member without INHERIT has none of the rights of the role that it is a member of; USAGE checks that. No grant
+/// allows shutting out superusers or the session's own role, and the administrator of a superuser could become one, so
+/// `strangers` omits them.
+const QUESTION: &str = "
+SELECT current_setting('server_version_num')::int AS version, rolsuper AS superuser, rolcreaterole AS alters,
+       rolinherit AS inherits,
+       pg_has_role(rolname, 'pg_signal_backend', 'USAGE') AS signals,
+       pg_has_role(rolname, 'pg_monitor', 'USAGE') AS monitors,
+       has_function_privilege(rolname, 'pg_promote(boolean,integer)', 'EXECUTE') AS promotes,
+       (to_regnamespace('pointsman') IS NOT NULL
+           OR has_database_privilege(rolname, current_database(), 'CREATE')) AS writes_down,
+       ARRAY(SELECT role.rolname::text FROM pg_roles AS role
+              WHERE CASE WHEN cardinality($1::text[]) > 0 THEN role.rolname = ANY ($1::text[])
+                         ELSE role.rolcanlogin AND NOT role.rolreplication END
+                AND role.oid <> me.oid AND NOT role.rolsuper
+                AND NOT pg_has_role(me.rolname, role.oid, 'MEMBER WITH ADMIN OPTION')
+              ORDER BY 1) AS strangers
+  FROM pg_roles AS me WHERE rolname = session_user";
+
+impl Node {
+    /// Every right that is missing on this node.
+    pub(super) async fn lacking(&self, task: Task<'_>) -> Result<Vec<Defect>, SqlFailure> {
+        let row = self.session.row(QUESTION, &[&task.op.application.roles], task.statement()).await?;
+        let is = |column: &str| get::<bool>(&row, column);
+        let version: i32 = row.try_get("version").unwrap_or_default();
+        let mut lacking = Vec::new();
+        if is("superuser") {
+            return Ok(lacking);
+        }
+        let user = quoted(&self.spec.target.user);
+        let mut lacks = |needed: bool, what: &str, grant: String| {
+            let concern = if needed { Concern::Access } else { Concern::Note };
+            let what = format!("{}: {user} may not {what}", self.region());
+            lacking.push(Defect::new(concern, what).fix_on_writer(format!("{grant};")));
+        };
+        if !is("alters") {
+            lacks(true, "take logins and give them back", format!("ALTER ROLE {user} CREATEROLE"));
+        }
+        // A role without INHERIT gets the rights of a membership only if the grant itself says so.
+        let by_grant = version >= ADMIN_OPTION_SINCE && !is("inherits");
+        let with = if by_grant { " WITH INHERIT TRUE" } else { "" };
+        if !is("signals") {
+            lacks(true, "end sessions", format!("GRANT pg_signal_backend TO {user}{with}"));
+        }
+        if !is("monitors") {
+            lacks(false, "see what standbys hear of the writer", format!("GRANT pg_monitor TO {user}{with}"));
+        }
+        if !(by_grant || is("inherits") || (is("signals") && is("monitors"))) {
+            lacks(
+                true,
+                "use the rights of the roles that it is a member of",
+                format!("ALTER ROLE {user} INHERIT"),
+            );
+        }
+        if !is("promotes") && task.op.patroni.is_none() {
+            let grant = format!("GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO {user}");
+            lacks(true, "promote", grant);
+        }
+        if !is("writes_down") {
+            let database = quoted(&self.spec.target.database);
+            lacks(true, "write down what it does", format!("GRANT CREATE ON DATABASE {database} TO {user}"));
+        }
+        if version >= ADMIN_OPTION_SINCE {
+            for role in get::<Vec<String>>(&row, "strangers") {
+                let grant =
+                    format!("GRANT {} TO {user} WITH ADMIN OPTION, INHERIT FALSE, SET FALSE", quoted(&role));
+                lacks(true, &format!("take the login of {role}"), grant);
+            }
+        }
+        Ok(lacking)
+    }
+}
+
+fn get<'a, T: FromSql<'a> + Default>(row: &'a tokio_postgres::Row, column: &str) -> T {
+    row.try_get(column).unwrap_or_default()
+}

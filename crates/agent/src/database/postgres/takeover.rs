@@ -1,0 +1,236 @@
+//! The steps at the new writer: catch up, be promoted, let applications in.
+
+use std::time::Duration;
+
+use pointsman_io::Deadline;
+use pointsman_io::postgres::SqlFailure;
+use pointsman_promotion::{Notes, Stage};
+use pointsman_workflow::{Outcome, Retry, TookOver};
+use tokio_postgres::types::PgLsn;
+
+use super::branch::{self, Recorder};
+use super::node::Node;
+use super::record::{self, fenced_roles, in_transaction, quoted};
+use super::{commits, fence, proof, written};
+use crate::database::patroni;
+use crate::database::server::Entry;
+use crate::database::task::{Task, pause, stopped};
+use crate::{Step, not_applied, unknown};
+
+/// Time limit for opening a lost session again at a node that is being promoted, each time.
+const OPEN_TIME_MAX: Duration = Duration::from_secs(3);
+/// Part of an attempt's time that is kept to confirm the promotion.
+const CONFIRM_TIME: Duration = Duration::from_secs(2);
+/// The longest time that `pg_promote` itself may wait.
+const PROMOTE_TIME_MAX: Duration = Duration::from_secs(300);
+
+/// This many checks in a row must find that replay waits at the same position, with all of the log received: after
+/// fewer it may have been about to continue.
+const STARVED_LOOKS: u32 = 4;
+
+/// Waits until a standby has replayed every record of the log that ends before a position.
+///
+/// The position itself may never be reached. A primary writes its log in whole pages, ahead of any commit, so that a
+/// position can lie within a record; the rest of that record never arrives if the primary is gone. Replay then waits
+/// for it, and has replayed everything that is complete.
+pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: Deadline) -> Step<()> {
+    let region = target.region().to_owned();
+    let (mut last, mut starved_looks) = (None, 0);
+    loop {
+        let facts = target.refresh(task.statement()).await;
+        let facts = facts.map_err(|error| stopped(&format!("{region}: cannot see how far it is"), &error))?;
+        let seen = Some((facts.replayed, facts.received));
+        let starved = facts.starved && facts.received >= to && seen == last;
+        starved_looks = if starved { starved_looks + 1 } else { 0 };
+        last = seen;
+        if !facts.in_recovery {
+            let why = format!("{region} was promoted by somebody else meanwhile");
+            return Err(not_applied(why, Retry::Backoff));
+        }
+        if facts.replayed >= to || starved_looks >= STARVED_LOOKS {
+            return Ok(());
+        }
+        if facts.paused {
+            return Err(not_applied(format!("replay is paused on {region}"), Retry::Backoff));
+        }
+        if !pause(until).await {
+            let (behind, received) = (u64::from(to).saturating_sub(facts.replayed.into()), facts.received);
+            let cause = match (received >= to, &facts.receiver) {
+                (false, None) => "it has no connection to the writer".to_owned(),
+                (false, Some(_)) => format!("it has received the log only up to {received}"),
+                (true, _) => "it has received that much".to_owned(),
+            };
+            let blockers = blockers(target, task).await.ok().flatten().unwrap_or_default();
+            let why =
+                format!("{region} is {behind} bytes short of {to} and has not caught up: {cause}{blockers}");
+            return Err(not_applied(why, Retry::Backoff));
+        }
+    }
+}
+
+/// The sessions that replay waits for, with the statement that ends them; `None` if it waits for none.
+async fn blockers(target: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
+    // Only a conflict about a lock names the sessions. Any open transaction may cause one of the other kinds.
+    // `pg_blocking_pids` finds nothing for the process that replays.
+    const BLOCKERS: &str = "
+        SELECT session.pid, coalesce(session.usename::text, '')
+          FROM pg_stat_activity AS replay, pg_stat_activity AS session
+         WHERE replay.backend_type = 'startup' AND session.pid <> pg_backend_pid()
+           AND (session.pid IN (SELECT held.pid
+                                  FROM pg_locks AS wanted JOIN pg_locks AS held USING (locktype, database, relation)
+                                 WHERE wanted.pid = replay.pid AND NOT wanted.granted AND held.granted)
+                OR (replay.wait_event ~ '^(RecoveryConflict|BufferPin)'
+                    AND session.backend_type = 'client backend' AND session.xact_start IS NOT NULL))
+         ORDER BY session.xact_start LIMIT 20";
+    let rows = target.session.query(BLOCKERS, &[], task.statement()).await?;
+    let sessions =
+        rows.iter().map(|row| format!("session {} of `{}`", row.get::<_, i32>(0), row.get::<_, &str>(1)));
+    let ends = rows.iter().map(|row| format!(" SELECT pg_terminate_backend({});", row.get::<_, i32>(0)));
+    Ok((!rows.is_empty()).then(|| {
+        format!(
+            ", but replay is blocked by {} (max_standby_streaming_delay). To end the wait, on {}:{}",
+            sessions.collect::<Vec<_>>().join(", "),
+            target.region(),
+            ends.collect::<String>()
+        )
+    }))
+}
+
+/// Promotes a standby. `requested` is true while the promotion may take effect.
+pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> Step<TookOver> {
+    // Unless the standby has replayed a fence, applications may commit as soon as it is promoted, under the ids of the
+    // old writer's lost transactions.
+    let roles = fence::roles(target, task).await;
+    let is_open = !roles.is_ok_and(|roles| roles.iter().all(|role| !role.can_login));
+    let mut cut = TookOver { after: branch::last_promotion(target), ..commits::cut(target, task).await? };
+    let recorder = if is_open { Recorder::open(target, task, &cut).await } else { None };
+    branch::remember(target, &cut);
+    *requested = true;
+    let confirmed = match &recorder {
+        Some(recorder) => recorder.during(task, request(target, task)).await,
+        None => request(target, task).await,
+    };
+    // A promotion that the server refuses does not happen later.
+    *requested = !matches!(confirmed, Err(Outcome::NotApplied { .. }));
+    if !*requested {
+        branch::forget(target);
+        branch::end_recorders(target, task).await;
+    }
+    confirmed?;
+    cut.position = target.facts.forked_at.map_or(cut.position, u64::from);
+    branch::remember(target, &cut);
+    Ok(cut)
+}
+
+/// Requests the promotion, and waits until it has happened.
+async fn request(target: &mut Node, task: Task<'_>) -> Step<()> {
+    let before = target.facts.timeline;
+    match &task.op.patroni {
+        Some(rest) => match patroni::promote(task, rest, &target.spec).await {
+            Err(refused @ Outcome::NotApplied { .. }) => Err(refused),
+            // Patroni may have been told, even if its answer was lost.
+            _ => confirm(target, task, before, None).await,
+        },
+        None => {
+            let refused = ask_to_promote(target, task).await;
+            confirm(target, task, before, refused).await
+        }
+    }
+}
+
+/// Has the server promote itself. Returns the outcome if it refuses.
+async fn ask_to_promote(target: &Node, task: Task<'_>) -> Option<Outcome> {
+    let region = target.region();
+    let wait = task.deadline.less(CONFIRM_TIME).left().min(PROMOTE_TIME_MAX);
+    let seconds = i32::try_from(wait.as_secs()).unwrap_or(i32::MAX).max(1);
+    let asked = target
+        .session
+        .row("SELECT pg_promote(true, $1)", &[&seconds], task.deadline.less(CONFIRM_TIME / 2))
+        .await;
+    // An error that the server reports before it has done anything. Class 57 (the server is shutting down) proves
+    // nothing; "recovery is not in progress" (55000) means that it was promoted before.
+    let refused = asked.as_ref().err().filter(|error| {
+        error.state.as_ref().is_some_and(|state| !state.code().starts_with("57") && state.code() != "55000")
+    });
+    refused.map(|error| not_applied(format!("{region} cannot be promoted: {error}"), Retry::Backoff))
+}
+
+/// Checks until the node is out of recovery and on a newer timeline.
+async fn confirm(target: &mut Node, task: Task<'_>, before: u32, mut refused: Option<Outcome>) -> Step<()> {
+    let region = target.region().to_owned();
+    let mut last;
+    loop {
+        match target.refresh(task.statement()).await {
+            Ok(facts) if !facts.in_recovery && facts.timeline > before => return Ok(()),
+            Ok(facts) if !facts.in_recovery => {
+                last = format!("it is out of recovery on timeline {}, where it was before", facts.timeline);
+            }
+            Ok(_) => {
+                if let Some(outcome) = refused.take() {
+                    return Err(outcome);
+                }
+                last = "it is still in recovery".to_owned();
+            }
+            Err(error) => {
+                last = error.to_string();
+                // The session may be gone, and the lock with it.
+                if let Ok(again) = Node::connect(task, &target.spec, OPEN_TIME_MAX).await {
+                    match again.take_lock(task).await {
+                        Ok(()) => *target = again,
+                        Err(stale @ Outcome::Stale { .. }) => return Err(stale),
+                        // The node was told to become the writer all the same, so keep checking.
+                        Err(other) => other.words().1.clone_into(&mut last),
+                    }
+                }
+            }
+        }
+        if !pause(task.deadline.less(CONFIRM_TIME / 4)).await {
+            return Err(unknown(format!(
+                "{region} was told to become the writer, and nobody knows whether it has: {last}"
+            )));
+        }
+    }
+}
+
+/// Records that this server is the writer, and gives back the logins that a fence has taken, in one transaction.
+pub(super) async fn give_logins(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
+    const FORGET: &str = "DELETE FROM pointsman.fenced_role WHERE cluster = $1";
+    let region = target.region();
+    let failed = |error: SqlFailure| stopped(&format!("{region}: cannot give logins back"), &error);
+    let roles = in_transaction(target, task, "cannot give logins back", async {
+        record::prepare(target, task).await?;
+        record::write(target, task, Stage::Writer, entry).await?;
+        let roles = fenced_roles(target, task).await.map_err(failed)?;
+        let alter: String = roles.iter().map(|role| format!("ALTER ROLE {} LOGIN;", quoted(role))).collect();
+        if !roles.is_empty() {
+            target.session.simple(&alter, task.statement()).await.map_err(failed)?;
+        }
+        target.session.query(FORGET, &[&task.op.cluster], task.statement()).await.map_err(failed)?;
+        Ok(roles)
+    })
+    .await?;
+    let read_back =
+        record::read(&target.session, &task.op.cluster, task.statement()).await.map_err(failed)?;
+    if !read_back.is_some_and(|record| record.token == task.call.token && !record.is_fence()) {
+        let why = format!("{region}: the fence record does not read back as it was written");
+        return Err(not_applied(why, Retry::Backoff));
+    }
+    pointsman_log::info!(region, roles = roles.join(", "), "application roles have their login back");
+    Ok(roles)
+}
+
+/// Proves that a commit with the applications' settings is acknowledged, and records that.
+pub(super) async fn prove(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+    let cannot = |why: String| {
+        let why = format!("{} is the writer, but applications cannot write: {why}", target.region());
+        not_applied(why, Retry::Backoff)
+    };
+    let mut words = written::prove(target, task).await.map_err(cannot)?;
+    if let Some((role, _)) = &task.op.application.proof {
+        proof::can_write(target, task, role).await.map_err(cannot)?;
+        words.push_str(&format!("; a write as `{role}` succeeds"));
+    }
+    let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
+    record::write(target, task, Stage::Writer, &entry).await?;
+    Ok(words)
+}

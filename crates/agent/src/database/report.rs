@@ -1,0 +1,339 @@
+//! Collects what an attempt has done, and turns it into the outcome.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Timestamp, show_span};
+use pointsman_io::{Clock, show};
+use pointsman_promotion::{Counted, How, Log, Plan, ServerId, Snapshot, State, lsn};
+use pointsman_workflow::{
+    Act, DatabaseRole, LOST_AT_LEAST, LOST_TRANSACTIONS, Outcome, OwedFence, PROMOTION, Retry,
+    STOPPED_BY_GUARD, Shut, TookOver,
+};
+
+use super::server::Fence;
+use super::task::Task;
+use crate::{Step, not_applied, unknown};
+
+pub(super) struct Report<'a> {
+    task: Task<'a>,
+    unfence: fn(&[String]) -> String,
+    /// The servers whose applications this execution has shut out, with the roles.
+    pub shut: BTreeMap<ServerId, Vec<String>>,
+    /// Since when applications have been without a writer.
+    since: Option<Timestamp>,
+    /// The promotion was requested, and may happen even if this attempt ends.
+    pub requested: bool,
+    /// The server is no standby any more.
+    pub promoted: bool,
+    /// The regions that may not have the writer any more, and whether guards stop their servers.
+    barred: BTreeMap<&'a str, bool>,
+    /// Every server has answered, so `shut` is complete.
+    pub saw_all: bool,
+    /// What came of the attempt to give the role back.
+    given_back: Option<Result<String, String>>,
+    proof: Option<String>,
+    pub remarks: Vec<String>,
+    outputs: BTreeMap<String, String>,
+    lost: Option<u64>,
+}
+
+impl<'a> Report<'a> {
+    pub fn new(task: Task<'a>, unfence: fn(&[String]) -> String) -> Self {
+        Self {
+            task,
+            unfence,
+            shut: BTreeMap::new(),
+            since: None,
+            requested: false,
+            promoted: false,
+            barred: BTreeMap::new(),
+            saw_all: false,
+            given_back: None,
+            proof: None,
+            remarks: Vec::new(),
+            outputs: BTreeMap::new(),
+            lost: None,
+        }
+    }
+
+    fn name(&self, id: ServerId) -> String {
+        let (op, node) = (self.task.op, &self.task.op.nodes[id]);
+        if op.patroni.is_some() { node.region.clone() } else { op.name_of(node) }
+    }
+
+    fn output(&mut self, name: &str, value: &impl ToString) {
+        self.outputs.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Notes a fence of an earlier attempt or stage.
+    pub fn found_shut(&mut self, id: ServerId, state: Option<&State>) {
+        self.since = state.and_then(|state| state.record.as_ref()).map(|record| record.since);
+        self.shut_out(id, state.map(|state| state.shut_out.clone()).unwrap_or_default());
+    }
+
+    pub fn shut_out(&mut self, id: ServerId, roles: Vec<String>) {
+        self.since.get_or_insert_with(|| Clock.now().wall);
+        self.shut.insert(id, roles);
+    }
+
+    pub fn fenced(&mut self, id: ServerId, Fence { proof, position }: Fence, state: &State) {
+        let own = state
+            .record
+            .as_ref()
+            .filter(|record| record.is_fence() && record.is_of(&self.task.call.idempotency_key()));
+        self.since = self.since.map(|since| own.map_or(since, |record| record.since.min(since)));
+        self.remarks.push(format!("{} is fenced: {proof}", self.name(id)));
+        self.output(position.0, &position.1);
+        self.output("timeline", &state.timeline());
+    }
+
+    /// Adds the way out to the failure of a fence: a writer that answers and cannot be fenced blocks every attempt.
+    pub fn unfenceable(&self, id: ServerId, outcome: Outcome) -> Outcome {
+        let (Outcome::NotApplied { reason, retry, .. }, DatabaseRole::Writer) = (&outcome, self.task.op.role)
+        else {
+            return outcome;
+        };
+        let (old, new) = (self.name(id), &self.task.op.region);
+        let way_out = format!(
+            "If {old} cannot be repaired, for example because its disk is full, stop its database server and retry: \
+             {new} then takes over as from an unreachable writer"
+        );
+        not_applied(format!("{}. {way_out}", reason.trim_end_matches('.')), *retry)
+    }
+
+    pub fn barred(&mut self, region: &'a str, stopped: bool) {
+        self.barred.insert(region, stopped);
+    }
+
+    pub fn took_over(&mut self, cut: &TookOver) {
+        self.promoted = true;
+        if self.task.op.mysql.is_none() {
+            self.output("promote_lsn", &lsn(cut.position));
+        }
+    }
+
+    pub fn admitted(&mut self, roles: &[String], proof: String) {
+        self.proof = Some(proof);
+        if !roles.is_empty() {
+            self.remarks.push(format!("logins given back to {}", roles.join(", ")));
+        }
+        if let Some(span) = self.without_writer() {
+            self.remarks.push(format!("applications were without a writer for {}", show(span)));
+            self.output("seconds_without_writer", &format!("{:.3}", span.as_secs_f64()));
+        }
+    }
+
+    fn without_writer(&self) -> Option<Duration> {
+        self.since.map(|since| Duration::try_from(Clock.now().wall.duration_since(since)).unwrap_or_default())
+    }
+
+    pub fn counted(
+        &mut self,
+        id: ServerId,
+        plan: &Plan,
+        snapshot: &Snapshot,
+        counted: Result<Counted, String>,
+    ) {
+        let name = self.name(id);
+        let counted = match counted {
+            Ok(counted) => counted,
+            Err(why) => {
+                let what =
+                    format!("the commits that only {name} has cannot be counted ({why}): keep its data");
+                return self.remarks.push(what);
+            }
+        };
+        if counted.is_nothing()
+            && (plan.how == How::Handover || !snapshot.state(id).is_some_and(State::is_primary))
+        {
+            return;
+        }
+        let writer = plan.writer.map_or_else(|| "the new writer".to_owned(), |writer| self.name(writer));
+        self.remarks.push(counted.describe(&name, &writer));
+        if !counted.exact {
+            self.output(LOST_AT_LEAST, &true);
+        }
+        // Servers of one history hold the same commits.
+        if self.lost < Some(counted.transactions) {
+            self.lost = Some(counted.transactions);
+            self.output(LOST_TRANSACTIONS, &counted.transactions);
+            if let Some(bytes) = counted.bytes {
+                self.output("lost_bytes", &if counted.is_nothing() { 0 } else { bytes });
+            }
+        }
+    }
+
+    pub fn gave_back(&mut self, given_back: Result<(ServerId, Vec<String>), String>) {
+        self.given_back = Some(given_back.map(|(id, roles)| {
+            self.shut.clear();
+            match roles.as_slice() {
+                [] => format!("{} accepts writes again, and is the writer as before", self.name(id)),
+                roles => format!(
+                    "{} can log in at {} again, which is the writer as before",
+                    roles.join(", "),
+                    self.name(id)
+                ),
+            }
+        }));
+    }
+
+    /// The outcome of a plan whose steps are done.
+    pub fn finished(&mut self, plan: &Plan, snapshot: &Snapshot) -> Step<Outcome> {
+        let op = self.task.op;
+        let writer =
+            plan.writer.and_then(|id| snapshot.state(id)).filter(|_| op.role == DatabaseRole::Writer);
+        let mut text: Vec<String> = writer.iter().map(|writer| self.headline(plan, writer)).collect();
+        text.extend(self.proof.take());
+        text.extend(plan.remarks.iter().cloned());
+        text.append(&mut self.remarks);
+        let Some(writer) = writer else {
+            return match snapshot.absent().find(|(id, _)| plan.unfenced.contains(id)) {
+                Some((id, absence)) => {
+                    text.insert(0, format!("{}: {}", self.name(id), absence.why));
+                    Err(Outcome::Unreachable { reason: text.join("; "), shut: None })
+                }
+                None => Ok(self.applied(&text, Vec::new())),
+            };
+        };
+        if plan.how == How::Handover {
+            text.push("nothing is lost".to_owned());
+        }
+        if let Some(loss) = &plan.loss {
+            text.push(loss.describe(op.unit(), &op.region, snapshot.at));
+            self.outputs.extend(loss.outputs(op.unit(), snapshot.at));
+        }
+        for id in &plan.unfenced {
+            let (name, region) = (self.name(*id), &op.nodes[*id].region);
+            let absence = snapshot.absent().find(|(absent, _)| absent == id);
+            let why = absence.map_or("it did not answer", |(_, absence)| &absence.why);
+            if self.barred.get(region.as_str()) == Some(&true) {
+                self.output(STOPPED_BY_GUARD, region);
+                text.push(format!("{name} does not answer ({why}), and its guard has stopped it"));
+            } else {
+                text.push(format!("{name} could not be fenced: {why}"));
+            }
+        }
+        let took_over = writer.record.as_ref().and_then(|record| record.notes.took_over.clone());
+        let fence = OwedFence { promotion: writer.promotion(), took_over, ..OwedFence::default() };
+        let owed = plan.unfenced.iter().map(|id| op.fence_of(&op.nodes[*id], fence.clone()));
+        Ok(self.applied(&text, owed.collect()))
+    }
+
+    fn headline(&mut self, plan: &Plan, writer: &State) -> String {
+        let (region, timeline) = (&self.task.op.region, writer.timeline());
+        self.output("region", region);
+        self.output("timeline", &timeline);
+        self.outputs.extend(writer.promotion().map(|token| (PROMOTION.to_owned(), token.to_string())));
+        let how = match plan.how {
+            How::Earlier if self.task.call.act == Act::Apply => "was promoted by an earlier attempt",
+            How::Handover | How::Takeover | How::Earlier => "was promoted",
+            How::Unchanged => "was the writer already",
+        };
+        match &writer.log {
+            Log::Wal { .. } => format!("{region} {how}, on timeline {timeline}"),
+            Log::Gtids { executed, .. } => {
+                self.output("gtids", executed);
+                format!("{region} {how}, by move {timeline}")
+            }
+        }
+    }
+
+    fn applied(&mut self, text: &[String], owed: Vec<pointsman_workflow::Owed>) -> Outcome {
+        Outcome::applied_owing(text.join("; "), std::mem::take(&mut self.outputs), owed)
+    }
+
+    /// Adds to an outcome what the execution has changed so far, and how to undo it.
+    pub fn unfinished(&self, outcome: Outcome) -> Outcome {
+        let op = self.task.op;
+        if self.task.call.act == Act::Observe {
+            return outcome;
+        }
+        let outcome = match outcome {
+            Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }
+                if self.requested && !self.promoted && op.spanning_patroni().is_some() =>
+            {
+                unknown(format!("Patroni was asked for a switchover, and {reason}"))
+            }
+            other => other,
+        };
+        let barred = self.barred.keys().filter(|_| !self.promoted).map(|region| {
+            let cluster = &op.cluster;
+            format!("The server in {region} may not be the writer any more; `pointsman guard {cluster} {region} --forget` allows it again")
+        });
+        let more: Vec<String> = self.state(&outcome).into_iter().chain(barred).collect();
+        let shut = self.still_shut().map(Box::new);
+        let add = |reason: String| match more.as_slice() {
+            [] => reason,
+            more => format!("{}. {}", reason.trim_end_matches(['.', ' ']), more.join(". ")),
+        };
+        match outcome {
+            Outcome::NotApplied { reason, retry, .. } => {
+                Outcome::NotApplied { reason: add(reason), retry, shut }
+            }
+            Outcome::Unreachable { reason, .. } => Outcome::Unreachable { reason: add(reason), shut },
+            Outcome::Unknown { reason, .. } => Outcome::Unknown { reason: add(reason), shut },
+            Outcome::Stale { reason } => Outcome::Stale { reason: add(reason) },
+            Outcome::Ask { question, hazards, .. } => {
+                let question = more.iter().fold(question, |question, more| format!("{more}. {question}"));
+                Outcome::Ask { question, hazards, shut }
+            }
+            done @ Outcome::Applied { .. } => done,
+        }
+    }
+
+    /// The fence that the attempt leaves, or that it leaves none. `None` if that is not known.
+    fn still_shut(&self) -> Option<Shut> {
+        if self.promoted {
+            return None;
+        }
+        let since = self.since.unwrap_or_else(|| Clock.now().wall);
+        let Some((id, roles)) = self.shut.first_key_value() else {
+            let lifted = self.saw_all || matches!(self.given_back, Some(Ok(_)));
+            return lifted.then_some(Shut { since, region: None, way_back: String::new(), lifted });
+        };
+        let region = Some(self.task.op.nodes[*id].region.clone());
+        Some(Shut { since, region, way_back: (self.unfence)(roles), lifted: false })
+    }
+
+    /// Where applications can write, as far as this execution has changed that.
+    fn state(&self, outcome: &Outcome) -> Option<String> {
+        let op = self.task.op;
+        if self.promoted {
+            return Some(format!("{} is promoted; the next attempt does what is left", op.region));
+        }
+        let span = self.without_writer().map(|span| show_span(Duration::from_secs(span.as_secs())));
+        let span = span.map_or_else(String::new, |span| format!(" for {span}"));
+        let kept = match &self.given_back {
+            Some(Ok(given_back)) => {
+                return Some(format!("Applications were without a writer{span}: {given_back}"));
+            }
+            Some(Err(why)) => format!(" They were not let in again: {why}."),
+            None => String::new(),
+        };
+        if self.shut.is_empty() {
+            let is_untouched = self.remarks.is_empty() && self.barred.is_empty() && op.owed.is_none();
+            let is_refused =
+                matches!(outcome, Outcome::NotApplied { retry: Retry::Backoff | Retry::Never, .. });
+            return (is_untouched && is_refused).then(|| "This attempt has fenced no server".to_owned());
+        }
+        let who = self.shut.iter().map(|(id, roles)| match roles.as_slice() {
+            [] => format!("nobody can write at {}", self.name(*id)),
+            roles => format!("{} cannot log in at {}", roles.join(", "), self.name(*id)),
+        });
+        let way_back = self.shut.iter().map(|(id, roles)| {
+            let node = &op.nodes[*id];
+            format!("on {} ({}): {};", node.region, node.target.address, (self.unfence)(roles))
+        });
+        let (who, way_back) = (who.collect::<Vec<_>>().join("; "), way_back.collect::<Vec<_>>().join(" "));
+        Some(match op.role {
+            DatabaseRole::Writer => format!(
+                "Applications are without a writer{span}: {who}.{kept} The next attempt continues from here; to give \
+                 the role back instead, {way_back}"
+            ),
+            _ => format!(
+                "The fence was begun, and the next attempt continues: {who}; to remove it instead, {way_back}"
+            ),
+        })
+    }
+}

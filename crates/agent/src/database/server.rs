@@ -1,0 +1,113 @@
+//! What a database product must be able to do. An implementation performs I/O and reports facts; it decides nothing.
+
+use std::time::Duration;
+
+use pointsman_io::{Deadline, Failure};
+use pointsman_promotion::{Counted, Defect, Log, Notes, Record, State};
+use pointsman_workflow::{DatabaseNode, TookOver};
+
+use super::pulse::Pulse;
+use super::task::Task;
+use crate::Step;
+
+/// A session at one server.
+pub(super) trait Server: Sized {
+    /// Logs in once.
+    async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer>;
+
+    /// Reads the fence record.
+    async fn record(&mut self, task: Task<'_>) -> Result<Option<Record>, NoAnswer>;
+
+    /// Reads role, log, record and replication.
+    async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer>;
+
+    /// Finds what is wrong with privileges, settings and sessions. `state` is the result of [`Server::look`].
+    async fn inspect(&mut self, task: Task<'_>, state: &State, depth: Depth)
+    -> Result<Vec<Defect>, NoAnswer>;
+
+    /// Takes the lock by which one attempt at a time acts on the server. It ends with the session.
+    async fn lock(&mut self, task: Task<'_>) -> Step<()>;
+
+    /// Lets a standby connect to its source now, if the product would wait for long or an earlier attempt stopped it.
+    async fn reconnect(&mut self, _task: Task<'_>) -> Step<()> {
+        Ok(())
+    }
+
+    /// Makes sure that no application can write, and proves it. `shut` is set to the roles that are shut out as soon
+    /// as applications may be affected, even if the fence fails afterwards.
+    async fn fence(
+        &mut self,
+        task: Task<'_>,
+        fencing: Fencing,
+        shut: &mut Option<Vec<String>>,
+    ) -> Step<Fence>;
+
+    /// Waits until a standby has replayed all of this log.
+    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> Step<()>;
+
+    /// Ends a standby's replication, and returns what it had. `requested` is true while that may take effect.
+    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> Step<TookOver>;
+
+    /// What a primary has now, for one whose promotion was not seen.
+    async fn cut(&mut self, task: Task<'_>) -> Step<TookOver>;
+
+    /// Records that the server is the writer, and lets applications write. Returns the roles that may log in again.
+    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>>;
+
+    /// Proves that a commit is acknowledged, and records that. Returns a description.
+    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<String>;
+
+    /// Counts the server's commits beyond `cut`.
+    async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer>;
+
+    /// Makes a server that has nothing of its own follow the writer, or says how to. Returns a description.
+    async fn follow(&mut self, task: Task<'_>, writer: (&DatabaseNode, &State)) -> Option<String>;
+
+    /// The statements with which an operator removes a fence that has shut out these roles.
+    fn unfence(roles: &[String]) -> String;
+}
+
+/// Why a server did not answer a question.
+#[derive(Debug)]
+pub(super) struct NoAnswer {
+    pub failure: Failure,
+    /// The server is there, and may accept a session soon.
+    pub soon: bool,
+}
+
+/// How much of a server is observed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Depth {
+    /// Role, log, record and replication.
+    State,
+    /// Also what could prevent a move.
+    Defects,
+    /// Also what only a readiness test reports.
+    Notes,
+}
+
+/// How to fence; see [`pointsman_promotion::Step::Fence`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Fencing {
+    pub record: bool,
+    pub was_writer: bool,
+}
+
+/// A fence that is up.
+#[derive(Debug)]
+pub(super) struct Fence {
+    /// How it was proven, and what it does not cover, for operators.
+    pub proof: String,
+    /// The name and value of the output that gives its position in the log.
+    pub position: (&'static str, String),
+}
+
+/// The record of a writer.
+#[derive(Clone, Debug)]
+pub(super) struct Entry<'a> {
+    /// MySQL: the number of the promotion; `None`: it is unchanged.
+    pub number: Option<u32>,
+    /// See [`Record::owed`].
+    pub owed: Option<&'a str>,
+    pub notes: Notes,
+}

@@ -1,0 +1,253 @@
+//! Holds sessions at all servers of a database, and observes them into a [`Snapshot`].
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pointsman_io::{Class, Clock, Failure};
+use pointsman_promotion::{self as promotion, Absence, Concern, Defect, Role, ServerId, Snapshot, State};
+use pointsman_workflow::Retry;
+
+use super::patroni::{self, Leadership};
+use super::pulse::Pulse;
+use super::server::{Depth, NoAnswer, Server};
+use super::task::Task;
+use crate::{Step, not_applied};
+
+/// A server counts as unreachable after this many tries, so that one lost packet decides nothing.
+const TRIES: u32 = 3;
+/// Time between two tries.
+const TRY_AGAIN_AFTER: Duration = Duration::from_millis(700);
+/// Time limit of all tries together, unless a quarter of the attempt's time is less.
+const PATIENCE_MAX: Duration = Duration::from_secs(9);
+/// Time limit of a single try at a server that clients should not wait for.
+const QUICK_TRY: Duration = Duration::from_secs(1);
+
+pub(super) struct Survey<'a, S> {
+    task: Task<'a>,
+    slots: Vec<Slot<S>>,
+    snapshot: Snapshot,
+}
+
+/// One configured server.
+struct Slot<S> {
+    session: Option<S>,
+    locked: bool,
+    /// Another server of its region holds Patroni's leader key.
+    passive: bool,
+    /// What it reported last.
+    seen: Result<State, Failure>,
+    pulse: Option<Pulse>,
+}
+
+impl<'a, S: Server> Survey<'a, S> {
+    /// Opens a session at every server. Those for which `patient` holds get several tries.
+    pub async fn open(task: Task<'a>, patient: impl Fn(ServerId) -> bool) -> Self {
+        let closed = |_| Slot {
+            session: None,
+            locked: false,
+            passive: false,
+            seen: Err(Failure::unmeasured("it was not asked")),
+            pulse: None,
+        };
+        let slots = task.op.nodes.iter().map(closed).collect();
+        let mut survey = Self { task, slots, snapshot: Snapshot::new(Vec::new(), Clock.now().wall) };
+        let patient: Vec<bool> = (0..task.op.nodes.len()).map(patient).collect();
+        survey.reach(&patient, Depth::State).await;
+        survey
+    }
+
+    pub fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
+    /// Observes all servers again, and tries those that did not answer once more.
+    pub async fn retry(&mut self, depth: Depth) {
+        self.reach(&vec![false; self.slots.len()], depth).await;
+    }
+
+    async fn reach(&mut self, patient: &[bool], depth: Depth) {
+        let task = self.task;
+        let Leadership { passive, leaderless } = patroni::leadership(task).await;
+        self.snapshot.leaderless = leaderless.iter().map(|(id, failure)| (*id, absence(failure))).collect();
+        let slots = self.slots.iter_mut().enumerate();
+        join_all(slots.map(|(id, slot)| slot.open(task, id, passive[id], patient[id]))).await;
+        self.refresh(depth).await;
+    }
+
+    /// Observes the servers that have answered again.
+    pub async fn refresh(&mut self, depth: Depth) {
+        let task = self.task;
+        join_all(self.slots.iter_mut().enumerate().map(|(id, slot)| slot.observe(task, id, depth))).await;
+        // Primaries once more, after all standbys.
+        let is_primary = |slot: &Slot<S>| slot.seen.as_ref().is_ok_and(State::is_primary);
+        let primaries = self.slots.iter_mut().enumerate().filter(|(_, slot)| is_primary(slot));
+        join_all(primaries.map(|(id, slot)| slot.look(task, id))).await;
+        self.publish();
+        self.ask_others(depth).await;
+    }
+
+    /// Observes one server again, after a step has changed it.
+    pub async fn look(&mut self, id: ServerId) -> Step<&State> {
+        let slot = &mut self.slots[id];
+        slot.look(self.task, id).await;
+        let state = slot.seen.as_ref().map_err(|failure| lost(self.task, id, failure))?;
+        self.snapshot.servers[id] = promotion::Server::Answers(state.clone());
+        Ok(state)
+    }
+
+    /// Lets a server that has stopped answering count with an earlier state.
+    pub fn assume(&mut self, id: ServerId, state: &State) {
+        if self.snapshot.state(id).is_none() {
+            self.snapshot.servers[id] = promotion::Server::Answers(State { stream: None, ..state.clone() });
+        }
+    }
+
+    /// The session at a server.
+    pub fn session(&mut self, id: ServerId) -> Step<&mut S> {
+        let Slot { session, seen, .. } = &mut self.slots[id];
+        let closed = Failure::refused("the session has ended");
+        session.as_mut().ok_or_else(|| lost(self.task, id, seen.as_ref().err().unwrap_or(&closed)))
+    }
+
+    /// The session at a server, holding its lock.
+    pub async fn locked(&mut self, id: ServerId) -> Step<&mut S> {
+        if !self.is_locked(id) {
+            let task = self.task;
+            self.session(id)?.lock(task).await?;
+            self.slots[id].locked = true;
+        }
+        self.session(id)
+    }
+
+    pub fn is_locked(&self, id: ServerId) -> bool {
+        self.slots[id].locked
+    }
+
+    fn publish(&mut self) {
+        let (task, mut absent_regions) = (self.task, BTreeSet::new());
+        let by_region = task.op.patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions);
+        absent_regions.extend(self.snapshot.leaderless.iter().map(|(id, _)| &task.op.nodes[*id].region));
+        let servers = self.slots.iter().zip(&task.op.nodes).map(|(slot, node)| match &slot.seen {
+            _ if slot.passive => promotion::Server::Passive,
+            Ok(state) => promotion::Server::Answers(state.clone()),
+            // Such a region has one writer at most, however many of its servers do not answer.
+            Err(_) if by_region && !absent_regions.insert(&node.region) => promotion::Server::Passive,
+            Err(failure) => promotion::Server::Absent(absence(failure)),
+        });
+        self.snapshot.servers = servers.collect();
+        self.snapshot.at = Clock.now().wall;
+        if self.snapshot.absent().next().is_none() {
+            return;
+        }
+        for (id, slot) in self.slots.iter().enumerate() {
+            let is_unseen =
+                self.snapshot.state(id).is_some_and(|state| self.snapshot.upstream(state).is_none());
+            if let (promotion::Server::Answers(State { stream: Some(stream), .. }), Some(pulse), true) =
+                (&mut self.snapshot.servers[id], slot.pulse, is_unseen)
+            {
+                task.agents.pulses.compare((task.call.idempotency_key(), id), pulse, Clock.mono(), stream);
+            }
+        }
+    }
+
+    /// Adds what Patroni and the guards know.
+    async fn ask_others(&mut self, depth: Depth) {
+        let task = self.task;
+        if depth == Depth::State {
+            return;
+        }
+        patroni::complete(task, &mut self.snapshot, depth).await;
+        let Snapshot { servers, leaderless, .. } = &mut self.snapshot;
+        let silent = servers.iter_mut().enumerate().filter_map(|(id, server)| match server {
+            promotion::Server::Absent(absence) => Some((id, absence)),
+            _ => None,
+        });
+        let absent: Vec<_> =
+            silent.chain(leaderless.iter_mut().map(|(id, absence)| (*id, absence))).collect();
+        for (id, absence) in absent {
+            let region = &task.op.nodes[id].region;
+            let servers = task.op.nodes.iter().filter(|node| node.region == *region).count();
+            absence.guarded = task.agents.guards.cover(&task.op.cluster, region, servers).await;
+        }
+    }
+}
+
+impl<S: Server> Slot<S> {
+    async fn open(&mut self, task: Task<'_>, id: ServerId, passive: bool, patient: bool) {
+        self.passive = passive;
+        if passive {
+            (self.session, self.locked) = (None, false);
+        }
+        if passive || self.session.is_some() {
+            return;
+        }
+        let patience = (task.call.timeout / 4).min(PATIENCE_MAX);
+        let (until, budget) =
+            (task.deadline.within(patience), if patient { patience / TRIES } else { QUICK_TRY });
+        for tries in 1.. {
+            let NoAnswer { failure, soon } = match S::open(task, &task.op.nodes[id], budget).await {
+                Ok(session) => return self.session = Some(session),
+                Err(error) => error,
+            };
+            let again = soon || (tries < TRIES && !matches!(failure.class, Class::Denied | Class::Rubbish));
+            if !patient || !again || until.sleep(TRY_AGAIN_AFTER).await.is_err() {
+                return self.seen = Err(failure);
+            }
+        }
+    }
+
+    /// Reads the server's state, and keeps the defects that were found before.
+    async fn look(&mut self, task: Task<'_>, id: ServerId) {
+        for is_last in [false, true] {
+            let Some(session) = &mut self.session else { return };
+            // A server that hangs must not use up the attempt's time.
+            let within = task.deadline.within((task.call.timeout / 4).min(PATIENCE_MAX));
+            match session.look(Task { deadline: within, ..task }).await {
+                Ok((mut state, pulse)) => {
+                    state.defects =
+                        self.seen.as_mut().map(|seen| std::mem::take(&mut seen.defects)).unwrap_or_default();
+                    return (self.seen, self.pulse) = (Ok(state), pulse);
+                }
+                Err(error) => (self.session, self.locked, self.seen) = (None, false, Err(error.failure)),
+            }
+            // A session that was ended says nothing about the server.
+            if !is_last {
+                self.open(task, id, false, false).await;
+            }
+        }
+    }
+
+    async fn observe(&mut self, task: Task<'_>, id: ServerId, depth: Depth) {
+        self.look(task, id).await;
+        let (Some(session), Ok(state), true) = (&mut self.session, &mut self.seen, depth > Depth::State)
+        else {
+            return;
+        };
+        let failed = |error: NoAnswer| {
+            let what = format!(
+                "{} cannot be inspected: {}",
+                task.op.name_of(&task.op.nodes[id]),
+                error.failure.words
+            );
+            vec![Defect::new(if state.role == Role::Fenced { Concern::Fence } else { Concern::Access }, what)]
+        };
+        state.defects = session.inspect(task, state, depth).await.unwrap_or_else(failed);
+    }
+}
+
+fn absence(failure: &Failure) -> Absence {
+    Absence {
+        why: failure.words.clone(),
+        down: matches!(failure.class, Class::Refused | Class::Silent),
+        denied: failure.class == Class::Denied,
+        garbled: failure.class == Class::Rubbish,
+        guarded: false,
+    }
+}
+
+/// The outcome if a step needs a server that has stopped answering.
+fn lost(task: Task<'_>, id: ServerId, failure: &Failure) -> pointsman_workflow::Outcome {
+    let name = task.op.name_of(&task.op.nodes[id]);
+    not_applied(format!("{name} has stopped answering: {}", failure.words), Retry::Backoff)
+}

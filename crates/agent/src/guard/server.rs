@@ -1,0 +1,150 @@
+//! Tells whether the guarded server may accept writes.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use pointsman_config::{HostPort, MysqlLogin};
+use pointsman_io::mysql::{Login, MysqlFailure, Session};
+use pointsman_io::{Class, Contact, Net, TrustFiles};
+use tokio::sync::watch;
+
+use super::now;
+
+/// Time between two questions to a server.
+const ASK_EVERY: Duration = Duration::from_millis(250);
+/// Time limit of one question.
+const ASK_MAX: Duration = Duration::from_secs(2);
+
+/// The server that a guard runs beside.
+#[derive(Clone, Debug)]
+pub enum GuardedServer {
+    /// PostgreSQL, with its data directory.
+    Postgres(PathBuf),
+    /// MySQL or MariaDB, with its address and the login. It has to start read-only.
+    Mysql(HostPort, MysqlLogin),
+}
+
+/// What is known of a server's role.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Role {
+    /// It accepts writes, or would once it runs.
+    Writer,
+    Reader,
+    /// It was a reader, or did not run, at this time, and has not answered since.
+    ReaderAt(Duration),
+    /// It runs, and does not tell; why.
+    Unknown(String),
+}
+
+impl Role {
+    /// Whether the server may accept writes. `leased_until`: the end of the last lease that the guard has had. Nobody is
+    /// promoted whose guard has none.
+    pub fn writes(&self, leased_until: Duration) -> bool {
+        match self {
+            Self::Writer | Self::Unknown(_) => true,
+            Self::Reader => false,
+            Self::ReaderAt(time) => *time < leased_until,
+        }
+    }
+
+    /// The role after a question that was sent at `asked`; `before`: `None` for the first one.
+    fn after(before: Option<Self>, read_only: Result<bool, MysqlFailure>, asked: Duration) -> Self {
+        match (read_only, before) {
+            (Ok(true), _) => Self::Reader,
+            (Ok(false), _) => Self::Writer,
+            (Err(error), _) if error.failure.class == Class::Denied => Self::Unknown(error.to_string()),
+            (Err(_), Some(Self::Reader)) => Self::ReaderAt(asked.saturating_sub(ASK_EVERY + ASK_MAX)),
+            (Err(error), None | Some(Self::Unknown(_))) if error.failure.class == Class::Refused => {
+                Self::ReaderAt(asked)
+            }
+            (Err(error), None) => Self::Unknown(error.to_string()),
+            (Err(_), Some(known)) => known,
+        }
+    }
+}
+
+impl GuardedServer {
+    /// Finds the server's role, and goes on doing so for as long as anybody listens.
+    pub(super) async fn watch(self) -> watch::Receiver<Role> {
+        let (net, mut session) = (Net::new(), None);
+        let (report, role) = watch::channel(self.role(&net, &mut session, None).await);
+        tokio::spawn(async move {
+            while !report.is_closed() {
+                tokio::time::sleep(ASK_EVERY).await;
+                let before = report.borrow().clone();
+                report.send_replace(self.role(&net, &mut session, Some(before)).await);
+            }
+        });
+        role
+    }
+
+    async fn role(&self, net: &Net, session: &mut Option<Session>, before: Option<Role>) -> Role {
+        match self {
+            // PostgreSQL removes the file when it is promoted, before it accepts any write.
+            Self::Postgres(data) if data.join("standby.signal").exists() => Role::Reader,
+            Self::Postgres(_) => Role::Writer,
+            Self::Mysql(address, login) => {
+                let asked = now();
+                Role::after(before, is_read_only(net, address, login, session).await, asked)
+            }
+        }
+    }
+}
+
+/// Keeps its session, so that a server without a free connection still answers.
+async fn is_read_only(
+    net: &Net,
+    address: &HostPort,
+    login: &MysqlLogin,
+    kept: &mut Option<Session>,
+) -> Result<bool, MysqlFailure> {
+    let mut contact = Contact::new(ASK_MAX);
+    let mut session = match kept.take() {
+        Some(session) => session,
+        None => {
+            let tls = login
+                .tls
+                .as_ref()
+                .map(|tls| TrustFiles { ca: tls.ca.clone(), identity: tls.identity.clone() });
+            let login =
+                Login { address, user: &login.user, password: login.password.as_ref(), tls: tls.as_ref() };
+            Session::open(&mut contact, net, &login).await?
+        }
+    };
+    let rows = session.query(&contact, "SELECT @@global.read_only").await?;
+    *kept = Some(session);
+    let value = rows.into_iter().flatten().flatten().next();
+    Ok(value.is_some_and(|value| !matches!(value.as_str(), "0" | "OFF")))
+}
+
+#[cfg(test)]
+mod tests {
+    use pointsman_io::Failure;
+
+    use super::*;
+
+    /// Whether a server counts as a writer after these answers, ten seconds apart from second 10 on: `r`ead-only,
+    /// `w`ritable, `c`onnection refused, `s`ilent, `d`enied.
+    fn writes(answers: &str, leased_until: u64) -> bool {
+        let role = answers.chars().zip(1..).fold(None, |before, (answer, nth)| {
+            let failed = |class| Err(Failure { class, ..Failure::refused("no") }.into());
+            let answer = match answer {
+                'r' | 'w' => Ok(answer == 'r'),
+                'c' => failed(Class::Refused),
+                's' => failed(Class::Silent),
+                _ => failed(Class::Denied),
+            };
+            Some(Role::after(before, answer, Duration::from_secs(10 * nth)))
+        });
+        role.unwrap().writes(Duration::from_secs(leased_until))
+    }
+
+    #[test]
+    fn a_server_that_does_not_answer_is_a_writer_if_it_could_have_been_promoted() {
+        // Without a lease it may start, however long that takes, as long as it starts read-only.
+        assert!(!writes("css", 0) && !writes("csr", 0) && writes("csw", 0));
+        assert!(writes("s", 0) && writes("cd", 0) && writes("ws", 0) && writes("wc", 0));
+        assert!(!writes("wr", 99) && !writes("rs", 5));
+        assert!(writes("rss", 25) && writes("cc", 25));
+    }
+}

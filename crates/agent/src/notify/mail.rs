@@ -1,0 +1,96 @@
+//! Sends a message as a mail, through the operator's mail server.
+
+use lettre::address::Envelope;
+use lettre::message::Mailbox;
+use lettre::message::header::ContentType;
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::client::{Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
+use pointsman_base::stable_hash;
+use pointsman_config::MailTls;
+use pointsman_io::Deadline;
+use pointsman_workflow::{Call, Mailboxes, NotifyOp, Outcome, Retry};
+
+use super::super::{Step, applied, not_applied, unknown};
+use super::text;
+
+pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline: Deadline) -> Step<Outcome> {
+    let never = |why: String| not_applied(why, Retry::Never);
+    let message = message(call, op, mail).map_err(never)?;
+    let host = mail.server.host.clone();
+    let tls = || {
+        TlsParameters::new(host.clone())
+            .map_err(|why| never(format!("`{}` cannot prepare TLS: {why}", op.channel)))
+    };
+    let tls = match mail.tls {
+        MailTls::Starttls => Tls::Required(tls()?),
+        MailTls::Always => Tls::Wrapper(tls()?),
+        MailTls::Never => Tls::None,
+    };
+    let mut server = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host)
+        .port(mail.server.port)
+        .tls(tls)
+        .hello_name(ClientId::Domain(own_name(&mail.from)))
+        .timeout(Some(deadline.left()));
+    if let Some((user, password)) = &mail.login {
+        server = server.credentials(Credentials::new(user.clone(), text(password, deadline).await?));
+    }
+    let (server, text) = (server.build(), message.formatted());
+    let words = |why: &dyn std::fmt::Display| format!("{} for `{}`: {why}", mail.server, op.channel);
+    // An envelope for each: one address that is refused would stop the mail for all.
+    let (mut taken, mut refused, mut again) = (false, Vec::new(), false);
+    for to in message.envelope().to() {
+        let envelope = Envelope::new(message.envelope().from().cloned(), vec![to.clone()]);
+        let envelope = envelope.map_err(|why| never(words(&why)))?;
+        match deadline.bound(server.send_raw(&envelope, &text)).await {
+            Ok(Ok(_)) => taken = true,
+            Ok(Err(why)) => {
+                again |= !why.is_permanent();
+                refused.push(format!("{to}: {why}"));
+            }
+            Err(_) => return Err(unknown(words(&"no answer in time"))),
+        }
+    }
+    let refused = refused.join("; ");
+    match (taken, again) {
+        (_, true) => Err(not_applied(words(&refused), Retry::Backoff)),
+        (false, false) => Err(never(words(&refused))),
+        (true, false) => {
+            let but = if refused.is_empty() { refused } else { format!(", but not for {refused}") };
+            Ok(applied(format!("`{}` was told ({} took the mail{but})", op.channel, mail.server)))
+        }
+    }
+}
+
+/// The name for EHLO. Some relays refuse the library's default, `[127.0.0.1]`, and others a name without a domain, so
+/// a short host name gets the domain of the sender.
+fn own_name(from: &str) -> String {
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let is_name = |host: &&str| {
+        !host.is_empty() && host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.".contains(&it))
+    };
+    let host = Some(host.as_str()).filter(is_name).unwrap_or("pointsman");
+    match from.trim_end_matches('>').rsplit_once('@') {
+        Some((_, domain)) if !host.contains('.') && is_name(&domain) => format!("{host}.{domain}"),
+        _ => host.to_owned(),
+    }
+}
+
+/// The mail. Its id stays the same if it is sent again, so that mail programs show it once.
+fn message(call: &Call, op: &NotifyOp, mail: &Mailboxes) -> Result<Message, String> {
+    let mailbox = |address: &String| {
+        address.parse::<Mailbox>().map_err(|why| format!("`{address}` is no mail address: {why}"))
+    };
+    let key = format!("{}\n{}", call.idempotency_key(), op.message);
+    let host = mail.from.rsplit_once('@').map_or("pointsman.invalid", |(_, host)| host);
+    let mut building = Message::builder()
+        .from(mailbox(&mail.from)?)
+        .subject(op.message.lines().next().unwrap_or_default())
+        .message_id(Some(format!("<{:016x}@{host}>", stable_hash(key.as_bytes()))))
+        .header(ContentType::TEXT_PLAIN);
+    for address in &mail.to {
+        building = building.to(mailbox(address)?);
+    }
+    building.body(op.message.clone()).map_err(|why| why.to_string())
+}

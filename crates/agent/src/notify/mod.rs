@@ -1,0 +1,99 @@
+//! Sends a message to people: through a webhook, Slack, PagerDuty or mail; and traces to their collector.
+//!
+//! It may be sent twice. Each form has a key that stays the same, so that the receiver can show it once.
+
+mod mail;
+
+use std::collections::BTreeMap;
+
+use pointsman_io::web::place;
+use pointsman_io::{Deadline, Net};
+use pointsman_workflow::{Act, Call, NotifyOp, Outcome, Receiver, Text};
+use reqwest::Url;
+use reqwest::header::HeaderMap;
+use serde_json::{Value, json};
+
+use super::web::{headers, post_json, text, unexpected, url};
+use super::{Step, applied, unknown};
+
+/// The longest summary that PagerDuty takes, in characters.
+const SUMMARY_MAX: usize = 1024;
+
+pub(super) async fn perform(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Outcome {
+    match call.act {
+        Act::Apply => tell(net, call, op, deadline).await.unwrap_or_else(|outcome| outcome),
+        Act::Observe => unknown(format!("nobody can tell whether `{}` got the message", op.channel)),
+    }
+}
+
+async fn tell(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Step<Outcome> {
+    let (to, further, body) = match &op.to {
+        Receiver::Mail { mail } => return mail::send(call, op, mail, deadline).await,
+        Receiver::Webhook { url, headers } => {
+            let body = json!({
+                "text": op.message,
+                "execution": call.execution.0,
+                "stage": call.stage,
+                "dedup_key": call.idempotency_key(),
+            });
+            (text(url, deadline).await?, headers.clone(), body)
+        }
+        Receiver::Traces { traces } => {
+            let body = serde_json::from_str(&op.message).unwrap_or_default();
+            (text(&traces.url, deadline).await?, traces.headers.clone(), body)
+        }
+        Receiver::Slack { slack } => {
+            (text(slack, deadline).await?, BTreeMap::new(), json!({"text": slack_text(&op.message)}))
+        }
+        Receiver::Pagerduty { pagerduty } => {
+            let key = text(&pagerduty.key, deadline).await?;
+            (pagerduty.url.clone(), BTreeMap::new(), event(call, op, &key))
+        }
+    };
+    let url = url(&to, &format!("the address of channel `{}`", op.channel))?;
+    post(net, call, op, (url, further), &body, deadline).await
+}
+
+async fn post(
+    net: &Net,
+    call: &Call,
+    op: &NotifyOp,
+    (url, further): (Url, BTreeMap<String, Text>),
+    body: &Value,
+    deadline: Deadline,
+) -> Step<Outcome> {
+    let headers: HeaderMap = headers(call, &further, deadline).await?;
+    let answer = post_json(net, url, headers, body, deadline).await?;
+    match answer.status.is_success() {
+        true => Ok(applied(format!(
+            "`{}` was told ({} answers {})",
+            op.channel,
+            place(&answer.url),
+            answer.status.as_u16()
+        ))),
+        false => Err(unexpected(&answer, call.attempt)),
+    }
+}
+
+/// The text with those characters written out that would begin a link or a mention.
+fn slack_text(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}
+
+/// An event for PagerDuty (Events API v2). All events of an execution belong to one incident, which the last one
+/// resolves.
+fn event(call: &Call, op: &NotifyOp, key: &str) -> Value {
+    let first = op.message.lines().next().unwrap_or_default();
+    let action = if op.settled { "resolve" } else { "trigger" };
+    json!({
+        "routing_key": key,
+        "event_action": action,
+        "dedup_key": call.execution.0,
+        "payload": {
+            "summary": first.chars().take(SUMMARY_MAX).collect::<String>(),
+            "source": "pointsman",
+            "severity": "critical",
+            "custom_details": {"text": op.message, "stage": call.stage},
+        },
+    })
+}

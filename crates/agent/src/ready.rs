@@ -1,0 +1,139 @@
+//! Checks whether a stage could be carried out now, without doing any of it.
+//!
+//! For a hook or a channel, a connection is opened, over TLS if the URL says so, but no request is sent, because any
+//! request might trigger its action. Secrets are read, a program is searched for, and a database is inspected
+//! (`database/ready`).
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use pointsman_config::HostPort;
+use pointsman_io::{Clock, Close, Contact, Deadline, Net, TrustFiles};
+use pointsman_workflow::{Finding, NotifyOp, Op, Outcome, Provider, Receiver, Retry, Text};
+use reqwest::Url;
+use rustls::pki_types::ServerName;
+
+use super::web::{text, url};
+use super::{Agents, Step, database, not_applied, scale, update};
+
+/// Time limit for checking one target.
+const TIME_MAX: Duration = Duration::from_secs(10);
+
+impl Agents {
+    /// The obstacles to this operation.
+    pub fn ready<'a>(&'a self, op: &'a Op) -> BoxFuture<'a, Vec<Finding>> {
+        Box::pin(self.ready_unboxed(op))
+    }
+
+    async fn ready_unboxed(&self, op: &Op) -> Vec<Finding> {
+        let (net, deadline) = (&self.net, Clock.deadline(TIME_MAX));
+        let found = match op {
+            Op::Bootstrap(op) => return database::bootstrap_ready(net, op, deadline).await,
+            Op::Database(op) => return database::ready(self, op, deadline).await,
+            Op::Capacity(op) => match &op.from {
+                Provider::Hook(hook) => {
+                    let url = Text::Plain(hook.url.clone());
+                    answers(net, "the capacity hook", &url, hook.headers.values(), deadline).await
+                }
+                Provider::Kubernetes { kubernetes } => scale::ready(net, op, kubernetes, deadline).await,
+            },
+            Op::Notify(op) => receives(net, op, deadline).await,
+            Op::Http(op) => {
+                let url = Text::Plain(op.url.clone());
+                answers(net, "the target", &url, op.headers.values(), deadline).await
+            }
+            Op::Exec(op) => runs(op.argv.first().map_or("", String::as_str), op.env.values(), deadline).await,
+            Op::Remote(op) => return self.remote_ready(op, deadline).await,
+            Op::Update(op) => update::ready(net, op, deadline).await,
+            // A wait's condition need not hold yet, and a dial changes only the daemon's own table.
+            Op::Approval(_) | Op::Dial(_) | Op::Wait(_) => Ok(()),
+        };
+        match found {
+            Ok(()) => Vec::new(),
+            Err(outcome) => vec![Finding::stops(outcome.words().1)],
+        }
+    }
+}
+
+/// Whether a channel accepts connections, and its secrets can be read.
+async fn receives(net: &Net, op: &NotifyOp, deadline: Deadline) -> Step<()> {
+    let what = format!("channel `{}`", op.channel);
+    match &op.to {
+        Receiver::Webhook { url, headers } => answers(net, &what, url, headers.values(), deadline).await,
+        Receiver::Traces { traces } => {
+            answers(net, &what, &traces.url, traces.headers.values(), deadline).await
+        }
+        Receiver::Slack { slack } => answers(net, &what, slack, std::iter::empty(), deadline).await,
+        Receiver::Pagerduty { pagerduty } => {
+            let url = Text::Plain(pagerduty.url.clone());
+            answers(net, &what, &url, std::iter::once(&pagerduty.key), deadline).await
+        }
+        Receiver::Mail { mail } => {
+            if let Some((_, password)) = &mail.login {
+                text(password, deadline).await?;
+            }
+            let mut contact = Contact::new(deadline.left());
+            let connected = contact.connect(net, &mail.server, Close::Gracefully).await;
+            connected.map(drop).map_err(|failure| {
+                not_applied(format!("{what} does not answer: {}", failure.words), Retry::Backoff)
+            })
+        }
+    }
+}
+
+/// Whether the URL's host accepts connections, and the secrets of the request can be read.
+async fn answers(
+    net: &Net,
+    what: &str,
+    place: &Text,
+    headers: impl Iterator<Item = &Text>,
+    deadline: Deadline,
+) -> Step<()> {
+    for header in headers {
+        text(header, deadline).await?;
+    }
+    let url = url(&text(place, deadline).await?, what)?;
+    connect(net, &url, deadline)
+        .await
+        .map_err(|why| not_applied(format!("{what} does not answer: {why}"), Retry::Backoff))
+}
+
+async fn connect(net: &Net, url: &Url, deadline: Deadline) -> Result<(), String> {
+    // Only the host is reported, because the URL's path may contain a secret.
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+    let to = HostPort { host: host.clone(), port: url.port_or_known_default().unwrap_or(80) };
+    let mut contact = Contact::new(deadline.left());
+    let stream = contact.connect(net, &to, Close::Gracefully).await.map_err(|failure| failure.words)?;
+    if url.scheme() == "https" {
+        let name =
+            ServerName::try_from(host).map_err(|_| format!("{to} is not a name that TLS can verify"))?;
+        let trust = net.trust(&TrustFiles::ca(None), deadline).await.map_err(|failure| failure.words)?;
+        contact.secure(&trust, name, &to, stream).await.map_err(|failure| failure.words)?;
+    }
+    Ok(())
+}
+
+/// Whether a program exists and is executable, and the secrets of its environment can be read.
+async fn runs(program: &str, environment: impl Iterator<Item = &Text>, deadline: Deadline) -> Step<()> {
+    for value in environment {
+        text(value, deadline).await?;
+    }
+    let path = std::env::var("PATH").unwrap_or_default();
+    let there = match program.contains('/') {
+        true => is_program(Path::new(program)),
+        false => path.split(':').any(|directory| is_program(&Path::new(directory).join(program))),
+    };
+    match there {
+        true => Ok(()),
+        false => {
+            let why = format!("`{program}` is no program that can be run here");
+            Err::<(), Outcome>(not_applied(why, Retry::Never))
+        }
+    }
+}
+
+fn is_program(path: &Path) -> bool {
+    path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+}

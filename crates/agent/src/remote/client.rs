@@ -1,0 +1,97 @@
+//! The daemon's side: hands a call to an agent.
+
+use pointsman_base::SecretRef;
+use pointsman_io::web::{Answer, NoAnswer, Request, send_trusting};
+use pointsman_io::{Deadline, Net, read_secret};
+use pointsman_workflow::{Act, Call, Finding, Outcome, RemoteOp, Retry};
+use reqwest::Method;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+
+use super::wire::Order;
+use crate::web::{unexpected, url};
+use crate::{Step, not_applied, unknown};
+
+/// Where an agent takes calls.
+#[derive(Clone, Copy)]
+pub(crate) struct Place<'a> {
+    pub url: &'a str,
+    pub token: &'a SecretRef,
+    pub ca: Option<&'a std::path::Path>,
+}
+
+pub(crate) async fn perform(
+    net: &Net,
+    call: &Call,
+    op: &RemoteOp,
+    place: Place<'_>,
+    deadline: Deadline,
+) -> Outcome {
+    let order = serde_json::json!(Order::of(call, &op.op));
+    match ask(net, op, place, "v1/calls", &order, deadline).await {
+        Ok(answer) if answer.status.is_success() => match serde_json::from_str(&answer.body) {
+            Ok(outcome) => outcome,
+            Err(why) => unknown(format!("agent `{}` answers what cannot be understood: {why}", op.agent)),
+        },
+        Ok(answer) => settled(unexpected(&answer, call.attempt), call.act),
+        Err(outcome) => settled(outcome, call.act),
+    }
+}
+
+/// A check that reached nobody says nothing about the call that it asks about.
+fn settled(outcome: Outcome, act: Act) -> Outcome {
+    match (outcome, act) {
+        (Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }, Act::Observe) => {
+            unknown(reason)
+        }
+        (outcome, _) => outcome,
+    }
+}
+
+/// What the agent finds in the way of an operation.
+pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: Deadline) -> Vec<Finding> {
+    let order = serde_json::json!(&*op.op);
+    let stops = |why: &str| vec![Finding::stops(format!("agent `{}`: {why}", op.agent))];
+    match ask(net, op, place, "v1/ready", &order, deadline).await {
+        Ok(answer) if answer.status.is_success() => {
+            match serde_json::from_str::<Vec<Finding>>(&answer.body) {
+                Ok(found) => found,
+                Err(why) => stops(&format!("its answer cannot be understood: {why}")),
+            }
+        }
+        // An agent of one's own need not know this question.
+        Ok(answer) if answer.status.as_u16() == 404 => Vec::new(),
+        Ok(answer) => stops(unexpected(&answer, 1).words().1),
+        Err(Outcome::Unreachable { reason, .. } | Outcome::Unknown { reason, .. }) => {
+            vec![Finding::stops(reason)]
+        }
+        Err(outcome) => stops(outcome.words().1),
+    }
+}
+
+async fn ask(
+    net: &Net,
+    op: &RemoteOp,
+    place: Place<'_>,
+    path: &str,
+    body: &serde_json::Value,
+    deadline: Deadline,
+) -> Step<Answer> {
+    let mut url = url(place.url, "the agent's `url`")?;
+    let base = url.path().trim_end_matches('/').to_owned();
+    url.set_path(&format!("{base}/{path}"));
+    let token = read_secret(place.token, deadline).await;
+    let token = token.map_err(|failure| not_applied(failure.words, Retry::Backoff))?;
+    let mut shown = HeaderValue::from_str(&format!("Bearer {}", token.reveal())).map_err(|_| {
+        not_applied(format!("the secret in {} cannot be sent in a header", place.token), Retry::Never)
+    })?;
+    shown.set_sensitive(true);
+    let json = HeaderValue::from_static("application/json");
+    let headers = HeaderMap::from_iter([(AUTHORIZATION, shown), (CONTENT_TYPE, json)]);
+    let request = Request { method: Method::POST, url, headers, body: Some(body.to_string()) };
+    send_trusting(net, request, place.ca, deadline).await.map_err(|none| match none {
+        NoAnswer::NotSent(failure) => {
+            Outcome::Unreachable { reason: format!("agent `{}`: {}", op.agent, failure.words), shut: None }
+        }
+        NoAnswer::Lost(failure) => unknown(format!("agent `{}`: {}", op.agent, failure.words)),
+    })
+}

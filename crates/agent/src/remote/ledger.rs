@@ -1,0 +1,201 @@
+//! What an agent remembers of each stage: the newest token that it has seen, and what came of the call. It outlives the
+//! process.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use pointsman_base::{Timestamp, Token, stable_hash};
+use pointsman_workflow::{Act, Outcome, Retry};
+use serde::{Deserialize, Serialize};
+
+/// Stages that nobody has asked about for so long are forgotten: no execution takes as long.
+const KEPT: Duration = Duration::from_secs(60 * 24 * 3600);
+
+/// What is remembered of a stage.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Entry {
+    /// The stage's key.
+    pub key: String,
+    /// The newest token that was seen.
+    pub token: Token,
+    pub state: State,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    /// A call was begun, and must have ended at this time.
+    Begun(Timestamp),
+    /// The last call has ended like this.
+    Ended(Outcome),
+    /// Somebody has asked about a call that never came.
+    NeverCame,
+}
+
+/// What to do about a call.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Next {
+    /// Carry it out.
+    Act,
+    /// Look whether it has happened, by the operation's own means.
+    Look,
+    /// Wait for the call that is under way.
+    Join,
+    /// What became of it is known.
+    Answer(Outcome),
+}
+
+/// Decides what to do about a call. `under_way`: this process is at the stage now. `now`: the time, if a program can
+/// have outlived the agent that started it.
+pub(super) fn next(
+    known: Option<&Entry>,
+    (token, act): (Token, Act),
+    under_way: bool,
+    now: Option<Timestamp>,
+) -> Next {
+    let not_applied = |reason: &str| {
+        Next::Answer(Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff, shut: None })
+    };
+    let unknown = |reason: &str| Next::Answer(Outcome::Unknown { reason: reason.to_owned(), shut: None });
+    let Some(Entry { token: newest, state, .. }) = known else {
+        return match act {
+            Act::Apply => Next::Act,
+            Act::Observe => not_applied("the call never came, and is refused from now on"),
+        };
+    };
+    if token < *newest {
+        let reason = format!("a newer call has come, with token {newest}");
+        return Next::Answer(Outcome::Stale { reason });
+    }
+    match (act, state) {
+        (Act::Apply, _) if under_way && token == *newest => Next::Join,
+        (Act::Observe, _) if under_way => unknown("it is still at work"),
+        (Act::Apply, _) if under_way => unknown("an earlier call is still at work"),
+        // Once means once, whoever asks again.
+        (_, State::Ended(done @ Outcome::Applied { .. })) => Next::Answer(done.clone()),
+        (Act::Apply, State::Ended(outcome)) if token == *newest => Next::Answer(outcome.clone()),
+        (_, State::Begun(until)) if now.is_some_and(|now| now < *until) => {
+            unknown("the agent was killed while it was at work, and what it has started may still run")
+        }
+        (Act::Apply, State::Begun(_)) if token == *newest => {
+            unknown("the agent was killed while it was at work")
+        }
+        (Act::Apply, State::NeverCame) if token == *newest => not_applied("it was given up"),
+        (Act::Apply, _) => Next::Act,
+        (Act::Observe, State::Begun(_) | State::Ended(Outcome::Unknown { .. })) => Next::Look,
+        (Act::Observe, State::Ended(outcome)) => not_applied(outcome.words().1),
+        (Act::Observe, State::NeverCame) => not_applied("the call never came"),
+    }
+}
+
+/// The directory in which an agent keeps what it remembers, with a file for each stage.
+#[derive(Debug)]
+pub(super) struct Ledger(PathBuf);
+
+impl Ledger {
+    /// Opens the directory, and forgets what is too old to matter.
+    pub fn open(directory: &Path) -> io::Result<Self> {
+        fs::create_dir_all(directory)?;
+        for file in fs::read_dir(directory)? {
+            let file = file?;
+            let age = file.metadata()?.modified()?.elapsed().unwrap_or_default();
+            if age > KEPT && file.path().extension().is_some_and(|extension| extension == "json") {
+                fs::remove_file(file.path())?;
+            }
+        }
+        Ok(Self(directory.to_owned()))
+    }
+
+    fn path(&self, key: &str) -> PathBuf {
+        let half = |which: &str| stable_hash(format!("{which} {key}").as_bytes());
+        self.0.join(format!("{:016x}{:016x}.json", half("one"), half("two")))
+    }
+
+    pub fn read(&self, key: &str) -> io::Result<Option<Entry>> {
+        match fs::read_to_string(self.path(key)) {
+            Ok(text) => Ok(Some(serde_json::from_str(&text)?)),
+            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(why) => Err(why),
+        }
+    }
+
+    /// Writes what is remembered of a stage. It is on disk when this returns.
+    pub fn write(&self, entry: &Entry) -> io::Result<()> {
+        let path = self.path(&entry.key);
+        let beside = path.with_extension("new");
+        let mut file = File::create(&beside)?;
+        file.write_all(serde_json::to_string(entry)?.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&beside, &path)?;
+        File::open(&self.0)?.sync_all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn token(index: u64) -> Token {
+        Token { epoch: 1, index }
+    }
+
+    fn entry(state: State) -> Entry {
+        Entry { key: "move-7-abcd/freeze".to_owned(), token: token(5), state }
+    }
+
+    fn applied() -> Outcome {
+        Outcome::Applied { detail: "done".to_owned(), outputs: [].into(), owed: None, also_owed: Vec::new() }
+    }
+
+    fn failed() -> Outcome {
+        Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut: None }
+    }
+
+    fn word(next: &Next) -> &str {
+        match next {
+            Next::Act => "act",
+            Next::Look => "look",
+            Next::Join => "join",
+            Next::Answer(outcome) => outcome.words().0,
+        }
+    }
+
+    #[test]
+    fn a_stage_happens_once_whatever_becomes_of_calls_and_answers() {
+        let unknown = || Outcome::Unknown { reason: "?".to_owned(), shut: None };
+        let now = Timestamp::UNIX_EPOCH + Duration::from_secs(100);
+        let (over, later) = (now - Duration::from_secs(1), now + Duration::from_secs(1));
+        // Known, under way here → a call with an older, the same and a newer token; a check with a newer one.
+        let table = [
+            (None, false, ["act", "act", "act", "not_applied"]),
+            (Some(State::Begun(over)), true, ["stale", "join", "unknown", "unknown"]),
+            (Some(State::Begun(over)), false, ["stale", "unknown", "act", "look"]),
+            // A program that the killed agent has left behind may still run.
+            (Some(State::Begun(later)), false, ["stale", "unknown", "unknown", "unknown"]),
+            (Some(State::Ended(applied())), false, ["stale", "applied", "applied", "applied"]),
+            (Some(State::Ended(failed())), false, ["stale", "not_applied", "act", "not_applied"]),
+            (Some(State::Ended(unknown())), false, ["stale", "unknown", "act", "look"]),
+            (Some(State::NeverCame), false, ["stale", "not_applied", "act", "not_applied"]),
+        ];
+        for (state, under_way, expected) in table {
+            let known = state.clone().map(entry);
+            let calls = [(4, Act::Apply), (5, Act::Apply), (6, Act::Apply), (6, Act::Observe)];
+            let found =
+                calls.map(|(index, act)| next(known.as_ref(), (token(index), act), under_way, Some(now)));
+            assert_eq!(found.each_ref().map(word), expected, "{state:?} {under_way}");
+        }
+    }
+
+    #[test]
+    fn what_is_remembered_outlives_the_process() {
+        let directory = std::env::temp_dir().join(format!("pointsman-ledger-{}", std::process::id()));
+        let first = entry(State::Ended(applied()));
+        Ledger::open(&directory).unwrap().write(&first).unwrap();
+        let again = Ledger::open(&directory).unwrap();
+        let (known, other) = (again.read(&first.key).unwrap(), again.read("move-7-abcd/thaw").unwrap());
+        fs::remove_dir_all(&directory).unwrap();
+        assert_eq!((known, other), (Some(first), None));
+    }
+}

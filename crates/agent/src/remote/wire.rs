@@ -1,0 +1,76 @@
+//! What daemon and agent tell each other, as JSON.
+
+use std::time::Duration;
+
+use pointsman_base::{Timestamp, Token};
+use pointsman_workflow::{Act, Call, ExecutionId, Hazard, Op, with_phrases};
+use serde::{Deserialize, Serialize};
+
+/// How long call and answer may be on their way.
+const ON_THE_WAY: Duration = Duration::from_secs(1);
+
+/// A call, as an agent on another machine gets it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Order {
+    /// The execution that the call belongs to.
+    pub execution: ExecutionId,
+    /// The stage. Together with the execution, it is the key under which the agent remembers what came of it.
+    pub stage: String,
+    /// Number of the attempt, from 1.
+    pub attempt: u32,
+    /// Whether to act, or to tell what became of an earlier call.
+    pub act: Act,
+    /// Grows with each call: whoever has seen a higher one refuses a lower one.
+    pub token: Token,
+    /// How long the agent may take.
+    pub timeout_seconds: f64,
+    /// When the stage's first call was made.
+    #[serde(default)]
+    pub began: Option<Timestamp>,
+    /// Whether an operator has approved the agent's question.
+    #[serde(default)]
+    pub approved: bool,
+    /// The agent's last question; an approval covers no other. Agents of release 0.1 search it for fixed phrases.
+    #[serde(default)]
+    pub asked: String,
+    /// The hazards of that question. Daemons of release 0.1 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hazards: Option<Vec<Hazard>>,
+    /// What to do: the name of a built-in agent, and its settings.
+    pub op: Op,
+}
+
+impl Order {
+    pub(crate) fn of(call: &Call, op: &Op) -> Self {
+        Self {
+            execution: call.execution.clone(),
+            stage: call.stage.clone(),
+            attempt: call.attempt,
+            act: call.act,
+            token: call.token,
+            // The answer has to be here in time.
+            timeout_seconds: call.timeout.saturating_sub(ON_THE_WAY).max(call.timeout / 2).as_secs_f64(),
+            began: call.began,
+            approved: call.approved,
+            asked: with_phrases(&call.asked, call.hazards.as_deref().unwrap_or_default()),
+            hazards: call.hazards.clone(),
+            op: op.clone(),
+        }
+    }
+
+    pub(crate) fn call(self) -> Call {
+        Call {
+            execution: self.execution,
+            stage: self.stage,
+            attempt: self.attempt,
+            act: self.act,
+            token: self.token,
+            op: self.op,
+            timeout: Duration::try_from_secs_f64(self.timeout_seconds).unwrap_or_default(),
+            began: self.began,
+            approved: self.approved,
+            asked: self.asked,
+            hazards: self.hazards,
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! The agent's side: carries out calls, and remembers what came of them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use pointsman_base::{Timestamp, Token};
+use pointsman_io::{Clock, Net};
+use pointsman_workflow::{Act, Call, Finding, Op, Outcome, Recovery, Retry, recovery};
+use tokio::sync::{Mutex, watch};
+
+use super::ledger::{Entry, Ledger, Next, State, next};
+use super::wire::Order;
+use crate::Agents;
+
+/// An agent that carries out what daemons tell it.
+#[derive(Debug)]
+pub struct Worker {
+    agents: Agents,
+    ledger: Ledger,
+    /// Whether programs may go on if this process is killed. systemd ends them with it.
+    leaves_orphans: bool,
+    /// Stages that are under way, and where their outcomes will show.
+    under_way: Mutex<BTreeMap<String, watch::Receiver<Option<Outcome>>>>,
+}
+
+impl Worker {
+    /// An agent with this directory for what it must remember.
+    ///
+    /// # Errors
+    /// The directory cannot be used.
+    pub fn open(directory: &Path) -> io::Result<Arc<Self>> {
+        let (agents, ledger) = (Agents::new(Net::new()), Ledger::open(directory)?);
+        let leaves_orphans = std::env::var_os("INVOCATION_ID").is_none();
+        Ok(Arc::new(Self { agents, ledger, leaves_orphans, under_way: Mutex::default() }))
+    }
+
+    /// What is in the way of an operation.
+    pub async fn ready(&self, op: &Op) -> Vec<Finding> {
+        self.agents.ready(op).await
+    }
+
+    /// Carries out a call, or tells what became of it. It goes on if the caller is gone.
+    pub async fn take(self: &Arc<Self>, order: Order) -> Outcome {
+        let mut call = order.call();
+        let key = call.idempotency_key();
+        self.wait_for_earlier(&mut call).await;
+        let mut under_way = self.under_way.lock().await;
+        under_way.retain(|_, outcome| outcome.borrow().is_none());
+        let now = Clock.now().wall;
+        let orphans = self.may_have_orphans(&call).then_some(now);
+        let (known, next) = match self.next(&call, under_way.contains_key(&key), orphans) {
+            Ok(next) => next,
+            Err(why) => return forgetful(&why, call.act),
+        };
+        let mut outcome = match next {
+            Next::Answer(outcome) if call.act == Act::Apply => return outcome,
+            // From now on, an earlier call that is still on its way comes too late.
+            Next::Answer(outcome) => {
+                let state = known.map_or(State::NeverCame, |entry| entry.state);
+                return match self.ledger.write(&Entry { key, token: call.token, state }) {
+                    Ok(()) => outcome,
+                    Err(why) => forgetful(&why, call.act),
+                };
+            }
+            Next::Join => match under_way.get(&key) {
+                Some(outcome) => outcome.clone(),
+                None => return Outcome::Unknown { reason: "it has just ended".to_owned(), shut: None },
+            },
+            Next::Act | Next::Look => {
+                let state = match (call.act, known) {
+                    (Act::Observe, Some(entry)) => entry.state,
+                    _ => State::Begun(now + call.broken_off_after()),
+                };
+                if let Err(why) = self.ledger.write(&Entry { key: key.clone(), token: call.token, state }) {
+                    return forgetful(&why, call.act);
+                }
+                let (tell, outcome) = watch::channel(None);
+                under_way.insert(key.clone(), outcome.clone());
+                let worker = Arc::clone(self);
+                tokio::spawn(async move {
+                    let mut outcome = conclusive(worker.agents.perform(&call).await, call.act);
+                    if let Err(why) = worker.remember(&key, call.token, &outcome).await {
+                        outcome =
+                            Outcome::Unknown { reason: format!("{}; {why}", outcome.words().1), shut: None };
+                    }
+                    tell.send_replace(Some(outcome));
+                });
+                outcome
+            }
+        };
+        drop(under_way);
+        match outcome.wait_for(Option::is_some).await {
+            Ok(outcome) => outcome.clone().unwrap_or_else(ended),
+            Err(_) => ended(),
+        }
+    }
+
+    /// Lets an earlier call of the same stage end, within this one's time. The daemon would otherwise use up its attempts
+    /// on hearing that something is still at work.
+    async fn wait_for_earlier(&self, call: &mut Call) {
+        let (key, deadline) = (call.idempotency_key(), Clock.deadline(call.timeout));
+        // Half of the time is kept for what there may be to do afterwards.
+        let patience = deadline.within(call.timeout / 2);
+        let earlier = self.under_way.lock().await.get(&key).cloned();
+        if let Some(mut earlier) = earlier.filter(|outcome| outcome.borrow().is_none()) {
+            let _ = patience.bound(earlier.wait_for(Option::is_some)).await;
+        } else if self.may_have_orphans(call)
+            && let Ok(Some(Entry { state: State::Begun(until), .. })) = self.ledger.read(&key)
+            && let Ok(left) = until.duration_since(Clock.now().wall).try_into()
+        {
+            let _ = patience.bound(tokio::time::sleep(left)).await;
+        } else {
+            return;
+        }
+        call.timeout = deadline.left();
+    }
+
+    /// Whether the stage runs a program, which may have outlived an earlier process of this agent.
+    fn may_have_orphans(&self, call: &Call) -> bool {
+        self.leaves_orphans && matches!(call.op, Op::Exec(_))
+    }
+
+    fn next(
+        &self,
+        call: &Call,
+        under_way: bool,
+        now: Option<Timestamp>,
+    ) -> io::Result<(Option<Entry>, Next)> {
+        let known = self.ledger.read(&call.idempotency_key())?;
+        let next = match (next(known.as_ref(), (call.token, call.act), under_way, now), &known) {
+            // With no way to look, the operator who is asked needs to know how the call ended.
+            (Next::Look, Some(Entry { state: State::Ended(outcome), .. }))
+                if recovery(&call.op) == Recovery::Ask =>
+            {
+                Next::Answer(outcome.clone())
+            }
+            (next, _) => next,
+        };
+        Ok((known, next))
+    }
+
+    /// The answer to a call that would not be carried out; `None`: it would.
+    pub(crate) async fn foresee(&self, order: &Order) -> Option<Outcome> {
+        let call = order.clone().call();
+        let under_way = self.under_way.lock().await;
+        let outcome = under_way.get(&call.idempotency_key());
+        let is_under_way = outcome.is_some_and(|outcome| outcome.borrow().is_none());
+        // `take` waits for a program that may still run.
+        match self.next(&call, is_under_way, None) {
+            Ok((_, Next::Act | Next::Look)) => None,
+            Ok((_, Next::Answer(outcome))) => Some(outcome),
+            Ok((_, Next::Join)) => {
+                Some(Outcome::Unknown { reason: "it is still at work".to_owned(), shut: None })
+            }
+            Err(why) => Some(forgetful(&why, call.act)),
+        }
+    }
+
+    /// Notes that another agent has begun a stage, and can no longer be at work on it.
+    pub(crate) async fn learn(&self, key: &str, token: Token) -> io::Result<()> {
+        let _alone = self.under_way.lock().await;
+        if self.ledger.read(key)?.is_some_and(|known| known.token >= token) {
+            return Ok(());
+        }
+        let state = State::Begun(Clock.now().wall);
+        self.ledger.write(&Entry { key: key.to_owned(), token, state })
+    }
+
+    async fn remember(&self, key: &str, token: Token, outcome: &Outcome) -> io::Result<()> {
+        let _alone = self.under_way.lock().await;
+        // Somebody may have asked about it meanwhile, with a newer token.
+        let newest = self.ledger.read(key)?.map_or(token, |known| known.token.max(token));
+        let state = State::Ended(outcome.clone());
+        self.ledger.write(&Entry { key: key.to_owned(), token: newest, state })
+    }
+}
+
+fn ended() -> Outcome {
+    Outcome::Unknown { reason: "the agent is stopping".to_owned(), shut: None }
+}
+
+/// Without a memory, a call could happen twice.
+fn forgetful(why: &io::Error, act: Act) -> Outcome {
+    let reason = format!("the agent cannot use its directory, and does nothing without: {why}");
+    match act {
+        Act::Apply => Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None },
+        Act::Observe => Outcome::Unknown { reason, shut: None },
+    }
+}
+
+/// A check that has found neither that a call was applied nor that it was not leaves its outcome unknown. Any other outcome
+/// would be remembered as that of the call, and taken for "not applied" later.
+fn conclusive(outcome: Outcome, act: Act) -> Outcome {
+    match (&outcome, act) {
+        (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) | (_, Act::Apply) => outcome,
+        (_, Act::Observe) => Outcome::Unknown { reason: outcome.words().1.to_owned(), shut: None },
+    }
+}

@@ -1,0 +1,102 @@
+//! Gives a zone that is served elsewhere the records of a region: by a dynamic update, or in Amazon Route 53.
+//!
+//! A TXT record beside them, the fence, says which call has set them last. A change goes through only if the fence is
+//! still the one that was read before, so that a call that comes late changes nothing; and whoever looks after a lost
+//! answer sees there whether it was done.
+
+mod dynamic;
+mod route53;
+
+use pointsman_base::{SourceText, Token};
+use pointsman_io::{Deadline, Net};
+use pointsman_wire::Name;
+use pointsman_workflow::{Act, Call, Outcome, Retry, UpdateOp, ZoneHost};
+use pointsman_zone::{self as zone, Zone};
+
+use super::{Step, applied, not_applied, unknown};
+
+/// The fence's name below the zone's apex.
+const FENCE: &str = "_pointsman";
+/// The longest text that one string of a TXT record holds.
+const TEXT_BYTES_MAX: usize = 255;
+
+pub(super) async fn perform(net: &Net, call: &Call, op: &UpdateOp, deadline: Deadline) -> Outcome {
+    let performed = match (&op.host, call.act) {
+        (ZoneHost::Server { server, key }, Act::Apply) => {
+            dynamic::apply(call, op, *server, key, deadline).await
+        }
+        (ZoneHost::Server { server, .. }, Act::Observe) => {
+            observed(call, op, dynamic::fence(op, *server, deadline).await)
+        }
+        (ZoneHost::Route53 { route53 }, Act::Apply) => route53::apply(net, call, op, route53, deadline).await,
+        (ZoneHost::Route53 { route53 }, Act::Observe) => {
+            observed(call, op, route53::fence(net, op, route53, deadline).await)
+        }
+    };
+    performed.unwrap_or_else(|outcome| outcome)
+}
+
+/// Whether the zone can be read, and could be changed.
+pub(super) async fn ready(net: &Net, op: &UpdateOp, deadline: Deadline) -> Step<()> {
+    match &op.host {
+        ZoneHost::Server { server, key } => dynamic::ready(op, *server, key, deadline).await,
+        ZoneHost::Route53 { route53 } => route53::ready(net, op, route53, deadline).await,
+    }
+}
+
+/// The zone and the records that the region moved to has there.
+fn records(op: &UpdateOp) -> Result<Zone, String> {
+    let apex = Name::parse(&op.zone).map_err(|why| format!("`{}`: {why}", op.zone))?;
+    let lines = op.records.get(&op.region).into_iter().flatten();
+    let text: String = lines.map(|line| format!("{line}\n")).collect();
+    let source = SourceText::new("records", format!("$TTL {}\n{text}", op.ttl));
+    let mut no_files = |_: &std::path::Path| Err("no files here".to_owned());
+    zone::parse_view(&source, &apex, &mut no_files).map(|(zone, _)| zone).map_err(|wrong| wrong.brief())
+}
+
+/// What the fence says: the token of the call that has set it, and that call's key.
+#[derive(Default)]
+struct Fence {
+    token: Token,
+    key: String,
+}
+
+impl Fence {
+    /// Reads the text of the record; `None` if it is no fence.
+    fn read(text: &str) -> Option<Self> {
+        let (token, key) = text.split_once(' ')?;
+        let (epoch, index) = token.split_once('.')?;
+        let token = Token { epoch: epoch.parse().ok()?, index: index.parse().ok()? };
+        Some(Self { token, key: key.to_owned() })
+    }
+
+    /// The text that a call sets.
+    fn text(call: &Call) -> String {
+        let mut text = format!("{} {}", call.token, call.idempotency_key());
+        text.truncate(TEXT_BYTES_MAX);
+        text
+    }
+
+    /// Ends a call that a newer one has overtaken. All stages share the fence of a zone, so that those of one daemon
+    /// overtake each other whenever they run side by side: such a stage tries again, with a newer token.
+    fn admit(&self, call: &Call, op: &UpdateOp) -> Step<()> {
+        if self.token <= call.token {
+            return Ok(());
+        }
+        let reason = format!("{} was changed by a newer call, {} {}", op.zone, self.token, self.key);
+        Err(match self.token.epoch == call.token.epoch {
+            true => not_applied(reason, Retry::Backoff),
+            false => Outcome::Stale { reason },
+        })
+    }
+}
+
+fn observed(call: &Call, op: &UpdateOp, fence: Step<Fence>) -> Step<Outcome> {
+    let fence = fence.map_err(|outcome| unknown(outcome.words().1))?;
+    Ok(match fence.key == call.idempotency_key() {
+        true => applied(format!("{} has the records of {}", op.zone, op.region)),
+        false => {
+            not_applied(format!("{} does not have the records of {} yet", op.zone, op.region), Retry::Backoff)
+        }
+    })
+}

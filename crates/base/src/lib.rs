@@ -1,0 +1,32 @@
+//! Types that every layer uses: ids, time as an argument, places in files, mistakes found there,
+//! and references to secrets. Imports nothing from the rest of the program.
+
+mod file_stamp;
+mod hash;
+mod health;
+mod id;
+mod legible;
+mod mistake;
+mod names;
+mod place;
+mod prefix;
+mod encoding;
+mod redact;
+mod secret;
+mod time;
+mod token;
+
+pub use encoding::{base64, from_base64, hex, percent_encoded};
+pub use file_stamp::FileStamp;
+pub use hash::{mix, stable_hash};
+pub use health::Health;
+pub use id::{CheckId, ClusterId, Generation, GroupId, IdSet, Index, Named, RegionId, ServiceId};
+pub use legible::{legible, legible_lines, listed, push_escaped, shortened};
+pub use mistake::{Mistake, Mistakes, Severity};
+pub use names::nearest;
+pub use place::{SourceSpan, SourceText};
+pub use prefix::{Prefix, PrefixError};
+pub use redact::{SECRET_STARTS, is_secret_key, masked};
+pub use secret::{Secret, SecretRef};
+pub use time::{Expiry, Mono, Now, Timestamp, parse_span, show_span};
+pub use token::Token;

@@ -1,0 +1,210 @@
+//! Members that reported no facts: how many, and why.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::RegionId;
+use pointsman_config::SilentMeans;
+
+use super::case::Case;
+use super::past::Past;
+use super::{NodeView, Standing};
+
+/// How many members failed to answer, by kind of failure.
+#[derive(Default, Debug)]
+pub(super) struct Absent {
+    pub(super) refused: usize,
+    pub(super) silent: usize,
+    pub(super) denied: usize,
+    pub(super) rubbish: usize,
+    pub(super) unmeasured: usize,
+}
+
+impl Absent {
+    pub(super) fn count<'a>(views: impl IntoIterator<Item = &'a NodeView>) -> Self {
+        let mut absent = Self::default();
+        for view in views {
+            match view {
+                NodeView::Answered(_) => {}
+                NodeView::Refused(_) => absent.refused += 1,
+                NodeView::Silent(_) => absent.silent += 1,
+                NodeView::Denied(_) => absent.denied += 1,
+                NodeView::Rubbish(_) => absent.rubbish += 1,
+                NodeView::Unmeasured(_) => absent.unmeasured += 1,
+            }
+        }
+        absent
+    }
+
+    /// How many members are alive without reporting their state (denied, rubbish), or could not be asked at
+    /// all, for instance because a name does not resolve.
+    pub(super) fn hidden(&self) -> usize {
+        self.denied + self.rubbish + self.unmeasured
+    }
+
+    /// Whether so many voters refuse connections that the rest cannot form a majority. Half of an even number
+    /// is enough: of four voters, the two that are left are no majority.
+    pub(super) fn leaves_no(&self, majority: usize, voters: usize) -> bool {
+        voters.saturating_sub(self.refused) < majority
+    }
+
+    /// "2 silent, 1 refused", or an empty text.
+    pub(super) fn words(&self) -> String {
+        let counts = [
+            (self.refused, "refused"),
+            (self.silent, "silent"),
+            (self.denied, "denied us"),
+            (self.rubbish, "answered rubbish"),
+            (self.unmeasured, "could not be asked"),
+        ];
+        let parts: Vec<_> =
+            counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect();
+        parts.join(", ")
+    }
+
+    /// Standing of a group that can commit and can lose `margin` more voters. `words` is the reason.
+    pub(super) fn beside(&self, margin: i64, words: String) -> (Standing, String) {
+        match margin {
+            1.. => (Standing::Quorum, words),
+            _ => (Standing::Degraded, format!("{words}; none can be spared{}", self.aside())),
+        }
+    }
+
+    /// The counts in brackets, to append to another text; empty if no member is absent.
+    pub(super) fn aside(&self) -> String {
+        match self.words() {
+            words if words.is_empty() => words,
+            words => format!(" ({words})"),
+        }
+    }
+}
+
+/// Standing of a region in a group that goes on, when none of the region's members reported facts. If all of
+/// them refuse connections, their processes are dead, which is no partition: clients there still reach the
+/// other members.
+pub(super) fn out_of_sight<'a>(local: impl IntoIterator<Item = &'a NodeView>) -> (Standing, String) {
+    let local: Vec<_> = local.into_iter().collect();
+    let absent = Absent::count(local.iter().copied());
+    match absent.refused == local.len() {
+        true => (Standing::Degraded, "its members refuse connections; the group goes on".to_owned()),
+        false => (Standing::Unknown, format!("its members: {}; the group goes on", absent.words())),
+    }
+}
+
+/// Standing of a group none of whose members answered. It cannot be reached from here, which says nothing
+/// about its quorum. `they` is what the members are called, such as "voter".
+pub(super) fn nobody_answers(they: &str, absent: &Absent, views: &[NodeView]) -> (Standing, String) {
+    let words = absent.words();
+    let complaint = first_complaint(views).map_or(String::new(), |why| format!(": {why}"));
+    match absent.hidden() {
+        0 => (Standing::Unreachable, format!("no {they} answers ({words}){complaint}")),
+        _ => (Standing::Unknown, format!("no {they} could be judged ({words}){complaint}")),
+    }
+}
+
+/// Number of voters in a group, how many of them make a majority, and how many answered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Turnout {
+    pub(super) voters: usize,
+    pub(super) majority: usize,
+    pub(super) answered: usize,
+}
+
+impl Turnout {
+    /// The turnout of a group where more than half of the voters are a majority.
+    pub(super) fn of(voters: usize, answered: usize) -> Self {
+        Self { voters, majority: voters / 2 + 1, answered }
+    }
+}
+
+/// Whether the group may have a quorum that only we cannot see: the voters that neither answered nor refused
+/// could be a majority.
+///
+/// Inside one region a silent voter counts as lost if another voter there reports that it is cut off: two
+/// have looked for the silent one, that voter and we. This no longer holds once an absent voter is known to
+/// be alive without reporting its state: the cut-off voter has missed it, so its search proves nothing. Nor
+/// does it hold where we could not ask: then only one has looked.
+pub(super) fn may_go_on(case: &Case<'_>, absent: &Absent, turnout: Turnout) -> bool {
+    let unheard = turnout.voters.saturating_sub(turnout.answered + absent.refused);
+    let others = match case.cluster.silent_means {
+        SilentMeans::NoQuorum => unheard.min(absent.hidden()),
+        SilentMeans::Unknown if case.group.inside.is_some() && absent.hidden() == 0 => 0,
+        SilentMeans::Unknown => unheard,
+    };
+    others >= turnout.majority
+}
+
+/// Judges a group whose answering and refusing voters have no quorum: it is lost, unless the others may go on
+/// unseen. In that case the group is unknown, and only the regions whose own members report the loss are
+/// lost.
+pub(super) fn without_quorum(
+    case: &Case<'_>,
+    past: &mut Past,
+    absent: &Absent,
+    turnout: Turnout,
+    words: String,
+) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
+    without_quorum_among(case, past, absent, turnout, |_| true, words)
+}
+
+/// Like [`without_quorum`], where not every member has a vote: a member without one may be cut off while the
+/// voters go on.
+pub(super) fn without_quorum_among(
+    case: &Case<'_>,
+    past: &mut Past,
+    absent: &Absent,
+    turnout: Turnout,
+    may_vote: impl Fn(usize) -> bool,
+    words: String,
+) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
+    let mut regions = BTreeMap::new();
+    if !may_go_on(case, absent, turnout) {
+        return (Standing::NoQuorum, words, regions);
+    }
+    let unknown = format!("{words}; the others may still have a quorum");
+    if case.group.inside.is_some() {
+        return (Standing::Unknown, unknown, regions);
+    }
+    for (region, mut local) in case.group.by_region() {
+        local.retain(|position| may_vote(*position));
+        if local.is_empty() {
+            continue;
+        }
+        let there = Absent::count(case.views_of(&local));
+        let standing = if case.views_of(&local).any(|view| matches!(view, NodeView::Answered(_))) {
+            past.cut_off.entry(region).or_insert(case.now);
+            lost_unless_hidden(&there, words.clone())
+        } else {
+            let there = there.words();
+            (
+                Standing::Unknown,
+                format!("its voters: {there}; the voters that answer elsewhere are too few for a majority"),
+            )
+        };
+        regions.insert(region, standing);
+    }
+    (Standing::Unknown, unknown, regions)
+}
+
+/// Standing of a region whose answering members are out of the group: lost, unless another member there is
+/// alive without reporting its state, since that one may still be in the group.
+pub(super) fn lost_unless_hidden(there: &Absent, words: String) -> (Standing, String) {
+    match there.hidden() {
+        0 => (Standing::NoQuorum, words),
+        _ => (
+            Standing::Unknown,
+            format!("{words}; other members there do not report their state{}", there.aside()),
+        ),
+    }
+}
+
+/// The reason given by the first view that brought no facts.
+pub(super) fn first_complaint<'a>(views: impl IntoIterator<Item = &'a NodeView>) -> Option<&'a str> {
+    views.into_iter().find_map(|view| match view {
+        NodeView::Answered(_) => None,
+        NodeView::Refused(why)
+        | NodeView::Silent(why)
+        | NodeView::Denied(why)
+        | NodeView::Rubbish(why)
+        | NodeView::Unmeasured(why) => Some(why.as_str()),
+    })
+}

@@ -1,0 +1,300 @@
+//! Judging a database with one writer, and standbys that follow it: PostgreSQL, MySQL, MariaDB.
+//!
+//! Such a database has no quorum of its own. In its place, exactly one server must accept the writes of
+//! applications. Two are a split brain. None is `electing` for as long as a restart may take, and then lost.
+//! A fenced server accepts none, whatever it reports about itself: a promotion elsewhere has left it behind,
+//! or is about to.
+//!
+//! * A standby that streams on a later timeline than the writer's follows another writer, which is out of
+//!   sight; the one that we see is then the old writer. (An earlier timeline proves nothing: without
+//!   `pg_monitor` the newest known timeline of a standby is that of its last checkpoint.)
+//! * Standbys name the server that they replicate from. One that replicates from a server that answers, and is
+//!   neither the writer nor a standby that follows, does not follow.
+//! * A writer whose commits wait for missing synchronous standbys accepts no writes: lost, once it has waited
+//!   for the time to truth.
+
+mod log;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+pub use log::{LogGap, LogMark, WriterLog};
+
+use pointsman_base::RegionId;
+use pointsman_config::{DatabaseTarget, Endpoint};
+
+use super::absent::{Absent, first_complaint, nobody_answers};
+use super::case::Case;
+use super::past::Past;
+use super::{DatabaseFacts, Evidence, Facts, Judgement, NodeView, Standing};
+
+type Server<'a> = (usize, &'a DatabaseFacts);
+
+pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<usize>) -> Judgement {
+    let answered: Vec<Server<'_>> = case.answers(|facts| match facts {
+        Facts::Database(facts) => Some(facts),
+        _ => None,
+    });
+    let absent = Absent::count(&case.round.views);
+    let timeline = answered.iter().map(|(_, facts)| facts.timeline).max();
+    let writers: Vec<Server<'_>> = answered.iter().filter(|(_, facts)| writes(facts)).copied().collect();
+    let writer = writers.first().copied();
+    let streaming = || answered.iter().filter(|(_, facts)| facts.standby && facts.streaming);
+    let followers = streaming()
+        .filter(|(_, facts)| writer.is_none_or(|(_, writer)| follows(case, facts, writer)))
+        .count();
+    let ahead = writer.and_then(|(_, writer)| {
+        // Patroni begins new timelines in a region that is fenced, too.
+        let is_fenced =
+            |timeline| answered.iter().any(|(_, facts)| facts.fenced && facts.timeline == timeline);
+        streaming().find(|(_, facts)| {
+            facts.system == writer.system && facts.timeline > writer.timeline && !is_fenced(facts.timeline)
+        })
+    });
+    let end = writer.map(|(_, facts)| facts.received);
+
+    let evidence = Evidence {
+        voters: case.group.members.len(),
+        reached: answered.len(),
+        agreeing: writers.len().min(1) + followers,
+        margin: if writers.is_empty() { -1 } else { followers as i64 },
+        leader: writer.map(|(position, _)| case.place(position).to_string()),
+        term: timeline.filter(|timeline| *timeline > 0).map(u64::from),
+        lag_max: end.and_then(|end| {
+            let standbys = answered.iter().filter(|(_, facts)| facts.standby);
+            standbys.map(|(_, facts)| end.saturating_sub(facts.replayed)).max()
+        }),
+        ..Evidence::default()
+    };
+
+    let (verdict, reason) = match (writers.as_slice(), ahead) {
+        ([old], Some((standby, followed))) => {
+            let (place, standby) = (case.place(old.0), case.place(*standby));
+            let (timeline, newer) = (old.1.timeline, followed.timeline);
+            let words = format!(
+                "{place} accepts writes on timeline {timeline}, and {standby} follows another writer on timeline {newer}"
+            );
+            (Standing::SplitBrain, words)
+        }
+        ([one], None) => {
+            past.catching_up = None;
+            *last_writer = Some(one.0);
+            let place = case.place(one.0);
+            if one.1.commits_wait {
+                let words =
+                    format!("the commits of {place} wait for synchronous standbys that are not there");
+                let lasting = past.leaderless_for(case.now);
+                return waiting(case.in_time(lasting, words, Standing::NoQuorum), evidence);
+            }
+            past.leaderless_since = None;
+            if one.1.read_only {
+                (Standing::ReadOnly, format!("{place} is the writer and read-only by default"))
+            } else if followers > 0 {
+                let follow = if followers == 1 { "standby follows" } else { "standbys follow" };
+                (Standing::Quorum, format!("{place} is the writer; {followers} {follow}"))
+            } else {
+                (Standing::Degraded, format!("{place} is the writer; no standby follows"))
+            }
+        }
+        ([], _) => no_writer(case, past, *last_writer, &answered, &absent),
+        (many, _) => {
+            let places: Vec<_> = many.iter().map(|(position, _)| case.place(*position).to_string()).collect();
+            let replicas = many.iter().filter(|(_, facts)| facts.source.is_some());
+            let replicas = replicas.map(|(position, _)| {
+                let place = case.place(*position);
+                format!("; {place} replicates from another server, and should be read-only: SET GLOBAL read_only = ON")
+            });
+            let words = format!("{} all accept writes{}", places.join(" and "), replicas.collect::<String>());
+            (Standing::SplitBrain, words)
+        }
+    };
+    let regions = match verdict {
+        Standing::Quorum | Standing::Degraded if case.group.inside.is_none() => {
+            regions(case, writer, (verdict, &reason))
+        }
+        Standing::NoQuorum | Standing::Unknown if case.group.inside.is_none() => {
+            without_writer(case, *last_writer, (verdict, &reason))
+        }
+        _ => BTreeMap::new(),
+    };
+    Judgement { verdict, reason, evidence, regions }
+}
+
+/// The judgement of a group whose writer answers but commits nothing: it holds for every region.
+fn waiting((verdict, reason): (Standing, String), evidence: Evidence) -> Judgement {
+    Judgement { verdict, reason, evidence: Evidence { margin: -1, ..evidence }, regions: BTreeMap::new() }
+}
+
+/// Whether a standby streams, and may do so from this writer: directly, or by way of other standbys.
+fn follows(case: &Case<'_>, standby: &DatabaseFacts, writer: &DatabaseFacts) -> bool {
+    // A chain that is longer than the group is a circle.
+    let chain = std::iter::successors(Some(standby), |facts| sender(case, facts).filter(|_| facts.standby));
+    let mut chain = chain.take(case.group.members.len() + 1);
+    standby.system == writer.system
+        && standby.timeline <= writer.timeline
+        && chain.all(|facts| if facts.standby { facts.streaming } else { std::ptr::eq(facts, writer) })
+}
+
+/// The server that a standby replicates from, if that is known and answers.
+fn sender<'a>(case: &'a Case<'_>, standby: &DatabaseFacts) -> Option<&'a DatabaseFacts> {
+    case.group.members.iter().zip(&case.round.views).find_map(|(member, view)| {
+        let NodeView::Answered(Facts::Database(facts)) = view else { return None };
+        let is_it = match (&member.endpoint, &standby.sender) {
+            (Endpoint::Postgres(DatabaseTarget { address, .. }), Some((host, port))) => {
+                (&address.host, address.port) == (host, *port)
+            }
+            _ => standby.source.as_ref() == Some(&facts.name),
+        };
+        is_it.then_some(facts)
+    })
+}
+
+/// Whether a server stopped being the writer without a promotion elsewhere: as MySQL does when it restarts, if it is
+/// configured to start read-only.
+fn gave_up(view: &NodeView) -> bool {
+    matches!(view, NodeView::Answered(Facts::Database(facts)) if facts.fenced && facts.trouble.is_some())
+}
+
+/// Why a server that is no standby accepts no writes.
+fn why_fenced(facts: &DatabaseFacts) -> &str {
+    facts.trouble.as_deref().unwrap_or("is fenced")
+}
+
+/// Whether applications can write there. Timelines are no help: while the new writer does not answer, a
+/// fenced old one would be on the newest known timeline, and would hide the loss.
+fn writes(facts: &DatabaseFacts) -> bool {
+    !facts.standby && !facts.fenced
+}
+
+fn no_writer(
+    case: &Case<'_>,
+    past: &mut Past,
+    writer: Option<usize>,
+    answered: &[Server<'_>],
+    absent: &Absent,
+) -> (Standing, String) {
+    let complaint = first_complaint(&case.round.views).map_or(String::new(), |why| format!(": {why}"));
+    if answered.is_empty() && absent.refused < case.group.members.len() {
+        past.leaderless_since = None;
+        return nobody_answers("server", absent, &case.round.views);
+    }
+    let last = writer.map(|position| (&case.round.views[position], case.place(position)));
+    let words = match last {
+        Some((NodeView::Refused(_), place)) => format!("the writer {place} refuses connections"),
+        Some((NodeView::Answered(Facts::Database(DatabaseFacts { trouble: Some(why), .. })), place)) => {
+            format!("{place} {why}, and no other is the writer")
+        }
+        Some((NodeView::Answered(_), place)) => format!("{place} is no longer the writer, and no other is"),
+        Some((_, place)) => {
+            // It may go on writing where we cannot see it.
+            past.leaderless_since = None;
+            return (Standing::Unknown, format!("the writer {place} does not answer{complaint}"));
+        }
+        None if absent.refused == case.group.members.len() => {
+            let words = "every server refuses connections; never seen otherwise: is the address right?";
+            return (Standing::Unknown, words.to_owned());
+        }
+        None if absent.refused + answered.len() < case.group.members.len() => {
+            past.leaderless_since = None;
+            let others = absent.aside();
+            let words = format!("the writer may be one that could not be asked{others}{complaint}");
+            return (Standing::Unknown, words);
+        }
+        None => {
+            let fenced = answered.iter().find(|(_, facts)| facts.fenced);
+            match fenced.map(|(position, facts)| (case.place(*position), why_fenced(facts))) {
+                Some((place, why)) => format!("{place} {why}, and no other is the writer"),
+                None => {
+                    format!(
+                        "{} of {} servers answer, all in recovery",
+                        answered.len(),
+                        case.group.members.len()
+                    )
+                }
+            }
+        }
+    };
+    case.in_time(past.leaderless_for(case.now), words, Standing::NoQuorum)
+}
+
+/// Standings of the regions if the writer is gone, or out of sight, and standbys answer. Unlike a raft group
+/// without its majority the cluster is not lost as a whole: a standby can be promoted. The region of a
+/// standby is degraded, and fit to take over; the others are lost or unknown, as the group is.
+fn without_writer(
+    case: &Case<'_>,
+    writer: Option<usize>,
+    (verdict, reason): (Standing, &str),
+) -> BTreeMap<RegionId, (Standing, String)> {
+    let answers = |position: usize| matches!(case.round.views[position], NodeView::Answered(_));
+    let gave_up = writer.is_some_and(|position| gave_up(&case.round.views[position]));
+    let gone = match writer {
+        // The last writer has lost the role but answers: the role may be about to move to another server.
+        Some(position) if answers(position) && !gave_up => return BTreeMap::new(),
+        Some(position) => Some(case.group.members[position].region),
+        None => None,
+    };
+    let standby = |position: usize| match &case.round.views[position] {
+        NodeView::Answered(Facts::Database(facts)) => facts.standby,
+        _ => false,
+    };
+    let positions = 0..case.group.members.len();
+    if (positions.clone().all(answers) && !gave_up) || !positions.clone().any(standby) {
+        return BTreeMap::new();
+    }
+    let mut regions: BTreeMap<RegionId, (Standing, String)> = BTreeMap::new();
+    for position in positions {
+        let member = &case.group.members[position];
+        let standing = regions.entry(member.region).or_insert_with(|| (verdict, reason.to_owned()));
+        if standby(position) && gone != Some(member.region) {
+            let words = format!("{} is a standby and can be promoted; {reason}", member.endpoint);
+            *standing = (Standing::Degraded, words);
+        }
+    }
+    regions
+}
+
+/// A region stands as the group does while its server writes or follows.
+fn regions(
+    case: &Case<'_>,
+    writer: Option<Server<'_>>,
+    (verdict, reason): (Standing, &str),
+) -> BTreeMap<RegionId, (Standing, String)> {
+    let mut regions: BTreeMap<RegionId, (Standing, String)> = BTreeMap::new();
+    for (member, view) in case.group.members.iter().zip(&case.round.views) {
+        let place = &member.endpoint;
+        let standing = match view {
+            NodeView::Answered(Facts::Database(facts)) if !facts.standby && facts.fenced => {
+                let words = match &facts.trouble {
+                    Some(trouble) => format!("{place} {trouble}"),
+                    // What MySQL's fenced writer has is compared with the new one's before it follows.
+                    None if !facts.name.is_empty() => format!("{place} is fenced and follows nobody"),
+                    None => format!("{place} is fenced and must be rewound"),
+                };
+                (Standing::Degraded, words)
+            }
+            NodeView::Answered(Facts::Database(facts))
+                if facts.standby && !writer.is_some_and(|(_, writer)| follows(case, facts, writer)) =>
+            {
+                let why = facts.trouble.as_ref().map_or(String::new(), |trouble| format!(": {trouble}"));
+                (Standing::Recovering, format!("{place} does not follow the writer{why}"))
+            }
+            NodeView::Answered(_) => (verdict, reason.to_owned()),
+            NodeView::Refused(why) => (Standing::Degraded, format!("{why}; the writer goes on")),
+            NodeView::Silent(why)
+            | NodeView::Denied(why)
+            | NodeView::Rubbish(why)
+            | NodeView::Unmeasured(why) => (Standing::Unknown, format!("{why}; the writer goes on")),
+        };
+        // Several servers in one region: the best of them counts.
+        regions
+            .entry(member.region)
+            .and_modify(|known| {
+                if standing.0 < known.0 {
+                    known.clone_from(&standing);
+                }
+            })
+            .or_insert(standing);
+    }
+    regions
+}

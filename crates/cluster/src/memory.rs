@@ -1,0 +1,144 @@
+//! What must be remembered of a group between rounds.
+
+use std::cell::Cell;
+
+use pointsman_base::{Mono, RegionId};
+use pointsman_config::{Cluster, Group};
+
+use super::case::Case;
+use super::duplicate_endpoints::DuplicateEndpoints;
+use super::past::Past;
+use super::{MemberReport, Round, component, member_report, patroni, peers, raft, replicas, sentinel};
+
+/// What judging the next round of a group depends on.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Memory {
+    /// Kept for every group, whatever its family.
+    pub(super) past: Past,
+    /// Servers that answer under several names.
+    pub(super) duplicates: DuplicateEndpoints,
+    /// Since when more parts of a sharded system are lost than is tolerated.
+    pub(super) parts_lost_since: Option<Mono>,
+    /// Used only by the judges of the group's own family.
+    pub(super) family: Family,
+}
+
+/// What the judges of one family remember beside [`Past`]. A cluster is of one family, and is never judged by
+/// the notes of another.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) enum Family {
+    /// No notes yet.
+    #[default]
+    Any,
+    Raft(raft::RaftHistory),
+    Component(component::ComponentHistory),
+    Peers(peers::PeersHistory),
+    Sentinel(sentinel::SentinelHistory),
+    Replicas(Box<replicas::Notes>),
+    Patroni(patroni::PatroniHistory),
+    /// Systems with one writer: the member that was last the writer.
+    Writer(Option<usize>),
+}
+
+impl Memory {
+    /// Memory of a group that an earlier process has seen with a quorum.
+    pub fn well() -> Self {
+        Self { past: Past { seen_well: true, ..Past::default() }, ..Self::default() }
+    }
+
+    /// Whether the group was ever seen with a quorum.
+    pub fn seen_well(&self) -> bool {
+        self.past.seen_well
+    }
+
+    /// What each voter reported in this round, which was judged at `now`.
+    pub fn told(&self, cluster: &Cluster, group: &Group, round: &Round, now: Mono) -> Vec<MemberReport> {
+        member_report::tell(
+            &Case { cluster, group, round, now, decides_at: &Cell::new(None) },
+            &self.past.members,
+        )
+    }
+
+    /// When the facts of the newest round would be judged differently; `None` if time alone changes nothing.
+    pub fn decides_at(&self) -> Option<Mono> {
+        self.past.decides_at
+    }
+
+    /// The same memory under another configuration, where regions may have other ids.
+    pub fn renumbered(&self, id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
+        Self { past: self.past.renumbered(id), ..self.clone() }
+    }
+}
+
+/// Each method starts with empty notes if those of another family are stored.
+impl Family {
+    pub(super) fn raft(&mut self) -> &mut raft::RaftHistory {
+        match self {
+            Self::Raft(notes) => notes,
+            other => {
+                *other = Self::Raft(raft::RaftHistory::default());
+                other.raft()
+            }
+        }
+    }
+
+    pub(super) fn component(&mut self) -> &mut component::ComponentHistory {
+        match self {
+            Self::Component(notes) => notes,
+            other => {
+                *other = Self::Component(component::ComponentHistory::default());
+                other.component()
+            }
+        }
+    }
+
+    pub(super) fn peers(&mut self) -> &mut peers::PeersHistory {
+        match self {
+            Self::Peers(notes) => notes,
+            other => {
+                *other = Self::Peers(peers::PeersHistory::default());
+                other.peers()
+            }
+        }
+    }
+
+    pub(super) fn sentinel(&mut self) -> &mut sentinel::SentinelHistory {
+        match self {
+            Self::Sentinel(notes) => notes,
+            other => {
+                *other = Self::Sentinel(sentinel::SentinelHistory::default());
+                other.sentinel()
+            }
+        }
+    }
+
+    pub(super) fn replicas(&mut self) -> &mut replicas::Notes {
+        match self {
+            Self::Replicas(notes) => notes,
+            other => {
+                *other = Self::Replicas(Box::default());
+                other.replicas()
+            }
+        }
+    }
+
+    pub(super) fn patroni(&mut self) -> &mut patroni::PatroniHistory {
+        match self {
+            Self::Patroni(notes) => notes,
+            other => {
+                *other = Self::Patroni(patroni::PatroniHistory::default());
+                other.patroni()
+            }
+        }
+    }
+
+    pub(super) fn writer(&mut self) -> &mut Option<usize> {
+        match self {
+            Self::Writer(writer) => writer,
+            other => {
+                *other = Self::Writer(None);
+                other.writer()
+            }
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! The parts of a sharded system: queues, partitions, tablets, ranges.
+//!
+//! A system that has its quorum as a whole may still have lost it for some of its parts: each is a small
+//! group of its own, on its own choice of members. What members report about the parts is judged on top of
+//! the judgement of the whole:
+//! 1. Only while the whole can commit: what a minority reports about the parts is old.
+//! 2. Only members that take part in the quorum count, and of their reports the worst. All stale answers that
+//!    were recorded are too good, never too bad: an isolated leader goes on calling its queues running. A
+//!    report that is bad for a moment only, as while the leaders of many parts are elected anew, does not
+//!    outlast the time to truth.
+//! 3. More parts lost than the configuration tolerates: electing, and lost after the time to
+//!    truth. Fewer, or some that one more loss would end: degraded.
+//! 4. If the members leave open whether any part takes a write: electing, and unknown after the time to truth.
+//! 5. A linearizable probe proves only the one part that it went through, so that it excuses no other.
+
+#[cfg(test)]
+mod tests;
+
+use pointsman_base::Mono;
+use pointsman_config::LostMax;
+
+use super::case::Case;
+use super::{Evidence, Facts, Judgement, NodeView, PeerFacts, Round, Standing};
+
+/// Most names of parts that are kept for the reason of a judgement.
+const NAMES_MAX: usize = 3;
+
+/// What one member reports about the parts.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Shards {
+    /// Which parts the report covers.
+    pub scope: Scope,
+    /// Number of parts.
+    pub total: u64,
+    /// Number of parts that cannot take a write.
+    pub lost: u64,
+    /// Number of parts that take writes, and would not after one more loss.
+    pub critical: u64,
+    /// Names of some of the lost parts; if none is lost, of some critical ones.
+    pub names: Vec<String>,
+    /// Why it is open whether any part takes a write; `None` if it is known.
+    pub untold: Option<&'static str>,
+}
+
+/// Which parts the report of a member covers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Scope {
+    /// All parts of the system: reports are compared, and the worst of them counts.
+    #[default]
+    Whole,
+    /// Those that the member answers for, and no other member: reports are added up.
+    Own,
+}
+
+/// State of one part.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Part {
+    /// It can lose one of its members.
+    Safe,
+    /// One more loss ends it.
+    Critical,
+    /// It cannot take a write.
+    Lost,
+}
+
+impl Shards {
+    /// Counts parts by their state, given with their names.
+    pub fn count<N: Into<String>>(scope: Scope, parts: impl IntoIterator<Item = (N, Part)>) -> Self {
+        let mut shards = Self { scope, ..Self::default() };
+        let mut critical = Vec::new();
+        for (name, part) in parts {
+            shards.total += 1;
+            let (n, names) = match part {
+                Part::Safe => continue,
+                Part::Critical => (&mut shards.critical, &mut critical),
+                Part::Lost => (&mut shards.lost, &mut shards.names),
+            };
+            *n += 1;
+            if names.len() < NAMES_MAX {
+                names.push(name.into());
+            }
+        }
+        if shards.lost == 0 {
+            shards.names = critical;
+        }
+        shards
+    }
+
+    /// A report that leaves open whether any part takes a write.
+    pub fn untold(why: &'static str) -> Self {
+        Self { untold: Some(why), ..Self::default() }
+    }
+
+    /// The whole report, on one line for operators.
+    pub fn words(&self) -> String {
+        match self.untold {
+            Some(why) => why.to_owned(),
+            None => format!("{} parts, {} lost, {} critical", self.total, self.lost, self.critical),
+        }
+    }
+
+    /// The greater, the worse: the share of lost parts, then that of critical ones.
+    fn badness(&self) -> (u64, u64) {
+        const PER: u64 = 1_000_000;
+        let share = |n: u64| n.saturating_mul(PER) / self.total.max(1);
+        (share(self.lost), share(self.critical))
+    }
+
+    fn add(&mut self, other: &Self) {
+        if (self.lost == 0) != (other.lost == 0) {
+            // Names of critical parts do not belong beside those of lost ones.
+            if self.lost == 0 {
+                self.names.clone_from(&other.names);
+            }
+        } else {
+            self.names.extend(other.names.iter().cloned());
+            self.names.truncate(NAMES_MAX);
+        }
+        self.total += other.total;
+        self.lost += other.lost;
+        self.critical += other.critical;
+    }
+}
+
+/// Whether the member that reported these facts takes part in the quorum that was found.
+fn within(facts: &Facts, evidence: &Evidence) -> bool {
+    match facts {
+        // Not every member of a system reports a term, and the verdict may have none to compare it with.
+        Facts::Raft(raft) => {
+            raft.leader.is_some() && (raft.term == 0 || evidence.term.is_none_or(|term| raft.term == term))
+        }
+        Facts::Peer(PeerFacts { live: Some(live), .. }) => *live > 0,
+        Facts::Peer(peer) => peer.sees.len() > evidence.voters / 2,
+        _ => true,
+    }
+}
+
+/// The reports of the members in the quorum, put together. `None`: none of them reports about parts.
+fn gather(round: &Round, evidence: &Evidence) -> Option<Shards> {
+    let mut whole: Option<&Shards> = None;
+    let mut own: Option<Shards> = None;
+    for view in &round.views {
+        let NodeView::Answered(facts) = view else { continue };
+        let Some(shards) = facts.shards().filter(|_| within(facts, evidence)) else { continue };
+        match shards.scope {
+            Scope::Whole if whole.is_none_or(|worst| worst.badness() < shards.badness()) => {
+                whole = Some(shards);
+            }
+            Scope::Whole => {}
+            Scope::Own => match &mut own {
+                Some(sum) => sum.add(shards),
+                None => own = Some(shards.clone()),
+            },
+        }
+    }
+    own.or_else(|| whole.cloned())
+}
+
+/// Lowers the judgement of the whole to what the state of the parts allows. `lost_since` is since when more
+/// of them are lost than is tolerated.
+pub(super) fn weigh(case: &Case<'_>, lost_since: &mut Option<Mono>, judgement: &mut Judgement) {
+    let Some((noun, lost_max)) = case.cluster.kind.parts() else { return };
+    if !commits(judgement.verdict) {
+        return;
+    }
+    let Some(shards) = gather(case.round, &judgement.evidence) else { return };
+    if let Some(why) = shards.untold {
+        let lasting = case.now.since(*lost_since.get_or_insert(case.now));
+        let (standing, words) = case.in_time(lasting, why.to_owned(), Standing::Unknown);
+        return worsen_all(judgement, standing, &words);
+    }
+    judgement.evidence.parts_total = Some(shards.total);
+    judgement.evidence.parts_lost = Some(shards.lost);
+    judgement.evidence.parts_critical = Some(shards.critical);
+    let (standing, words) = match found(&shards, noun, lost_max) {
+        Found::Well => {
+            *lost_since = None;
+            return;
+        }
+        Found::Some(words) => {
+            *lost_since = None;
+            (Standing::Degraded, words)
+        }
+        Found::TooMany(words) => {
+            let lasting = case.now.since(*lost_since.get_or_insert(case.now));
+            case.in_time(lasting, words, Standing::NoQuorum)
+        }
+    };
+    let margin = &mut judgement.evidence.margin;
+    *margin = (*margin).min(if standing == Standing::Degraded { 0 } else { -1 });
+    worsen_all(judgement, standing, &words);
+}
+
+fn worsen_all(judgement: &mut Judgement, standing: Standing, words: &str) {
+    worsen(&mut judgement.verdict, &mut judgement.reason, standing, words);
+    for (known, reason) in judgement.regions.values_mut() {
+        worsen(known, reason, standing, words);
+    }
+}
+
+fn commits(standing: Standing) -> bool {
+    matches!(standing, Standing::Quorum | Standing::Degraded | Standing::Recovering)
+}
+
+/// Lowers the standing of a region, or of the group, to that of the parts.
+fn worsen(known: &mut Standing, reason: &mut String, standing: Standing, words: &str) {
+    let worse = match standing {
+        Standing::Degraded => matches!(*known, Standing::Quorum | Standing::Degraded),
+        _ => commits(*known),
+    };
+    if worse {
+        *reason = match standing {
+            // The reason why it was degraded before still holds.
+            Standing::Degraded => format!("{words}; {reason}"),
+            _ => words.to_owned(),
+        };
+        *known = standing;
+    }
+}
+
+/// How the lost parts compare with what is tolerated, with the reason in words.
+pub(super) enum Found {
+    /// No part is lost, and none is critical.
+    Well,
+    /// Some parts are lost or critical, and that is tolerated.
+    Some(String),
+    /// More parts are lost than is tolerated.
+    TooMany(String),
+}
+
+/// Compares the lost parts with what is tolerated.
+pub(super) fn found(shards: &Shards, noun: &str, lost_max: LostMax) -> Found {
+    let Shards { total, lost, critical, names, .. } = shards;
+    let names = match names.len() as u64 {
+        0 => String::new(),
+        shown => {
+            let more = if *(if *lost > 0 { lost } else { critical }) > shown { ", …" } else { "" };
+            format!(" ({}{more})", names.join(", "))
+        }
+    };
+    let words = match (lost, critical) {
+        (0, 0) => return Found::Well,
+        (0, _) => format!("{critical} of {total} {noun} can lose no further member{names}"),
+        _ => format!("{lost} of {total} {noun} cannot take a write{names}"),
+    };
+    match lost_max.exceeded(*lost, *total) {
+        true => Found::TooMany(words),
+        false => Found::Some(words),
+    }
+}

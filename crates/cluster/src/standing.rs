@@ -1,0 +1,115 @@
+//! How a group stands, and how each region stands in it.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::RegionId;
+
+use super::MemberReport;
+
+/// How a group stands as a whole, or how one region stands in it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Standing {
+    /// It can commit, and can afford to lose a voter.
+    Quorum,
+    /// It can commit; one more loss and it cannot.
+    Degraded,
+    /// Without a leader, for less than its time to truth.
+    Electing,
+    /// It can commit again and has not caught up.
+    Recovering,
+    /// It answers reads and refuses writes.
+    ReadOnly,
+    /// It cannot commit.
+    NoQuorum,
+    /// Two sides commit, or think they do.
+    SplitBrain,
+    /// No voter can be reached.
+    Unreachable,
+    /// It could not be measured.
+    Unknown,
+}
+
+impl Standing {
+    /// All standings.
+    pub const ALL: [Standing; 9] = [
+        Standing::Quorum,
+        Standing::Degraded,
+        Standing::Electing,
+        Standing::Recovering,
+        Standing::ReadOnly,
+        Standing::NoQuorum,
+        Standing::SplitBrain,
+        Standing::Unreachable,
+        Standing::Unknown,
+    ];
+
+    /// Whether enough was seen for a verdict.
+    pub fn is_measured(self) -> bool {
+        !matches!(self, Self::Unknown | Self::Unreachable)
+    }
+
+    /// Name of the standing in labels.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Quorum => "quorum",
+            Self::Degraded => "degraded",
+            Self::Electing => "electing",
+            Self::Recovering => "recovering",
+            Self::ReadOnly => "read_only",
+            Self::NoQuorum => "no_quorum",
+            Self::SplitBrain => "split_brain",
+            Self::Unreachable => "unreachable",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// The verdict on a group and on each of its regions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Judgement {
+    /// Standing of the group as a whole.
+    pub verdict: Standing,
+    /// Reason shown to operators.
+    pub reason: String,
+    /// The numbers that the verdict rests on.
+    pub evidence: Evidence,
+    /// Standing and reason of each region that has voters in the group.
+    pub regions: BTreeMap<RegionId, (Standing, String)>,
+}
+
+/// The numbers that a judgement rests on.
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct Evidence {
+    /// Voters, as configured or as the system lists them.
+    pub voters: usize,
+    /// Voters that answered.
+    pub reached: usize,
+    /// Voters that agree on one leader in one term.
+    pub agreeing: usize,
+    /// How many more can be lost before the group cannot commit; negative when it cannot.
+    pub margin: i64,
+    /// The leader, by its endpoint or by the name that the voters give it.
+    pub leader: Option<String>,
+    /// The term (raft), or the timeline (PostgreSQL).
+    pub term: Option<u64>,
+    /// How far the slowest voter that answered is behind the leader: log entries, bytes, or (MongoDB)
+    /// microseconds of its oplog.
+    pub lag_max: Option<u64>,
+    /// Number of sides: members that answer and hear one another, but not the members of other sides. If
+    /// there are several, each misses what the others write. `None` where the system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sides: Option<u64>,
+    /// Parts of a sharded system: queues, partitions, tablets, ranges.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts_total: Option<u64>,
+    /// Parts that cannot take a write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts_lost: Option<u64>,
+    /// Parts that take writes, and would not after one more loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts_critical: Option<u64>,
+    /// What each voter reported; empty until requested ([`Memory::told`](super::Memory::told)).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub told: Vec<MemberReport>,
+}

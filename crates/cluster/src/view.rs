@@ -1,0 +1,63 @@
+//! The results of asking the members of a group once.
+
+use std::time::Duration;
+
+use pointsman_base::{GroupId, Mono};
+
+use super::Facts;
+
+/// The results of asking every voter of a group once, by position in the group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Round {
+    /// Group that was asked.
+    pub group: GroupId,
+    /// One view per member.
+    pub views: Vec<NodeView>,
+    /// The newest result of the linearizable probe, which has a budget and a schedule of its own.
+    pub linearizable: Option<Linearizable>,
+    /// How long the round took.
+    pub took: Duration,
+}
+
+/// What one voter reported, or how it failed to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all of them are answers")]
+pub enum NodeView {
+    /// It answered, and the answer makes sense.
+    Answered(Facts),
+    /// Nobody listens there: the connection was refused, or reset before any data came.
+    Refused(String),
+    /// No answer within the timeout. A stopped process looks like this too: the kernel goes on
+    /// accepting connections for it.
+    Silent(String),
+    /// It rejects our login, or throttles us: says nothing about its health.
+    Denied(String),
+    /// The answer makes no sense: it is not the expected system, or TLS fails.
+    Rubbish(String),
+    /// We could not even ask: no route, no socket, no name resolution, no secret.
+    Unmeasured(String),
+}
+
+/// The result of a read or write that takes a quorum.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Linearizable {
+    /// When it ended.
+    pub at: Mono,
+    /// Member that it went through, by position in the group.
+    pub member: usize,
+    /// How it ended.
+    pub result: LinearizableResult,
+}
+
+/// How a read or write that takes a quorum ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LinearizableResult {
+    /// It succeeded: there is a quorum, whatever else is reported.
+    Passed,
+    /// A definite answer: no leader, or the system's own timeout for want of a quorum.
+    NoQuorum(String),
+    /// No answer within its budget.
+    Hung,
+    /// Denied, rubbish or unreachable: says nothing about the quorum.
+    Unmeasured(String),
+}

@@ -1,0 +1,141 @@
+//! The checks of a layer.
+
+mod connect;
+mod dns;
+mod exec;
+mod http;
+mod kubernetes;
+mod matching;
+mod prometheus;
+mod told;
+
+use pointsman_base::{RegionId, SourceSpan};
+
+use super::Binder;
+use super::layers::{CheckScope, Part};
+use crate::model::{Check, CheckKind, Layer, Retry};
+use crate::read::{Beside, Placed, read};
+use crate::spec;
+use crate::yaml::{Node, Value};
+
+impl Binder<'_> {
+    /// The name of a check: `region/layer/kind`, with `service/` before it if the check belongs to a
+    /// service, and `-2`, `-3` … after it for further checks of the same kind. Clusters and targets
+    /// that report themselves have names of their own, which take the place of the kind. The name of
+    /// an anchor is `self_check/kind`.
+    pub(in crate::bind) fn check_name(&self, scope: CheckScope<'_>, check: &Check) -> String {
+        let kind = match &check.kind {
+            CheckKind::Cluster(cluster) => self.clusters.name(*cluster).to_string(),
+            CheckKind::Push(push) => push.name.clone(),
+            kind => kind.word().to_owned(),
+        };
+        let service = scope.service.map_or(String::new(), |service| format!("{service}/"));
+        let base = match check.region {
+            Some(region) => format!("{service}{}/{}/{kind}", self.regions.name(region), check.layer.word()),
+            None => format!("self_check/{kind}"),
+        };
+        std::iter::once(base.clone())
+            .chain((2..).map(|n| format!("{base}-{n}")))
+            .find(|name| self.checks.id(name).is_none())
+            .expect("one of endless names is free")
+    }
+
+    pub(in crate::bind) fn check(&mut self, scope: CheckScope<'_>, item: &Node) -> Option<(Check, Part)> {
+        let CheckScope { region, layer, .. } = scope;
+        if let Value::Text(name) = &item.value {
+            let name = Placed { value: name.clone(), place: item.place.clone() };
+            let region = self.inside(region, &item.place)?;
+            return Some((self.cluster_check(region, layer, &name, false)?, Part::default()));
+        }
+        let (kind, schedule) = match read::<spec::Check>(item, self.mistakes)? {
+            spec::Check::Tcp(Beside { shared, own }) => (CheckKind::Tcp(self.tcp(own)?), shared),
+            spec::Check::Tls(Beside { shared, own }) => (CheckKind::Tls(self.tls(own)?), shared),
+            spec::Check::Http(http) => {
+                let Beside { shared, own } = *http;
+                (CheckKind::Http(self.http(own, &item.place)?), shared)
+            }
+            spec::Check::Prometheus(prometheus) => {
+                let Beside { shared, own } = *prometheus;
+                (CheckKind::Prometheus(self.prometheus(own, &item.place)?), shared)
+            }
+            spec::Check::Kubernetes(Beside { shared, own }) => {
+                (CheckKind::Kubernetes(self.kubernetes_check(region, own, &item.place)?), shared)
+            }
+            spec::Check::Push(Beside { shared, own }) => {
+                (CheckKind::Push(self.push(scope, own, &shared, &item.place)?), shared)
+            }
+            spec::Check::Alertmanager(Beside { shared, own }) => {
+                let check = self.alertmanager(scope, own, &shared, &item.place)?;
+                (CheckKind::Alertmanager(check), shared)
+            }
+            spec::Check::Cluster(cluster) => {
+                let monitoring_only = cluster.monitoring_only.is_some_and(|only| only.value);
+                let region = self.inside(region, &item.place)?;
+                let check = self.cluster_check(region, layer, &cluster.name, monitoring_only)?;
+                return Some((check, Part { weight: cluster.weight, monitoring_only }));
+            }
+            spec::Check::Grpc(Beside { shared, own }) => (CheckKind::Grpc(self.grpc(own)?), shared),
+            spec::Check::Dns(dns) => {
+                let Beside { shared, own } = *dns;
+                (CheckKind::Dns(self.dns_check(own)?), shared)
+            }
+            spec::Check::Icmp(Beside { shared, own }) => (CheckKind::Icmp(self.icmp(&own)?), shared),
+            spec::Check::Exec(Beside { shared, own }) => (CheckKind::Exec(self.exec(own)?), shared),
+        };
+        let monitoring_only = schedule.monitoring_only.as_ref().is_some_and(|only| only.value);
+        let part = Part { weight: schedule.weight.clone(), monitoring_only };
+        let mut bound = self.schedule(&schedule, &item.place, self.defaults);
+        if !kind.answers_anew() {
+            bound.retry = Retry::NEVER;
+            if let Some(retry) = &schedule.retry_interval {
+                self.mistakes
+                    .error(&retry.place, format!("`{}` has no `retry_interval`", kind.word()))
+                    .help("to look again at once would find the same report again");
+            }
+        }
+        Some((Check { region, layer, monitoring_only, kind, schedule: bound }, part))
+    }
+
+    fn inside(&mut self, region: Option<RegionId>, place: &SourceSpan) -> Option<RegionId> {
+        if region.is_none() {
+            self.mistakes.error(place, "a cluster is no anchor").help("name a check of a target outside");
+        }
+        region
+    }
+
+    fn cluster_check(
+        &mut self,
+        region: RegionId,
+        layer: Layer,
+        name: &Placed<String>,
+        monitoring_only: bool,
+    ) -> Option<Check> {
+        let cluster = self.cluster(name)?;
+        if !matches!(layer, Layer::Quorum | Layer::Replication) {
+            self.mistakes
+                .error(
+                    &name.place,
+                    format!("cluster `{}` does not belong into layer `{}`", name.value, layer.word()),
+                )
+                .help("clusters are judged in `quorum`, or in `replication` for having caught up");
+        }
+        let found = self.clusters[cluster].groups.iter().any(|&group| {
+            let inside = self.groups[group].inside;
+            inside.is_none() || inside == Some(region)
+        });
+        if !found {
+            let region = self.regions.name(region);
+            self.mistakes
+                .error(&name.place, format!("cluster `{}` has no group inside region `{region}`", name.value))
+                .help(format!("add `{region}: […]` under the cluster's `inside`"));
+            return None;
+        }
+        Some(Check {
+            region: Some(region),
+            layer,
+            monitoring_only,
+            kind: CheckKind::Cluster(cluster),
+            schedule: self.clusters[cluster].schedule,
+        })
+    }
+}

@@ -1,0 +1,526 @@
+//! Clusters and their groups of voters.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use pointsman_base::{ClusterId, RegionId, SecretRef, SourceSpan, show_span};
+use url::Url;
+
+use super::Binder;
+use crate::model::{
+    Access, Application, Check, CheckKind, Cluster, ClusterKind, DatabaseTarget, Endpoint, EtcdOptions,
+    EtcdUser, Group, HostPort, Lag, LagBound, LagUnit, Layer, MaximumLag, Member, PatroniRest,
+    PostgresOptions, PostgresTls, Schedule, SearchDialect, SystemFamily, UnreachableWriter,
+};
+use crate::read::{Beside, Entries, Placed};
+use crate::spec;
+
+/// etcd names its leader again within 3 s of losing it at default timings (captured: 1.5 to
+/// 2.0 s without quorum, 2.4 s when an old member comes back to a 3.4 cluster).
+const ETCD_TIME_TO_TRUTH: Duration = Duration::from_secs(5);
+/// etcd gives up on a read that finds no quorum after 7 s.
+const ETCD_LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
+/// A restart of a primary that nobody replaces: give it this long.
+const POSTGRES_TIME_TO_TRUTH: Duration = Duration::from_secs(10);
+/// The port of Patroni's REST API.
+const PATRONI_PORT: u16 = 8008;
+/// What has kept up for so long has done so for more than a moment between two writes.
+const LAG_FOR: Duration = Duration::from_secs(30);
+/// Between two writes through one way into a system that canaries watch: they are not to be a load.
+pub(super) const WRITES_APART: Duration = Duration::from_secs(1);
+/// Voters of one group; etcd itself advises at most seven.
+const MEMBERS_MAX: usize = 32;
+
+type Sides = Option<Entries<Vec<Placed<String>>>>;
+
+impl Binder<'_> {
+    pub(super) fn clusters(&mut self, clusters: Entries<Placed<spec::Cluster>>) {
+        for (name, cluster) in clusters.0 {
+            self.word(&name, "a cluster");
+            let place = name.place.clone();
+            match cluster.value {
+                spec::Cluster::Etcd(Beside { shared, own }) => self.etcd(&name, shared, own, place),
+                spec::Cluster::Consul(Beside { shared, own }) => self.consul(&name, shared, own, place),
+                spec::Cluster::Nomad(Beside { shared, own }) => self.nomad(&name, shared, own, place),
+                spec::Cluster::ZooKeeper(Beside { shared, own }) => self.zookeeper(&name, shared, own, place),
+                spec::Cluster::Nats(Beside { shared, own }) => self.nats(&name, shared, own, place),
+                spec::Cluster::RaftHttp(Beside { shared, own }) => self.raft_http(&name, shared, own, place),
+                spec::Cluster::Postgres(Beside { shared, own }) => self.postgres(&name, shared, own, place),
+                spec::Cluster::Canary(Beside { shared, own }) => self.canary(&name, shared, own, place),
+                spec::Cluster::Dynamodb(Beside { shared, own }) => self.dynamodb(&name, shared, own, place),
+                spec::Cluster::CanaryExec(Beside { shared, own }) => {
+                    self.canary_exec(&name, shared, own, place);
+                }
+                spec::Cluster::CanaryPostgres(Beside { shared, own }) => {
+                    self.canary_postgres(&name, shared, own, place);
+                }
+                spec::Cluster::CanaryMysql(Beside { shared, own }) => {
+                    self.canary_mysql(&name, shared, own, place);
+                }
+                spec::Cluster::CanaryRedis(Beside { shared, own }) => {
+                    self.canary_redis(&name, shared, own, place);
+                }
+                spec::Cluster::Spanner(Beside { shared, own }) => self.spanner(&name, shared, own, place),
+                spec::Cluster::CanaryEtcd(Beside { shared, own }) => {
+                    self.canary_etcd(&name, shared, own, place);
+                }
+                spec::Cluster::Kafka(Beside { shared, own }) => self.kafka(&name, shared, own, place),
+                spec::Cluster::Rabbitmq(Beside { shared, own }) => self.rabbitmq(&name, shared, own, place),
+                spec::Cluster::Galera(Beside { shared, own }) => self.galera(&name, shared, own, place),
+                spec::Cluster::Patroni(Beside { shared, own }) => self.patroni(&name, shared, own, place),
+                spec::Cluster::RedisCluster(Beside { shared, own }) => {
+                    self.redis_cluster(&name, shared, own, place);
+                }
+                spec::Cluster::RedisSentinel(Beside { shared, own }) => {
+                    self.redis_sentinel(&name, shared, own, place);
+                }
+                spec::Cluster::Cassandra(Beside { shared, own }) => self.cassandra(&name, shared, own, place),
+                spec::Cluster::Vault(Beside { shared, own }) => self.vault(&name, shared, own, place),
+                spec::Cluster::Elasticsearch(Beside { shared, own }) => {
+                    self.search(SearchDialect::Elasticsearch, &name, shared, own, place);
+                }
+                spec::Cluster::Opensearch(Beside { shared, own }) => {
+                    self.search(SearchDialect::Opensearch, &name, shared, own, place);
+                }
+                spec::Cluster::Cockroachdb(Beside { shared, own }) => {
+                    self.cockroachdb(&name, shared, own, place);
+                }
+                spec::Cluster::Yugabytedb(Beside { shared, own }) => {
+                    self.yugabytedb(&name, shared, own, place);
+                }
+                spec::Cluster::Tikv(Beside { shared, own }) => self.tikv(&name, shared, own, place),
+                spec::Cluster::Mongodb(Beside { shared, own }) => self.mongodb(&name, shared, own, place),
+                spec::Cluster::MysqlGr(Beside { shared, own }) => self.mysql_gr(&name, shared, own, place),
+                spec::Cluster::Mysql(Beside { shared, own }) => self.mysql(&name, shared, own, place),
+            }
+        }
+    }
+
+    fn etcd(&mut self, name: &Placed<String>, frame: spec::Frame, etcd: spec::Etcd, place: SourceSpan) {
+        let linearizable_timeout = self.linearizable_timeout(
+            etcd.linearizable_timeout,
+            &frame,
+            &place,
+            ETCD_LINEARIZABLE_TIMEOUT,
+            "etcd takes up to 7s to give up on a read without quorum; leave it at 8s",
+        );
+        let user = self.etcd_user(etcd.username, etcd.password);
+        let options = EtcdOptions { access: self.access(etcd.tls), linearizable_timeout, user };
+        self.declare(name, ClusterKind::Etcd(options), ETCD_TIME_TO_TRUTH, frame, place, |binder, text| {
+            binder.base_url(text).map(Endpoint::Http)
+        });
+    }
+
+    /// A user of etcd has both a name and a password.
+    pub(super) fn etcd_user(
+        &mut self,
+        name: Option<Placed<String>>,
+        password: Option<Placed<SecretRef>>,
+    ) -> Option<EtcdUser> {
+        let lone = match (name, password) {
+            (Some(name), Some(password)) => {
+                return Some(EtcdUser { name: name.value, password: self.secret(password.value) });
+            }
+            (None, None) => return None,
+            (Some(Placed { place, .. }), None) | (None, Some(Placed { place, .. })) => place,
+        };
+        self.mistakes
+            .error(&lone, "a user of etcd logs in with both `username` and `password`")
+            .help("leave both out where the common name of a client certificate (`tls`) says who we are");
+        None
+    }
+
+    fn postgres(
+        &mut self,
+        name: &Placed<String>,
+        frame: spec::Frame,
+        own: spec::Postgres,
+        place: SourceSpan,
+    ) {
+        let spans = own.patroni.as_ref().and_then(|rest| rest.spans_regions.as_ref());
+        let sets_risks = own.unreachable_writer != Default::default()
+            || own.maximum_lag_on_failover.is_some()
+            || own.maximum_lag_time_on_failover.is_some();
+        if let Some(spans) = spans.filter(|spans| spans.value && sets_risks) {
+            self.mistakes
+                .error(&spans.place, "in a cluster that spans regions Patroni alone replaces a lost writer")
+                .help("leave out `unreachable_writer` and the `maximum_lag_…` keys; set `maximum_lag_on_failover` by `patronictl edit-config`");
+        }
+        let options = PostgresOptions {
+            password: own.password.map(|secret| self.secret(secret)),
+            ca: own.ca.map(|path| self.path(&path)),
+            identity: self.client_certificate(own.cert, own.key),
+            patroni: own.patroni.map(|rest| self.patroni_rest(rest)),
+            unreachable_writer: own.unreachable_writer,
+            maximum_lag: self.maximum_lag(
+                own.maximum_lag_on_failover.as_ref(),
+                own.maximum_lag_time_on_failover,
+                (MaximumLag::default(), LagUnit::Bytes),
+            ),
+            application: Application {
+                roles: own.application.roles.into_iter().map(|role| role.value).collect(),
+                proof: own
+                    .application
+                    .proof
+                    .map(|proof| (proof.user, proof.password.map(|secret| self.secret(secret)))),
+                database: own.application.database,
+            },
+        };
+        let kind = ClusterKind::Postgres(options);
+        self.declare(name, kind, POSTGRES_TIME_TO_TRUTH, frame, place, Self::postgres_target);
+    }
+
+    fn patroni_rest(&mut self, rest: spec::PatroniRest) -> PatroniRest {
+        let login = match (rest.user, rest.password) {
+            (Some(user), Some(password)) => Some((user.value, self.secret(password.value))),
+            (None, None) => None,
+            (Some(Placed { place, .. }), None) | (None, Some(Placed { place, .. })) => {
+                self.mistakes
+                    .error(&place, "Patroni's REST API wants both `user` and `password`, or neither");
+                None
+            }
+        };
+        let tls = rest.tls.is_some();
+        let Access { ca, identity, .. } = self.access(rest.tls);
+        let spans_regions = rest.spans_regions.is_some_and(|spans| spans.value);
+        PatroniRest { port: rest.port.unwrap_or(PATRONI_PORT), tls, ca, identity, login, spans_regions }
+    }
+
+    /// What a promotion may lose without asking. A bare number is one of bytes, as Patroni has it, or of transactions.
+    pub(super) fn maximum_lag(
+        &mut self,
+        log: Option<&Placed<Lag>>,
+        time: Option<spec::Span>,
+        (default, unit): (MaximumLag, LagUnit),
+    ) -> MaximumLag {
+        let log = log.map_or(default.log, |given| match given.value {
+            Lag::Entries(number) => number,
+            Lag::Bytes(bytes) if unit == LagUnit::Bytes => bytes,
+            _ => {
+                let what = match unit {
+                    LagUnit::Bytes => "a size: write it like 1MiB",
+                    _ => "a number of transactions: write it like 1000",
+                };
+                self.mistakes
+                    .error(&given.place, format!("`maximum_lag_on_failover` is {what}"))
+                    .help("`maximum_lag_time_on_failover` takes a time");
+                default.log
+            }
+        });
+        MaximumLag { log, time: time.map_or(default.time, |span| span.0) }
+    }
+
+    /// The budget of the probe that takes a quorum; `help` says how long the system itself takes.
+    pub(super) fn linearizable_timeout(
+        &mut self,
+        given: Option<Placed<spec::Span>>,
+        frame: &spec::Frame,
+        place: &SourceSpan,
+        default: Duration,
+        help: &'static str,
+    ) -> Duration {
+        let timeout = self.times(frame, place).timeout;
+        match given {
+            None => default,
+            Some(span) if span.value.0 < timeout => {
+                let words = format!("shorter than the local probe's {}", show_span(timeout));
+                self.mistakes.error(&span.place, words).help(help);
+                default
+            }
+            Some(span) => span.value.0,
+        }
+    }
+
+    /// Whom to trust and what to show.
+    pub(super) fn access(&mut self, tls: Option<spec::Tls>) -> Access {
+        let Some(tls) = tls else { return Access::default() };
+        let identity = self.client_certificate(tls.cert, tls.key);
+        Access { ca: tls.ca.map(|path| self.path(&path)), identity, credential: None }
+    }
+
+    /// A client certificate and its key; one is nothing without the other.
+    pub(super) fn client_certificate(
+        &mut self,
+        cert: Option<Placed<PathBuf>>,
+        key: Option<Placed<PathBuf>>,
+    ) -> Option<(PathBuf, PathBuf)> {
+        match (cert, key) {
+            (Some(cert), Some(key)) => Some((self.path(&cert.value), self.path(&key.value))),
+            (None, None) => None,
+            (Some(lone), None) | (None, Some(lone)) => {
+                self.mistakes.error(&lone.place, "a client certificate needs both `cert` and `key`");
+                None
+            }
+        }
+    }
+
+    /// The same for a URL, which must be one that it can be shown to.
+    pub(super) fn client_certificate_for(
+        &mut self,
+        url: Option<&Url>,
+        cert: Option<Placed<PathBuf>>,
+        key: Option<Placed<PathBuf>>,
+    ) -> Option<(PathBuf, PathBuf)> {
+        if let (Some(cert), Some("http")) = (&cert, url.map(Url::scheme)) {
+            self.mistakes
+                .error(&cert.place, "a client certificate is shown over TLS, and this URL is in the clear")
+                .help("write the URL with https, or leave `cert` and `key` out");
+        }
+        self.client_certificate(cert, key)
+    }
+
+    /// A URL whose path is ours to choose.
+    pub(super) fn base_url(&mut self, text: &Placed<String>) -> Option<Url> {
+        let url = self.url(text)?;
+        if url.path() != "/" || url.query().is_some() {
+            self.mistakes.error(&text.place, "an endpoint of a cluster is a base URL, without a path");
+        }
+        Some(url)
+    }
+
+    /// When the members are asked.
+    pub(super) fn times(&mut self, frame: &spec::Frame, place: &SourceSpan) -> Schedule {
+        let given = spec::Schedule {
+            interval: frame.interval,
+            timeout: frame.timeout,
+            rise: frame.rise,
+            fall: frame.fall,
+            retry_interval: frame.retry_interval.clone(),
+            jitter: frame.jitter.clone(),
+            source: frame.source.clone(),
+            ..spec::Schedule::default()
+        };
+        self.schedule(&given, place, self.defaults)
+    }
+
+    /// Takes a cluster in, with its groups; `truth` is its time to truth where none is given, and
+    /// `endpoint` reads one member.
+    pub(super) fn declare(
+        &mut self,
+        name: &Placed<String>,
+        kind: ClusterKind,
+        truth: Duration,
+        frame: spec::Frame,
+        place: SourceSpan,
+        endpoint: impl FnMut(&mut Self, &Placed<String>) -> Option<Endpoint>,
+    ) {
+        let mut schedule = self.times(&frame, &place);
+        if matches!(kind.profile().family, SystemFamily::Canary) {
+            schedule.retry = schedule.retry.at_least(WRITES_APART);
+        }
+        let unattended =
+            kind.failover().filter(|failover| failover.unreachable_writer == UnreachableWriter::Promote);
+        if let Some(bound) =
+            unattended.map(|failover| failover.maximum_lag.time).filter(|bound| schedule.interval >= *bound)
+        {
+            let (interval, bound) = (show_span(schedule.interval), show_span(bound));
+            self.mistakes
+                .warn(&place, format!("checks every {interval} cannot show that at most {bound} of writes are lost, so an operator may be asked despite `unreachable_writer: promote`"))
+                .help("make `interval` shorter than `maximum_lag_time_on_failover`");
+        }
+        let lag = frame.lag.and_then(|lag| self.lag(&kind, &lag));
+        let cluster = Cluster {
+            kind,
+            groups: Vec::new(),
+            schedule,
+            lag,
+            time_to_truth: frame.time_to_truth.map_or(truth, |span| span.0),
+            silent_means: frame.silent_means,
+            place,
+        };
+        match self.clusters.push(name, cluster) {
+            Ok(id) => self.sides(name, id, frame.inside, frame.across, endpoint),
+            Err(_) => drop(self.mistakes.error(&name.place, "too many clusters")),
+        }
+    }
+
+    /// How far a region may be behind, in what the system counts it in.
+    fn lag(&mut self, kind: &ClusterKind, bound: &spec::LagBound) -> Option<LagBound> {
+        let max = &bound.max;
+        match kind.lag() {
+            None => {
+                self.mistakes
+                    .error(&max.place, format!("`{}` does not tell how far its members are behind", kind.word()))
+                    .help("leave `lag` out; a `prometheus` check in the `replication` layer can look at what its exporter tells");
+                None
+            }
+            Some(unit) if unit != max.value.unit() => {
+                self.mistakes
+                    .error(&max.place, format!("`{}` does not count its lag in that unit", kind.word()))
+                    .help(format!("it counts {}", unit.example()));
+                None
+            }
+            Some(_) => {
+                let lasting = bound.lasting.map_or(LAG_FOR, |span| span.0);
+                Some(LagBound { max: max.value, lasting })
+            }
+        }
+    }
+
+    /// Bounds that nothing is held against.
+    pub(super) fn idle_lags(&mut self) {
+        let idle = self.clusters.iter().filter(|(id, cluster)| {
+            let holds = |check: &Check| {
+                check.layer == Layer::Replication && matches!(check.kind, CheckKind::Cluster(of) if of == *id)
+            };
+            cluster.lag.is_some() && !self.checks.values().any(holds)
+        });
+        let idle: Vec<_> =
+            idle.map(|(id, cluster)| (self.clusters.name(id).to_string(), cluster.place.clone())).collect();
+        for (name, place) in idle {
+            self.mistakes
+                .warn(
+                    &place,
+                    format!("`lag` of cluster `{name}` decides nothing: no `replication` layer names it"),
+                )
+                .help(format!("write `replication: [{name}]` into the layers of its regions"));
+        }
+    }
+
+    /// The groups of a cluster, from the members listed `inside` each region or `across` regions.
+    fn sides(
+        &mut self,
+        name: &Placed<String>,
+        cluster: ClusterId,
+        inside: Sides,
+        across: Sides,
+        mut endpoint: impl FnMut(&mut Self, &Placed<String>) -> Option<Endpoint>,
+    ) {
+        let mut members_of = |binder: &mut Self, region: RegionId, texts: &[Placed<String>]| {
+            let endpoints = texts.iter().filter_map(|text| endpoint(binder, text));
+            endpoints.map(|endpoint| Member { region, endpoint }).collect::<Vec<_>>()
+        };
+        match (inside, across) {
+            (Some(inside), None) => {
+                for (region_name, texts) in &inside.0 {
+                    let Some(region) = self.region(region_name) else { continue };
+                    let members = members_of(self, region, texts);
+                    let group = format!("{}/{}", name.value, region_name.value);
+                    self.group(&group, cluster, Some(region), members, &region_name.place);
+                }
+            }
+            (None, Some(across)) => {
+                let mut members = Vec::new();
+                for (region_name, texts) in &across.0 {
+                    let Some(region) = self.region(region_name) else { continue };
+                    members.extend(members_of(self, region, texts));
+                }
+                self.group(&name.value, cluster, None, members, &name.place);
+            }
+            (None, None) => {
+                self.mistakes
+                    .error(&name.place, format!("cluster `{}` has no members", name.value))
+                    .help("list them under `inside` (a group of voters in each region) or `across` (one group over regions)");
+            }
+            (Some(_), Some(_)) => {
+                self.mistakes
+                    .error(
+                        &name.place,
+                        format!("cluster `{}` lists members both `inside` and `across`", name.value),
+                    )
+                    .help("a system has either a group of voters in each region or one group over regions");
+            }
+        }
+    }
+
+    fn group(
+        &mut self,
+        name: &str,
+        cluster: ClusterId,
+        inside: Option<RegionId>,
+        members: Vec<Member>,
+        place: &SourceSpan,
+    ) {
+        let profile = self.clusters[cluster].kind.profile();
+        for (n, member) in members.iter().enumerate() {
+            let same = |other: &Member| {
+                other.endpoint == member.endpoint
+                    && !(profile.has_one_endpoint && other.region != member.region)
+            };
+            if members[..n].iter().any(same) {
+                self.mistakes.error(place, format!("{} is listed twice in `{name}`", member.endpoint));
+            }
+        }
+        match profile.voters.count(&members) {
+            _ if members.is_empty() => {
+                self.mistakes.error(place, format!("`{name}` has no members"));
+                return;
+            }
+            _ if members.len() > MEMBERS_MAX => {
+                let n = members.len();
+                self.mistakes.error(place, format!("`{name}` has {n} members; at most {MEMBERS_MAX}"));
+                return;
+            }
+            Some(n) if n < 3 => {
+                self.mistakes
+                    .warn(place, format!("`{name}` has {n} voters: it can never afford to lose one"))
+                    .help("it counts as `degraded` even at its best; list every voter, three or more");
+            }
+            Some(n) if n % 2 == 0 => {
+                self.mistakes.warn(place, format!("`{name}` has {n} voters: no safer than {}", n - 1));
+            }
+            _ => {}
+        }
+        if let Ok(id) = self.groups.push(name, Group { cluster, inside, members }) {
+            self.clusters[cluster].groups.push(id);
+        } else {
+            self.mistakes.error(place, format!("there is already a group named `{name}`"));
+        }
+    }
+
+    /// A libpq connection string (PostgreSQL, "Connection Strings"): `host=… port=… user=…`.
+    pub(super) fn postgres_target(&mut self, text: &Placed<String>) -> Option<Endpoint> {
+        let problem = |binder: &mut Self, message: String, help: &str| {
+            binder.mistakes.error(&text.place, message).help(help);
+        };
+        const FORM: &str = "write it like \"host=db1.example.com port=5432 user=pointsman dbname=postgres\"";
+        let mut host = None;
+        let (mut port, mut user, mut database, mut tls) = (5432, None, None, PostgresTls::Disable);
+        for part in text.value.split_whitespace() {
+            let Some((key, value)) = part.split_once('=') else {
+                problem(self, format!("`{part}` is not of the form key=value"), FORM);
+                return None;
+            };
+            match (key, value) {
+                ("host", host_name) if !host_name.is_empty() => host = Some(host_name.to_owned()),
+                ("port", number) => match number.parse() {
+                    Ok(number) if number != 0 => port = number,
+                    _ => problem(self, format!("`{number}` is not a port"), FORM),
+                },
+                ("user", name) => user = Some(name.to_owned()),
+                ("dbname", name) => database = Some(name.to_owned()),
+                ("sslmode", mode) => match postgres_tls(mode) {
+                    Some(mode) => tls = mode,
+                    None => {
+                        let help = "one of disable, allow, prefer, require, verify-ca and verify-full";
+                        problem(self, format!("`{mode}` is not an sslmode"), help);
+                    }
+                },
+                ("password", _) => problem(
+                    self,
+                    "a connection string must not carry a password".to_owned(),
+                    "keep it apart: `password: {file: …}` beside the members",
+                ),
+                (key, _) => problem(self, format!("`{key}` is not a key we know"), FORM),
+            }
+        }
+        let (Some(host), Some(user)) = (host, user) else {
+            problem(self, "a PostgreSQL server needs `host` and `user`".to_owned(), FORM);
+            return None;
+        };
+        let database = database.unwrap_or_else(|| "postgres".to_owned());
+        Some(Endpoint::Postgres(DatabaseTarget { address: HostPort { host, port }, user, database, tls }))
+    }
+}
+
+fn postgres_tls(mode: &str) -> Option<PostgresTls> {
+    Some(match mode {
+        "disable" => PostgresTls::Disable,
+        "allow" => PostgresTls::Allow,
+        "prefer" => PostgresTls::Prefer,
+        "require" => PostgresTls::Require,
+        "verify-ca" => PostgresTls::VerifyCa,
+        "verify-full" => PostgresTls::VerifyFull,
+        _ => return None,
+    })
+}

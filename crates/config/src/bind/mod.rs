@@ -1,0 +1,617 @@
+//! Turns the types of `spec` into a [`Config`]: names resolve to ids, texts become values, limits apply.
+//!
+//! Every mistake is noted and binding goes on with the rest. A name that was declared but
+//! could not be read is not reported a second time where it is used.
+
+mod agents;
+mod checks;
+mod clusters;
+mod dns_options;
+mod countries;
+mod geo;
+mod dnssec;
+mod layers;
+mod listen;
+mod policies;
+mod records;
+mod schedule;
+mod services;
+mod sites;
+mod systems;
+mod values;
+mod calendars;
+mod workflows;
+mod zones;
+
+pub use agents::parse_bus;
+pub use values::{InvalidValue, parse_host_port, parse_status, parse_url};
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{
+    CheckId, ClusterId, GroupId, Index, Mistakes, Named, RegionId, SecretRef, ServiceId, SourceText, nearest,
+    stable_hash,
+};
+use pointsman_wire::Name;
+
+use super::model::{
+    Alertmanager, Check, Cluster, Config, DnsLimits, Exposed, Group, Kubernetes, Layers, Location, Mode,
+    Region, Schedule, Service, is_workload,
+};
+use super::read::{Entries, Placed, read};
+use super::spec;
+use super::yaml::{self, Node, Value};
+
+/// What a configuration depends on besides its file.
+#[derive(Clone, Debug)]
+pub struct Environment {
+    /// The directory that relative paths start from: that of the file.
+    pub directory: PathBuf,
+    /// Where state goes if the file does not say: `$STATE_DIRECTORY` under systemd.
+    pub state: Option<PathBuf>,
+    /// Where the control socket goes if the file does not say: `$RUNTIME_DIRECTORY` under systemd.
+    pub runtime: Option<PathBuf>,
+    /// How many processors there are, for the default number of threads.
+    pub processors: usize,
+    /// The site that this is, where the caller says so; `None`: the file does.
+    pub site: Option<String>,
+}
+
+impl Environment {
+    fn path(&self, path: &Path) -> PathBuf {
+        values::normal(&self.directory.join(path))
+    }
+
+    /// Where the control socket is, given what the file says.
+    fn control(&self, named: Option<&Path>) -> PathBuf {
+        match (named, &self.runtime) {
+            (Some(path), _) => self.path(path),
+            (None, Some(runtime)) => runtime.join("control.sock"),
+            (None, None) => self.path(Path::new("control.sock")),
+        }
+    }
+}
+
+/// Reads a configuration file.
+///
+/// # Errors
+/// Every mistake in it. Warnings come with the configuration.
+pub fn parse(source: &Arc<SourceText>, around: &Environment) -> Result<(Config, Mistakes), Mistakes> {
+    let mut tree = yaml::parse(source)?;
+    let mut mistakes = Mistakes::default();
+    sites::choose(&mut tree, around.site.as_deref(), &mut mistakes);
+    let file: Option<spec::File> = read(&tree, &mut mistakes);
+    let config = file.map(|file| {
+        for (required, example) in REQUIRED {
+            if tree.get(required).is_none() {
+                mistakes.error(&tree.place, format!("`{required}` is missing")).help(example);
+            }
+        }
+        let mut binder = Binder::new(&tree, around, &mut mistakes);
+        binder.digest = stable_hash(source.text().as_bytes());
+        binder.file(file)
+    });
+    mistakes.unless_fatal(config)
+}
+
+/// The control socket of the daemon that uses this configuration file. The file may be full of mistakes: a running
+/// daemon has read a better version, and must still be reached. The file may also be large, so only its `listen:`
+/// section is read if that can be parsed by itself.
+///
+/// # Errors
+/// Neither the `listen:` section nor the whole file is YAML.
+pub fn control_socket(source: &Arc<SourceText>, around: &Environment) -> Result<PathBuf, Mistakes> {
+    let alone = |key: &str| yaml::parse(&SourceText::new(source.name(), section(source.text(), key)?)).ok();
+    let tree = alone("listen").map_or_else(|| yaml::parse(source), Ok)?;
+    // What `sites` says about this one counts more.
+    let named = alone("site").and_then(|site| sites::text(site.get("site")?.get("name")?));
+    let own = around.site.clone().or(named).zip(alone("sites"));
+    let own =
+        own.and_then(|(site, sites)| sites.get("sites")?.get(&site)?.get("listen")?.get("control").cloned());
+    let named = own.as_ref().or_else(|| tree.get("listen").and_then(|listen| listen.get("control")));
+    let named = named.and_then(|node| match &node.value {
+        Value::Text(text) => Some(Path::new(text)),
+        _ => None,
+    });
+    Ok(around.control(named))
+}
+
+/// The lines from a key at the beginning of a line up to the next such key.
+fn section<'t>(text: &'t str, key: &str) -> Option<&'t str> {
+    let is_key = |line: &str| line.starts_with(|c: char| c.is_alphanumeric() || "\"'_".contains(c));
+    let mut at = 0;
+    let mut starts = text.split_inclusive('\n').filter_map(|line| {
+        let from = at;
+        at += line.len();
+        is_key(line).then_some((from, line))
+    });
+    let (from, _) =
+        starts.find(|(_, line)| line.strip_prefix(key).is_some_and(|rest| rest.starts_with(':')))?;
+    let to = starts.next().map_or(text.len(), |(to, _)| to);
+    Some(&text[from..to])
+}
+
+/// Keys that every file must have, each with an example: for none of them would a default be harmless.
+const REQUIRED: [(&str, &str); 4] = [
+    ("version", "write `version: 1`"),
+    (
+        "mode",
+        "write `mode: observe` (check and report), `answer` (serve DNS as well) or `act` (run workflows as well)",
+    ),
+    ("site", "give this daemon's site a name, as in `site: {name: fra1}`, or with `--site fra1`"),
+    ("listen", "say where to serve, as in `listen: {dns: [\"0.0.0.0:53\"]}`"),
+];
+
+/// Builds a configuration, part by part.
+struct Binder<'a> {
+    around: &'a Environment,
+    mistakes: &'a mut Mistakes,
+    /// Names that the file declares, whether or not they could be read: (section, name).
+    declared: HashSet<(&'static str, String)>,
+    defaults: Schedule,
+    /// The name of this site.
+    site: String,
+    /// Digest of the file.
+    digest: u64,
+    clusters: Named<ClusterId, Cluster>,
+    groups: Named<GroupId, Group>,
+    regions: Named<RegionId, Region>,
+    checks: Named<CheckId, Check>,
+    services: Named<ServiceId, Service>,
+    alertmanagers: BTreeMap<String, Alertmanager>,
+    /// Where the secrets are kept that were found so far.
+    secrets: RefCell<Vec<SecretRef>>,
+    /// Zones that others may fetch, although the file does not say what they get for services' names.
+    undecided: Vec<Name>,
+    /// Objects of Kubernetes that services answer with the addresses of.
+    exposed: BTreeMap<Name, Exposed>,
+}
+
+impl<'a> Binder<'a> {
+    fn new(tree: &Node, around: &'a Environment, mistakes: &'a mut Mistakes) -> Self {
+        let mut declared = HashSet::new();
+        for section in ["clusters", "regions", "services", "keys", "alertmanagers"] {
+            for key in tree.get(section).into_iter().flat_map(Node::keys) {
+                declared.insert((section, key.text.clone()));
+            }
+        }
+        Self {
+            around,
+            mistakes,
+            declared,
+            defaults: Schedule::DEFAULT,
+            site: String::new(),
+            digest: 0,
+            clusters: Named::default(),
+            groups: Named::default(),
+            regions: Named::default(),
+            checks: Named::default(),
+            services: Named::default(),
+            alertmanagers: BTreeMap::new(),
+            secrets: RefCell::default(),
+            undecided: Vec::new(),
+            exposed: BTreeMap::new(),
+        }
+    }
+
+    fn file(&mut self, file: spec::File) -> Config {
+        if let Some(version) = file.version.filter(|version| version.value != 1) {
+            self.mistakes
+                .error(&version.place, format!("this program reads version 1, not {}", version.value))
+                .help("write `version: 1`");
+        }
+        let site_place = file.site.as_ref().map(|site| site.name.place.clone());
+        let sites = file.sites.map(|sites| self.site_list(sites));
+        let (site, sites) = file.site.map_or_else(Default::default, |site| self.site(site, sites));
+        self.site.clone_from(&site.name);
+        let tls = file.tls.map(|tls| self.certificate(tls));
+        let listen = file.listen.map_or_else(Default::default, |listen| self.listen(&listen, tls.as_ref()));
+        let dns = self.dns(&file.dns);
+        let dns_options = self.dns_options(&file.dns);
+        let resolvers = self.resolvers(&file.dns);
+        let geo = self.geo(file.geo);
+        let store = self.store(file.store);
+        let keys = self.keys(file.keys);
+        let names: Vec<String> = sites.iter().map(|site| site.name.value.clone()).collect();
+        let zones = self.zones(file.zones, &keys, &names, &store);
+        self.dnssec_on_many_sites(&zones, &names, &store);
+        self.no_part(&file.defaults.check);
+        self.defaults = self.schedule(&file.defaults.check, &file.defaults.check.place, Schedule::DEFAULT);
+        // Regions first, by name alone: clusters and regions refer to each other.
+        self.region_names(&file.regions);
+        let (sites, located) = self.located(sites);
+        let evidence = self.evidence(file.evidence, &sites, &located, &store);
+        self.clusters(file.clusters);
+        let alertmanagers = self.alertmanagers(file.alertmanagers);
+        self.region_layers(file.regions);
+        let self_check = file.self_check.and_then(|spec| self.self_check(spec));
+        self.services(file.services, &zones);
+        self.idle_lags();
+        self.idle_alertmanagers(&alertmanagers);
+        self.dynamic_names(&zones);
+        if let Some(place) = site_place {
+            self.probes_in_silence(&place, site.probes_max);
+        }
+        let workflows = self.workflows(file.workflows);
+        let agents = self.agents(file.agents, &store);
+        let aliases = self.aliases(file.aliases);
+        let channels = self.channels(file.channels);
+        let traces = file.traces.as_ref().and_then(|traces| self.hook(traces));
+        Config {
+            // A file without a mode does not load; see `new`.
+            mode: file.mode.unwrap_or(Mode::Observe),
+            site,
+            sites,
+            site_regions: located,
+            evidence,
+            listen,
+            tls,
+            dns,
+            dns_options,
+            resolvers,
+            exposed: std::mem::take(&mut self.exposed),
+            zones,
+            keys,
+            geo,
+            clusters: std::mem::take(&mut self.clusters),
+            groups: std::mem::take(&mut self.groups),
+            alertmanagers: std::mem::take(&mut self.alertmanagers),
+            regions: std::mem::take(&mut self.regions),
+            checks: std::mem::take(&mut self.checks),
+            self_check,
+            services: std::mem::take(&mut self.services),
+            workflows,
+            agents,
+            aliases,
+            channels,
+            traces,
+            secrets: self.secrets.take(),
+            store,
+            digest: self.digest,
+        }
+    }
+
+    fn dns(&mut self, dns: &spec::Dns) -> DnsLimits {
+        DnsLimits {
+            udp_threads: self.within(&dns.udp_threads, 1..=256, self.around.processors.clamp(1, 256)),
+            tcp_connections_max: self.within(&dns.tcp_connections_max, 1..=100_000, 1000),
+            tcp_connections_per_client_max: self.within(&dns.tcp_connections_per_client_max, 1..=100_000, 20),
+            tcp_idle: dns.tcp_idle.map_or(Duration::from_secs(10), |span| span.0),
+            open_after: dns.open_after.map_or(Duration::from_secs(10), |span| span.0),
+        }
+    }
+
+    fn within(
+        &mut self,
+        value: &Option<Placed<usize>>,
+        allowed: std::ops::RangeInclusive<usize>,
+        default: usize,
+    ) -> usize {
+        let Some(value) = value else { return default };
+        if !allowed.contains(&value.value) {
+            let (low, high) = (allowed.start(), allowed.end());
+            self.mistakes.error(&value.place, format!("{} is not between {low} and {high}", value.value));
+            return default;
+        }
+        value.value
+    }
+
+    fn region_names(&mut self, regions: &Entries<spec::Region>) {
+        for (name, region) in regions.iter() {
+            self.word(name, "a region");
+            let region = Region {
+                location: region.location.as_ref().map(|location| self.location(location)),
+                capacity: region.capacity,
+                capacity_hook: region.capacity_hook.as_ref().and_then(|hook| self.hook(hook)),
+                kubernetes: region.kubernetes.as_ref().map(|cluster| self.kubernetes(cluster, region)),
+                layers: Layers::new(),
+                place: name.place.clone(),
+            };
+            if self.regions.push(name, region).is_err() {
+                self.mistakes.error(&name.place, "too many regions");
+            }
+        }
+    }
+
+    fn kubernetes(&mut self, cluster: &Placed<spec::Kubernetes>, region: &spec::Region) -> Kubernetes {
+        if region.capacity_hook.is_some() {
+            self.mistakes
+                .error(
+                    &cluster.place,
+                    "capacity comes from `kubernetes` or from a `capacity_hook`, not from both",
+                )
+                .help("drop one of them; a stage can have a `hook` of its own");
+        }
+        for (name, _) in cluster.replicas.iter().filter(|(name, _)| !is_workload(&name.value)) {
+            self.mistakes
+                .error(&name.place, format!("`{}` is no workload that can be scaled", name.value))
+                .help("write it like `deployment/web` or `statefulset/cart`");
+        }
+        let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+        if let Some(name) = cluster.namespace.as_ref().filter(|name| !name.value.bytes().all(fits)) {
+            self.mistakes
+                .error(&name.place, format!("`{}` cannot name a namespace", name.value))
+                .help("it consists of lower-case letters, digits and `-`");
+        }
+        Kubernetes {
+            kubeconfig: cluster.kubeconfig.clone().map(|place| self.secret(place)),
+            context: cluster.context.clone(),
+            namespace: cluster.namespace.as_ref().map(|name| name.value.clone()),
+            replicas: cluster.replicas.iter().map(|(name, count)| (name.value.clone(), *count)).collect(),
+        }
+    }
+
+    fn region_layers(&mut self, regions: Entries<spec::Region>) {
+        for (name, region) in regions.0 {
+            let Some(id) = self.regions.id(&name) else { continue };
+            let told = self.mistakes.errors();
+            self.regions[id].layers = self.layers(None, id, region.layers);
+            // A check that has a mistake would have decided.
+            if self.mistakes.errors() == told
+                && !self.regions[id].layers.values().any(|layer| !layer.votes.is_empty())
+            {
+                self.mistakes
+                    .warn(
+                        &name.place,
+                        format!("no checks decide on region `{}`: its health stays unknown", name.value),
+                    )
+                    .help("give it at least `layers: {reach: [{tcp: {address: …}}]}`");
+            }
+        }
+    }
+
+    fn location(&mut self, location: &Placed<spec::Location>) -> Location {
+        let spec::Location { latitude, longitude } = location.value;
+        if !(-90.0..=90.0).contains(&latitude) {
+            self.mistakes.error(&location.place, format!("latitude {latitude} is not between -90 and 90"));
+        }
+        if !(-180.0..=180.0).contains(&longitude) {
+            self.mistakes
+                .error(&location.place, format!("longitude {longitude} is not between -180 and 180"));
+        }
+        Location { latitude, longitude }
+    }
+
+    // ── names ──
+
+    fn region(&mut self, name: &Placed<String>) -> Option<RegionId> {
+        let found = self.regions.id(&name.value);
+        self.known(found, "regions", "region", name)
+    }
+
+    fn cluster(&mut self, name: &Placed<String>) -> Option<ClusterId> {
+        let found = self.clusters.id(&name.value);
+        self.known(found, "clusters", "cluster", name)
+    }
+
+    fn service(&mut self, name: &Placed<String>) -> Option<ServiceId> {
+        let found = self.services.id(&name.value);
+        self.known(found, "services", "service", name)
+    }
+
+    fn known<I: Index>(
+        &mut self,
+        found: Option<I>,
+        section: &'static str,
+        kind: &str,
+        name: &Placed<String>,
+    ) -> Option<I> {
+        if found.is_none() && !self.declared.contains(&(section, name.value.clone())) {
+            let names = self.declared.iter().filter(|(in_section, _)| *in_section == section);
+            let near = nearest(&name.value, names.map(|(_, name)| name.as_str()));
+            let help = match near {
+                Some(near) => format!("did you mean `{near}`?"),
+                None => format!("declare it under `{section}:`"),
+            };
+            self.mistakes.error(&name.place, format!("there is no {kind} `{}`", name.value)).help(help);
+        }
+        found
+    }
+
+    /// Names end up in metric labels, paths and commands: letters, digits, `-`, `_` and `.` only.
+    fn word(&mut self, name: &Placed<String>, what: &str) {
+        let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+        if name.value.is_empty() || name.value.len() > 63 || !name.value.bytes().all(fine) {
+            self.mistakes
+                .error(&name.place, format!("`{}` cannot name {what}", name.value))
+                .help("up to 63 letters, digits, `-`, `_` and `.`");
+        }
+    }
+
+    fn path(&self, path: &Path) -> PathBuf {
+        self.around.path(path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Failback, Policy, SwitchedBy};
+
+    fn load(text: &str) -> Result<(Config, Mistakes), Mistakes> {
+        let around = Environment {
+            directory: "/etc/pointsman".into(),
+            state: None,
+            runtime: None,
+            processors: 2,
+            site: None,
+        };
+        parse(&SourceText::new("pointsman.yaml", text), &around)
+    }
+
+    fn example() -> String {
+        std::fs::read_to_string(pointsman_test_support::repository().join("config/pointsman.yaml")).unwrap()
+    }
+
+    fn messages(result: Result<(Config, Mistakes), Mistakes>) -> Vec<String> {
+        result
+            .map_or_else(|mistakes| mistakes, |(_, warnings)| warnings)
+            .iter()
+            .map(ToString::to_string)
+            .collect()
+    }
+
+    #[test]
+    fn the_example_loads_as_it_stands() {
+        let (config, warnings) =
+            load(&example()).unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+        assert!(warnings.is_empty(), "{}", warnings.render(false));
+        let names: Vec<_> = config.groups.names().collect();
+        assert_eq!(names, ["sessions/eu-west", "sessions/us-east", "petstore-db"]);
+        let checks: Vec<_> = config.checks.names().collect();
+        assert_eq!(checks[..3], ["eu-west/reach/tcp", "eu-west/service/http", "eu-west/quorum/sessions"]);
+        let petstore = config.services.get("petstore").unwrap();
+        assert_eq!((petstore.switched_by, petstore.failback), (SwitchedBy::Workflow, Failback::Manual));
+        assert!(matches!(&petstore.policy, Policy::Failover(parts) if parts.len() == 2));
+        assert_eq!(config.state_directory(), Path::new("/etc/pointsman/state"));
+    }
+
+    #[test]
+    fn the_control_socket_is_found_in_a_file_with_mistakes() {
+        let around = Environment {
+            directory: "/etc/pointsman".into(),
+            state: None,
+            runtime: None,
+            processors: 2,
+            site: None,
+        };
+        for (text, found) in [
+            ("a: [\nlisten:\n  dns: []\n\n# here\n  control: x.sock\nregions: {{{\n", Some("x.sock")),
+            ("listen: {control: x.sock}", Some("x.sock")),
+            ("listen:\n  dns: []\nb: {control: y.sock}\nc: [\n", Some("control.sock")),
+            ("{listen: {control: x.sock}}", Some("x.sock")),
+            ("base: &base {control: x.sock}\nlisten: *base\n", Some("x.sock")),
+            ("listen: {control: [\nb: 1\n", None),
+        ] {
+            let socket = control_socket(&SourceText::new("c.yaml", text), &around).ok();
+            assert_eq!(socket, found.map(|found| Path::new("/etc/pointsman").join(found)), "{text}");
+        }
+    }
+
+    /// With `ProtectSystem=strict` in the systemd unit, the daemon can write nowhere else.
+    #[test]
+    fn the_example_keeps_its_state_where_the_unit_has_a_directory_for_it() {
+        let (state, runtime) = (Path::new("/var/lib/pointsman"), Path::new("/run/pointsman"));
+        let around = Environment {
+            directory: "/etc/pointsman".into(),
+            state: Some(state.into()),
+            runtime: Some(runtime.into()),
+            processors: 2,
+            site: None,
+        };
+        let (config, _) = parse(&SourceText::new("pointsman.yaml", example()), &around).unwrap();
+        assert_eq!(config.state_directory(), state);
+        assert_eq!(config.listen.control, runtime.join("control.sock"));
+    }
+
+    #[test]
+    fn https_records_alone_leave_most_clients_without_an_address() {
+        let addresses = "us-east: {a: [198.51.100.10], aaaa: [\"2001:db8:1::10\"]}";
+        let with =
+            |records: &str| messages(load(&example().replace(addresses, &format!("us-east: {{{records}}}"))));
+        let warned = |records: &str| {
+            with(records).iter().any(|one| one.contains("whoever asks for A or AAAA gets nothing"))
+        };
+        assert!(warned(r#"https: ["0 shop.cdn.example."]"#));
+        assert!(!warned(r#"https: ["1 . alpn=h2"], a: [198.51.100.10]"#));
+    }
+
+    #[test]
+    fn every_mistake_is_reported_at_once_and_once() {
+        let text = example()
+            .replace("mode: act ", "mode: acting ")
+            .replace(
+                "reach:   [{tcp: {address: \"127.0.0.1:9001\"}}]",
+                "reach: [{tpc: {address: \"127.0.0.1:9001\"}}]",
+            )
+            .replace(
+                "[200]}}]\n      quorum:  [sessions]\n  us-east",
+                "[20]}}]\n      quorum:  [session]\n  us-east",
+            )
+            .replace("a: [198.51.100.10]", "a: [198.51.100.300]")
+            .replace("interval: 5s", "interval: 5")
+            .replace("turns: [no_quorum, unreachable]", "turns: [unknown]")
+            .replace(
+                "failover: [eu-west, us-east]}\n    switched_by",
+                "failover: [eu-west, us-esat]}\n    switched_by",
+            );
+        let found = messages(load(&text));
+        let expected = [
+            ("unknown kind `acting`", "`observe`, `answer`, `act`"),
+            ("`5` has no unit", "write 5s"),
+            ("unknown kind `tpc`", "did you mean `tcp`?"),
+            ("`20` is not a status code", "200-299"),
+            ("there is no cluster `session`", "did you mean `sessions`?"),
+            ("`198.51.100.300` is not an IPv4 address", ""),
+            ("there is no region `us-esat`", "did you mean `us-east`?"),
+            ("region `us-east` is not in the policy", ""),
+            ("unknown changes nothing", "no_quorum"),
+        ];
+        for (what, cure) in &expected {
+            let hits: Vec<_> = found.iter().filter(|message| message.contains(what)).collect();
+            assert_eq!(hits.len(), 1, "{what}: {found:#?}");
+            assert!(hits[0].contains(cure), "{hits:?}");
+            assert!(hits[0].starts_with("pointsman.yaml:"), "{hits:?}");
+        }
+        assert_eq!(found.len(), expected.len(), "{found:#?}");
+    }
+
+    #[test]
+    fn takes_every_sslmode_and_keeps_what_was_stored() {
+        use crate::PostgresTls::{self, Allow, Disable, Prefer, Require, VerifyCa, VerifyFull};
+        use crate::{Endpoint, Member};
+        for (mode, tls, stored) in [
+            ("disable", Disable, "\"disable\""),
+            ("allow", Allow, "\"allow\""),
+            ("prefer", Prefer, "\"prefer\""),
+            ("require", Require, "\"encrypt\""),
+            ("verify-ca", VerifyCa, "\"verify_ca\""),
+            // As the first release stored it.
+            ("verify-full", VerifyFull, "\"require\""),
+        ] {
+            let text = example().replace("user=pointsman\"]", &format!("user=pointsman sslmode={mode}\"]"));
+            let (config, _) = load(&text).unwrap_or_else(|wrong| panic!("{wrong}"));
+            let mut members = config.groups.values().flat_map(|group| &group.members);
+            let is_so =
+                |member: &Member| matches!(&member.endpoint, Endpoint::Postgres(target) if target.tls == tls);
+            assert!(members.any(is_so), "{mode}");
+            assert_eq!(serde_json::to_string(&tls).unwrap(), stored);
+            assert_eq!(serde_json::from_str::<PostgresTls>(stored).unwrap(), tls);
+        }
+    }
+
+    #[test]
+    fn refuses_what_would_be_dangerous() {
+        for (from, to, complaint) in [
+            ("failback: manual", "failback: {auto: {after: 1m}}", "cannot fail back by itself"),
+            ("user=pointsman\"], us", "user=pointsman password=x\"], us", "must not carry a password"),
+            ("user=pointsman\"], us", "user=pointsman sslmode=verify\"], us", "`verify` is not an sslmode"),
+            ("timeout: 2s", "timeout: 7s", "does not fit into an interval"),
+            ("turns: [no_quorum, ", "turns: [healthy, ", "both on a loss and on a return"),
+            ("sites: [fra1]", "sites: [ams1]", "does not list `fra1`"),
+            ("aaaa: [\"2001:db8::10\"]}", "aaaa: []}", ""),
+            ("{a: [192.0.2.10], aaaa: [\"2001:db8::10\"]}", "{}", "gives no records"),
+            (
+                "ttl: {min: 5s, max: 60s}\n    all",
+                "ttl: {min: 90s, max: 60s}\n    all",
+                "`max` is below `min`",
+            ),
+            (
+                "names: [petstore.gtm.example.com]",
+                "names: [petstore.example.com]",
+                "lies in none of the zones",
+            ),
+            ("names: [petstore.gtm.example.com]", "names: [storefront.gtm.example.com]", "already belongs"),
+        ] {
+            let text = example().replacen(from, to, 1);
+            assert_ne!(text, example(), "{from}");
+            let found = messages(load(&text));
+            let hit = found.iter().any(|message| !complaint.is_empty() && message.contains(complaint));
+            assert_eq!(hit, !complaint.is_empty(), "{to}: {found:#?}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! MySQL and MariaDB with one writer and its replicas.
+
+use std::time::Duration;
+
+use pointsman_base::SourceSpan;
+
+use super::Binder;
+use crate::model::{ClusterKind, LagUnit, MaximumLag, MysqlOptions, MysqlUser};
+use crate::read::Placed;
+use crate::spec;
+
+/// A restart of a writer that nobody replaces takes about as long as PostgreSQL's.
+const TIME_TO_TRUTH: Duration = Duration::from_secs(10);
+/// With a kilobyte for each transaction this is what PostgreSQL may lose.
+const TRANSACTIONS_MAX: u64 = 1000;
+
+impl Binder<'_> {
+    pub(in super::super) fn mysql(
+        &mut self,
+        name: &Placed<String>,
+        frame: spec::Frame,
+        own: spec::Mysql,
+        place: SourceSpan,
+    ) {
+        let default = MaximumLag { log: TRANSACTIONS_MAX, ..MaximumLag::default() };
+        let options = MysqlOptions {
+            login: self.mysql_login(own.user, own.password, own.tls),
+            unreachable_writer: own.unreachable_writer,
+            maximum_lag: self.maximum_lag(
+                own.maximum_lag_on_failover.as_ref(),
+                own.maximum_lag_time_on_failover,
+                (default, LagUnit::Entries),
+            ),
+            proof: own.proof.map(|user| self.mysql_user(user)),
+            replication: own.replication.map(|user| self.mysql_user(user)),
+        };
+        self.declare(name, ClusterKind::Mysql(Box::new(options)), TIME_TO_TRUTH, frame, place, Self::host);
+    }
+
+    fn mysql_user(&mut self, spec::Proof { user, password }: spec::Proof) -> MysqlUser {
+        (user, password.map(|secret| self.secret(secret)))
+    }
+}

@@ -1,0 +1,37 @@
+//! YugabyteDB.
+
+use std::time::Duration;
+
+use pointsman_base::SourceSpan;
+
+use super::Binder;
+use crate::model::{ClusterKind, Endpoint, YugabytedbOptions};
+use crate::read::Placed;
+use crate::spec;
+
+/// A leader's lease lasts 2 s, and followers elect another after 3 s without word from it; a master
+/// that asks others for their roles waits for those that hang.
+const TIME_TO_TRUTH: Duration = Duration::from_secs(12);
+
+impl Binder<'_> {
+    pub(in super::super) fn yugabytedb(
+        &mut self,
+        name: &Placed<String>,
+        mut frame: spec::Frame,
+        own: spec::Yugabytedb,
+        place: SourceSpan,
+    ) {
+        // The list of masters waits for those that hang: that is when it matters.
+        frame.timeout = frame
+            .timeout
+            .or(Some(spec::Span(frame.interval.map_or(self.defaults.interval, |interval| interval.0))));
+        let options = YugabytedbOptions {
+            access: self.access(own.tls),
+            parts_lost_max: own.parts_lost_max.unwrap_or_default(),
+        };
+        let kind = ClusterKind::Yugabytedb(options);
+        self.declare(name, kind, TIME_TO_TRUTH, frame, place, |binder, text| {
+            binder.base_url(text).map(Endpoint::Http)
+        });
+    }
+}

@@ -1,0 +1,300 @@
+//! Workflow files and their triggers, aliases, and the channels of notifications.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Health, RegionId, show_span};
+
+use super::Binder;
+use crate::model::{Alias, Channel, HeaderValue, Hook, MailServer, MailTls, Trigger, WorkflowUse};
+use crate::read::{Entries, Placed, read};
+use crate::spec;
+use crate::yaml::{Node, Value};
+
+/// The default cooldown: orchestrator leaves a cluster alone for as long after a recovery
+/// (`RecoveryPeriodBlockSeconds`).
+const COOLDOWN: Duration = Duration::from_secs(3600);
+const COOLDOWN_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Where PagerDuty takes events (API version 2).
+const PAGERDUTY: &str = "https://events.pagerduty.com/v2/enqueue";
+
+impl Binder<'_> {
+    /// Entries with the same file are one workflow, with the triggers of all of them.
+    pub(super) fn workflows(&mut self, workflows: Vec<spec::WorkflowUse>) -> Vec<WorkflowUse> {
+        let mut bound: Vec<WorkflowUse> = Vec::new();
+        for workflow in workflows {
+            let next = self.workflow(workflow);
+            match bound.iter_mut().find(|known| known.file == next.file) {
+                Some(known) => {
+                    known.activate = known.activate.filter(|region| next.activate == Some(*region));
+                    known.deactivate = known.deactivate.filter(|region| next.deactivate == Some(*region));
+                    known.when.extend(next.when);
+                    known.schedules.extend(next.schedules);
+                    known.token = next.token.or(known.token.take());
+                    for (name, value) in next.parameters {
+                        let other = known.parameters.insert(name.clone(), value.clone());
+                        if other.is_some_and(|other| other != value) {
+                            self.mistakes
+                                .error(&next.place, format!("`{name}` has another value in an entry above"))
+                                .help("entries with the same file are one workflow: give it once");
+                        }
+                    }
+                }
+                None => bound.push(next),
+            }
+        }
+        bound
+    }
+
+    fn workflow(&mut self, workflow: spec::WorkflowUse) -> WorkflowUse {
+        let activate = workflow.activate.as_ref().and_then(|name| self.region(name));
+        let deactivate = workflow.deactivate.as_ref().and_then(|name| self.region(name));
+        if let (Some(to), Some(from), Some(name)) = (activate, deactivate, &workflow.activate)
+            && to == from
+        {
+            self.mistakes.error(&name.place, "`activate` and `deactivate` name the same region");
+        }
+        let triggers = match &workflow.when {
+            None => &[][..],
+            Some(Node { value: Value::List(triggers), place }) => {
+                if triggers.is_empty() {
+                    self.mistakes
+                        .error(place, "`when` is empty: nothing would ever start the workflow")
+                        .help("without `when`, a person starts it");
+                }
+                triggers
+            }
+            Some(trigger) => std::slice::from_ref(trigger),
+        };
+        let when = triggers.iter().filter_map(|trigger| self.trigger(trigger, activate, deactivate));
+        let when = when.collect();
+        let mut parameters = BTreeMap::new();
+        for (name, node) in &workflow.parameters.0 {
+            match &node.value {
+                Value::Text(text) => drop(parameters.insert(name.value.clone(), text.clone())),
+                Value::Int(_) | Value::Float(_) | Value::Bool(_) => {
+                    parameters.insert(name.value.clone(), node.place.text().to_owned());
+                }
+                _ => {
+                    self.mistakes.error(&node.place, "expected a text, a number or a boolean");
+                }
+            }
+        }
+        let schedules = workflow.schedule.iter().filter_map(|schedule| self.scheduled(schedule)).collect();
+        WorkflowUse {
+            when,
+            parameters,
+            schedules,
+            token: workflow.webhook.map(|webhook| self.secret(webhook.token)),
+            file: self.path(&workflow.file),
+            activate,
+            deactivate,
+            place: workflow.file.place,
+        }
+    }
+
+    fn trigger(
+        &mut self,
+        node: &Node,
+        activate: Option<RegionId>,
+        deactivate: Option<RegionId>,
+    ) -> Option<Trigger> {
+        let trigger: spec::Trigger = read(node, self.mistakes)?;
+        if trigger.turns.is_empty() {
+            self.mistakes
+                .error(&trigger.region.place, "`turns` is empty: nothing would ever start the workflow");
+        }
+        for health in &trigger.turns {
+            if health.value == Health::Unknown {
+                self.mistakes
+                    .error(&health.place, "unknown changes nothing, so nothing can start on it")
+                    .help(
+                        "name the health that was found: `no_quorum`, `unreachable`, `degraded` or `healthy`",
+                    );
+            }
+        }
+        let named = |wanted: fn(Health) -> bool| trigger.turns.iter().find(|health| wanted(health.value));
+        if let (Some(_), Some(bad)) = (named(|health| health == Health::Healthy), named(Health::is_bad)) {
+            self.mistakes.error(&bad.place, "a workflow cannot start both on a loss and on a return").help(
+                "one leaves the region, the other moves to it: make it two workflows, with a trigger each",
+            );
+        }
+        let cooldown = trigger.cooldown.map_or(COOLDOWN, |cooldown| {
+            if cooldown.value.0 > COOLDOWN_MAX {
+                let message = format!("`cooldown` is above {}", show_span(COOLDOWN_MAX));
+                self.mistakes.error(&cooldown.place, message);
+            }
+            cooldown.value.0
+        });
+        Some(Trigger {
+            region: self.region(&trigger.region)?,
+            turns: trigger.turns.iter().map(|health| health.value).collect(),
+            hold: trigger.hold.0,
+            cooldown,
+            activate,
+            deactivate,
+            place: node.place.clone(),
+        })
+    }
+
+    pub(super) fn aliases(&mut self, aliases: Entries<spec::Alias>) -> BTreeMap<String, Alias> {
+        let mut bound = BTreeMap::new();
+        for (name, alias) in aliases.0 {
+            let target = Alias {
+                cluster: alias.cluster.as_ref().and_then(|name| self.cluster(name)),
+                region: alias.region.as_ref().and_then(|name| self.region(name)),
+                service: alias.service.as_ref().and_then(|name| self.service(name)),
+            };
+            if alias.cluster.is_none() && alias.region.is_none() && alias.service.is_none() {
+                self.mistakes
+                    .error(&name.place, format!("alias `{}` stands for nothing", name.value))
+                    .help("give it a `cluster`, a `region` or a `service`");
+            }
+            bound.insert(name.value, target);
+        }
+        bound
+    }
+
+    pub(super) fn channels(&mut self, channels: Entries<spec::Channel>) -> BTreeMap<String, Channel> {
+        let mut bound = BTreeMap::new();
+        for (name, channel) in channels.0 {
+            self.word(&name, "a channel");
+            let channel = match &channel {
+                spec::Channel::Webhook(webhook) => self.hook(webhook).map(Channel::Webhook),
+                spec::Channel::Slack(slack) => self.header(&slack.url).map(Channel::Slack),
+                spec::Channel::Pagerduty(service) => self.pagerduty(service),
+                spec::Channel::Mail(mail) => self.mail(mail).map(Channel::Mail),
+            };
+            bound.extend(channel.map(|channel| (name.value, channel)));
+        }
+        bound
+    }
+
+    fn pagerduty(&mut self, service: &spec::Pagerduty) -> Option<Channel> {
+        let url = match &service.url {
+            Some(url) => self.url(url)?.to_string(),
+            None => PAGERDUTY.to_owned(),
+        };
+        Some(Channel::Pagerduty { url, key: self.header(&service.key)? })
+    }
+
+    fn mail(&mut self, mail: &spec::Mail) -> Option<MailServer> {
+        for address in mail.to.value.iter().chain([&mail.from]) {
+            let is_one = address.value.rsplit_once('@').is_some_and(|(name, host)| {
+                !name.is_empty() && !host.is_empty() && !address.value.contains(char::is_whitespace)
+            });
+            if !is_one {
+                self.mistakes
+                    .error(&address.place, format!("`{}` is no mail address", address.value))
+                    .help("write it like `on-call@example.com`");
+            }
+        }
+        if mail.to.value.is_empty() {
+            self.mistakes
+                .error(&mail.to.place, "nobody would get these mails")
+                .help("list at least one address");
+        }
+        let login = match (&mail.username, &mail.password) {
+            (None, None) => None,
+            (Some(user), Some(password)) => {
+                if mail.tls == MailTls::Never {
+                    self.mistakes
+                        .error(&user.place, "the password would be sent in the clear")
+                        .help("leave out `tls: never`, or the login");
+                }
+                Some((user.value.clone(), HeaderValue::Secret(self.secret(password.clone()))))
+            }
+            (user, _) => {
+                let place = user.as_ref().map_or(&mail.server.place, |user| &user.place);
+                self.mistakes.error(place, "a login takes both `username` and `password`");
+                None
+            }
+        };
+        let to = mail.to.value.iter().map(|address| address.value.clone()).collect();
+        let (server, from) = (self.host_port(&mail.server)?, mail.from.value.clone());
+        Some(MailServer { server, tls: mail.tls, login, from, to })
+    }
+
+    pub(super) fn hook(&mut self, hook: &spec::Webhook) -> Option<Hook> {
+        let url = match &hook.url.value {
+            Value::Text(text) => {
+                let text = Placed { value: text.clone(), place: hook.url.place.clone() };
+                HeaderValue::Plain(self.url(&text)?.to_string())
+            }
+            _ => self.header(&hook.url)?,
+        };
+        let headers = hook
+            .headers
+            .iter()
+            .filter_map(|(name, node)| Some((name.to_ascii_lowercase(), self.header(node)?)))
+            .collect();
+        Some(Hook { url, headers })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use pointsman_base::SourceText;
+
+    use crate::{Config, Environment, parse};
+
+    fn read(workflows: &str) -> Result<Config, String> {
+        let around =
+            Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+        let text = format!(
+            "\
+version: 1
+mode: act
+site: {{name: a}}
+listen: {{dns: [\"127.0.0.1:53\"]}}
+regions:
+  eu: {{layers: {{reach: [{{tcp: {{address: \"127.0.0.1:1\"}}}}]}}}}
+  us: {{layers: {{reach: [{{tcp: {{address: \"127.0.0.1:1\"}}}}]}}}}
+workflows:
+{workflows}"
+        );
+        parse(&SourceText::new("c.yaml", text), &around)
+            .map(|(config, _)| config)
+            .map_err(|why| why.to_string())
+    }
+
+    #[test]
+    fn one_file_has_as_many_triggers_as_are_written() {
+        let one = "{region: eu, turns: [unreachable], for: 10s}";
+        let other = "{region: us, turns: [unreachable], for: 10s, cooldown: 5m}";
+        let triggers = |workflows: &str| {
+            let config = read(workflows).unwrap();
+            let uses = config.workflows.iter();
+            let each = uses.flat_map(|use_| use_.when.iter().map(move |when| (use_, when)));
+            each.map(|(use_, when)| {
+                let region = |id| config.regions.name(id).to_string();
+                (use_.file.clone(), region(when.region), when.cooldown.as_secs(), when.activate.map(region))
+            })
+            .collect::<Vec<_>>()
+        };
+        let file = || std::path::PathBuf::from("/etc/x/f.yaml");
+        let both = [(file(), "eu".to_owned(), 3600, None), (file(), "us".to_owned(), 300, None)];
+        assert_eq!(triggers(&format!("  - {{file: f.yaml, when: {one}}}\n")), both[..1]);
+        assert_eq!(triggers(&format!("  - {{file: f.yaml, when: [{one}, {other}]}}\n")), both);
+        let apart = format!("  - {{file: f.yaml, when: {one}}}\n  - {{file: f.yaml, when: {other}}}\n");
+        assert_eq!(triggers(&apart), both);
+        assert_eq!(read(&apart).unwrap().workflows.len(), 1);
+        // Each trigger keeps the `activate` and `deactivate` of its own entry.
+        let named = triggers(&apart.replacen("when:", "activate: us, when:", 1));
+        assert_eq!([named[0].3.as_deref(), named[1].3.as_deref()], [Some("us"), None]);
+    }
+
+    #[test]
+    fn mistakes_in_triggers_are_told() {
+        let told = |when: &str| read(&format!("  - {{file: f.yaml, when: {when}}}\n")).unwrap_err();
+        assert!(told("[]").contains("c.yaml:9:26: `when` is empty"), "{}", told("[]"));
+        let long = "{region: eu, turns: [unreachable], for: 10s, cooldown: 30d}";
+        assert!(told(long).contains("`cooldown` is above 168h"), "{}", told(long));
+        let unknown = "[{region: eu, turns: [unreachable], for: 10s, cooldwn: 30m}]";
+        assert!(told(unknown).contains("did you mean `cooldown`?"), "{}", told(unknown));
+        assert_eq!(super::COOLDOWN, Duration::from_secs(3600));
+    }
+}

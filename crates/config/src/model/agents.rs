@@ -1,0 +1,120 @@
+//! Agents on other machines.
+
+use pointsman_base::SecretRef;
+use serde::{Deserialize, Serialize};
+
+use super::{Access, EtcdStore, HostPort, KafkaMechanism};
+
+/// An agent on another machine.
+#[derive(Clone, Debug)]
+pub struct RemoteAgent {
+    /// How it gets its calls.
+    pub reached: Reached,
+    /// The kinds of stages that go to it unless they have a `runs_on`.
+    pub carries: Vec<Carried>,
+}
+
+/// How an agent gets its calls. Plans keep this, so that every attempt goes the same way.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Reached {
+    /// It takes requests over HTTP.
+    Http {
+        /// Where it takes them.
+        url: String,
+        /// The token that it wants to see.
+        token: SecretRef,
+        /// PEM file with the CA certificates to trust; the system's by default.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ca: Option<std::path::PathBuf>,
+    },
+    /// It reads a Kafka topic, and etcd keeps who carries out a call and what came of it.
+    Bus {
+        /// Where they are.
+        bus: Box<Bus>,
+    },
+}
+
+/// A kind of stage that agents on other machines can carry out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Carried {
+    /// Adds capacity in a region.
+    Capacity,
+    /// Changes the role of a database.
+    Database,
+    /// Runs a program.
+    Exec,
+    /// Sends an HTTP request.
+    Http,
+    /// Sends a message to people.
+    Notify,
+    /// Changes records of another server's zone.
+    Update,
+    /// Waits for a time or a condition.
+    Wait,
+}
+
+impl Carried {
+    /// The name in workflow files.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Capacity => "capacity",
+            Self::Database => "database",
+            Self::Exec => "exec",
+            Self::Http => "http",
+            Self::Notify => "notify",
+            Self::Update => "update",
+            Self::Wait => "wait",
+        }
+    }
+}
+
+/// A topic that carries calls to agents, and the etcd cluster that keeps what becomes of them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Bus {
+    /// Where daemons write the calls.
+    pub kafka: KafkaTopic,
+    /// Where it is decided who carries out a call, and kept what came of it.
+    pub etcd: EtcdStore,
+}
+
+/// A topic of a Kafka cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct KafkaTopic {
+    /// Brokers that tell where the others are.
+    pub brokers: Vec<HostPort>,
+    /// Name of the topic.
+    pub topic: String,
+    /// Trust and a client certificate; `None`: no TLS.
+    pub tls: Option<Access>,
+    /// The SASL login.
+    pub login: Option<KafkaLogin>,
+}
+
+/// A SASL login to Kafka.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct KafkaLogin {
+    /// How the password is shown.
+    pub mechanism: KafkaMechanism,
+    /// The user's name.
+    pub user: String,
+    /// Where the password is kept.
+    pub password: SecretRef,
+}
+
+/// URLs as texts.
+pub(super) mod urls {
+    use serde::de::{Deserialize, Deserializer, Error};
+    use serde::ser::Serializer;
+    use url::Url;
+
+    pub fn serialize<S: Serializer>(urls: &[Url], to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(urls.iter().map(Url::as_str))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Url>, D::Error> {
+        let texts = Vec::<String>::deserialize(from)?;
+        texts.iter().map(|text| text.parse().map_err(D::Error::custom)).collect()
+    }
+}

@@ -1,0 +1,157 @@
+//! Clustered systems: what each one is, its groups of voters, and how to talk to its members.
+//!
+//! [`ClusterKind::profile`] holds what the rest of the program must know of each system.
+
+mod access;
+mod canaries;
+mod consensus;
+mod databases;
+mod messaging;
+mod mysql;
+mod parts;
+mod postgres;
+mod profile;
+mod voters;
+
+use std::time::Duration;
+
+pub use access::*;
+pub use canaries::*;
+pub use consensus::*;
+pub use databases::*;
+pub use messaging::*;
+pub use mysql::*;
+pub use parts::*;
+pub use postgres::*;
+pub use profile::*;
+pub use voters::*;
+
+use pointsman_base::{GroupId, SourceSpan};
+
+use super::{LagBound, LagUnit, Schedule};
+
+/// A stateful system that checks watch and database stages act on, declared once by name.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    /// Which system it is, with the options that its probes need.
+    pub kind: ClusterKind,
+    /// Its groups of voters.
+    pub groups: Vec<GroupId>,
+    /// When its members are probed.
+    pub schedule: Schedule,
+    /// How long a system that elects may be without a leader before its quorum counts as lost.
+    pub time_to_truth: Duration,
+    /// What to conclude of a group whose voters are all silent while lower layers pass.
+    pub silent_means: SilentMeans,
+    /// How far a region may be behind where the cluster stands in its `replication` layer.
+    pub lag: Option<LagBound>,
+    /// Where the configuration declares it.
+    pub place: SourceSpan,
+}
+
+/// What to conclude of a group whose voters are all silent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SilentMeans {
+    /// The group could not be measured; nothing changes.
+    #[default]
+    Unknown,
+    /// The group is gone.
+    NoQuorum,
+}
+
+/// A clustered system, with the options that its probes need.
+#[derive(Clone, Debug)]
+pub enum ClusterKind {
+    /// etcd 3.4 and later, over its JSON gateway.
+    Etcd(EtcdOptions),
+    /// Consul servers, over their HTTP API.
+    Consul(ConsulOptions),
+    /// Nomad servers, over their HTTP API.
+    Nomad(NomadOptions),
+    /// ZooKeeper servers, over their client port.
+    ZooKeeper(ZooKeeperOptions),
+    /// NATS JetStream servers, over their monitoring port.
+    Nats(NatsOptions),
+    /// Any system that elects a leader and reports it in JSON over HTTP.
+    RaftHttp(Box<RaftHttpOptions>),
+    /// PostgreSQL: one primary, streaming standbys.
+    Postgres(PostgresOptions),
+    /// RabbitMQ 3.10 and later: quorum queues, over its management API.
+    Rabbitmq(RabbitmqOptions),
+    /// Kafka 3.3 and later in KRaft mode, in its own protocol.
+    Kafka(KafkaOptions),
+    /// Any system that takes a small write and returns it to a read.
+    Canary(Box<Canary>),
+    /// Galera: MariaDB, Percona XtraDB Cluster, MySQL with Codership's patch.
+    Galera(GaleraOptions),
+    /// MySQL Group Replication, InnoDB Cluster.
+    MysqlGr(MysqlGrOptions),
+    /// MySQL or MariaDB: one writer, replicas that follow it by GTID.
+    Mysql(Box<MysqlOptions>),
+    /// Redis under Sentinels.
+    RedisSentinel(RedisSentinelOptions),
+    /// Redis Cluster or Valkey Cluster.
+    RedisCluster(RedisClusterOptions),
+    /// PostgreSQL under Patroni.
+    Patroni(PatroniOptions),
+    /// Cassandra 3.0 and later, in its native protocol.
+    Cassandra(CassandraOptions),
+    /// Elasticsearch or OpenSearch, over their REST API.
+    Search(SearchOptions),
+    /// Vault with integrated storage, over its HTTP API.
+    Vault(VaultOptions),
+    /// A MongoDB replica set.
+    Mongodb(MongodbOptions),
+    /// CockroachDB, by its metrics and a read over SQL.
+    Cockroachdb(Box<CockroachdbOptions>),
+    /// YugabyteDB, by its masters.
+    Yugabytedb(YugabytedbOptions),
+    /// TiKV, by its placement drivers.
+    Tikv(TikvOptions),
+}
+
+/// What a workflow may do when it moves the writer of a database.
+#[derive(Clone, Copy, Debug)]
+pub struct Failover {
+    /// What it does when the old writer cannot be reached to be fenced.
+    pub unreachable_writer: UnreachableWriter,
+    /// How much may be lost without asking an operator …
+    pub maximum_lag: MaximumLag,
+    /// … and the unit that the log is counted in.
+    pub unit: LagUnit,
+    /// The server's setting that limits how long a standby waits for a silent writer; 60 s by default.
+    pub receiver_timeout: &'static str,
+}
+
+impl ClusterKind {
+    /// The key that names the system in the configuration.
+    pub fn word(&self) -> &'static str {
+        self.profile().name
+    }
+
+    /// The unit in which members report how far they are behind; `None` if they do not report it.
+    pub fn lag(&self) -> Option<LagUnit> {
+        self.profile().lag
+    }
+
+    /// What a workflow may do when it moves the writer; `None` if no workflow can move it.
+    pub fn failover(&self) -> Option<Failover> {
+        let (unreachable_writer, maximum_lag, receiver_timeout) = match self {
+            Self::Postgres(own) => (own.unreachable_writer, own.maximum_lag, "wal_receiver_timeout"),
+            Self::Mysql(own) => (own.unreachable_writer, own.maximum_lag, "slave_net_timeout"),
+            _ => return None,
+        };
+        Some(Failover { unreachable_writer, maximum_lag, unit: self.lag()?, receiver_timeout })
+    }
+
+    /// Whether it is PostgreSQL under one Patroni cluster over all regions, which replaces a lost writer by itself.
+    pub fn is_spanning_patroni(&self) -> bool {
+        matches!(self, Self::Postgres(own) if own.patroni.as_ref().is_some_and(|rest| rest.spans_regions))
+    }
+
+    /// What the parts of a sharded system are called, and how many of them may be lost.
+    pub fn parts(&self) -> Option<(&'static str, LostMax)> {
+        self.profile().parts
+    }
+}

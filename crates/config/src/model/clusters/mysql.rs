@@ -1,0 +1,56 @@
+//! MySQL and MariaDB: under Galera, under Group Replication, or with one writer and its replicas.
+
+use std::time::Duration;
+
+use pointsman_base::SecretRef;
+
+use super::{Access, MaximumLag, UnreachableWriter};
+
+/// How to log in to a MySQL or MariaDB server.
+#[derive(Clone, Debug, Default)]
+pub struct MysqlLogin {
+    /// The user's name.
+    pub user: String,
+    /// Where the password is kept.
+    pub password: Option<SecretRef>,
+    /// TLS, with the server's name verified; clear text without it.
+    pub tls: Option<Access>,
+}
+
+/// How to probe Galera.
+#[derive(Clone, Debug, Default)]
+pub struct GaleraOptions {
+    /// The user that probes log in as.
+    pub login: MysqlLogin,
+    /// Voters without data (`garbd`) in each group, which cannot be probed.
+    pub arbitrators: usize,
+    /// Time allowed for a read that waits for the other members.
+    pub linearizable_timeout: Duration,
+}
+
+/// How to probe MySQL Group Replication.
+#[derive(Clone, Debug, Default)]
+pub struct MysqlGrOptions {
+    /// The user that probes log in as.
+    pub login: MysqlLogin,
+    /// Time allowed for a read that waits for the other members.
+    pub linearizable_timeout: Duration,
+}
+
+/// How to probe one writer and its replicas, and how to move the writer.
+#[derive(Clone, Debug)]
+pub struct MysqlOptions {
+    /// The user that probes and workflows log in as.
+    pub login: MysqlLogin,
+    /// What a promotion does when the old writer cannot be reached to be fenced.
+    pub unreachable_writer: UnreachableWriter,
+    /// How much a promotion may lose without asking an operator, in transactions.
+    pub maximum_lag: MaximumLag,
+    /// A user of the applications: that its writes are refused proves a fence.
+    pub proof: Option<MysqlUser>,
+    /// The user as which an old writer replicates from the new one.
+    pub replication: Option<MysqlUser>,
+}
+
+/// A user of a MySQL or MariaDB server, and the place of its password.
+pub type MysqlUser = (String, Option<SecretRef>);

@@ -1,0 +1,142 @@
+//! PostgreSQL: its servers, its promotions, and Patroni.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use pointsman_base::SecretRef;
+
+use super::Access;
+use crate::model::{HostPort, LagUnit};
+
+/// How to probe PostgreSQL, and how to promote a standby.
+#[derive(Clone, Debug)]
+pub struct PostgresOptions {
+    /// Password of the role that probes and promotes.
+    pub password: Option<SecretRef>,
+    /// PEM file with the CA certificates to trust.
+    pub ca: Option<PathBuf>,
+    /// Client certificate and key, as PEM files.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// How to reach Patroni, if it runs the servers with a cluster of its own in each region.
+    pub patroni: Option<PatroniRest>,
+    /// What a promotion does when the old writer cannot be reached to be fenced.
+    pub unreachable_writer: UnreachableWriter,
+    /// How much a promotion may lose without asking an operator.
+    pub maximum_lag: MaximumLag,
+    /// The roles that applications write as.
+    pub application: Application,
+}
+
+/// The REST API of Patroni, on the host of each server that it runs.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+pub struct PatroniRest {
+    /// Its port.
+    pub port: u16,
+    /// It is served over TLS.
+    pub tls: bool,
+    /// PEM file with the CA certificates to trust; the system's roots by default.
+    pub ca: Option<PathBuf>,
+    /// Client certificate and key, as PEM files.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// The user that may change Patroni's configuration, and the password.
+    pub login: Option<(String, SecretRef)>,
+    /// The servers of all regions are one cluster; otherwise each region has a cluster of its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spans_regions: bool,
+}
+
+/// How much of an old writer's log a promotion may give up without asking an operator: both bounds hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+pub struct MaximumLag {
+    /// Length of the log: in bytes, or with MySQL in transactions.
+    #[serde(rename = "bytes")]
+    pub log: u64,
+    /// Time over which the lost part of the log was written.
+    pub time: Duration,
+}
+
+impl MaximumLag {
+    /// The length of the log as it is configured: `1MiB`, in the largest unit that divides it, or `1000 transactions`.
+    pub fn size(self, unit: LagUnit) -> String {
+        const UNITS: [(&str, u32); 3] = [("GiB", 30), ("MiB", 20), ("KiB", 10)];
+        if unit != LagUnit::Bytes {
+            return format!("{} transactions", self.log);
+        }
+        let whole = UNITS.iter().find(|(_, shift)| self.log > 0 && self.log.is_multiple_of(1 << shift));
+        whole.map_or_else(|| format!("{}B", self.log), |(unit, shift)| format!("{}{unit}", self.log >> shift))
+    }
+}
+
+/// The bytes are those of Patroni's `maximum_lag_on_failover`. Small writes take hours to add up to that much, so time
+/// is bounded as well: a standby that is behind by more than a restart takes has a broken replication.
+impl Default for MaximumLag {
+    fn default() -> Self {
+        Self { log: 1 << 20, time: Duration::from_secs(10) }
+    }
+}
+
+/// What a promotion does when the old writer cannot be reached to be fenced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UnreachableWriter {
+    /// Pauses for an operator's approval.
+    #[default]
+    Ask,
+    /// Promotes: the operator who configures this accepts that two nodes may be writable for a while.
+    Promote,
+}
+
+/// The roles that applications write as, which a fence shuts out.
+#[derive(Clone, Debug, Default)]
+pub struct Application {
+    /// Names of the roles. Empty: every role that can log in, apart from superusers, replication roles and the role
+    /// that the daemon connects as.
+    pub roles: Vec<String>,
+    /// A role and its password: a refused login as this role proves that the fence holds.
+    pub proof: Option<(String, Option<SecretRef>)>,
+    /// The database that applications write to.
+    pub database: Option<String>,
+}
+
+/// How to probe Patroni.
+#[derive(Clone, Debug, Default)]
+pub struct PatroniOptions {
+    /// TLS, where the endpoints are `https`.
+    pub access: Access,
+}
+
+/// A database server and the role to log in as; the password is kept elsewhere.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+pub struct DatabaseTarget {
+    /// Host and port.
+    pub address: HostPort,
+    /// The role to log in as.
+    pub user: String,
+    /// The database to connect to; empty for MySQL, where a session needs none.
+    pub database: String,
+    /// Whether to connect over TLS.
+    pub tls: PostgresTls,
+}
+
+/// `sslmode`, as libpq defines it (PostgreSQL, libpq "SSL Support").
+///
+/// The store keeps the names of the first release, where `require` stands for `verify-full`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PostgresTls {
+    /// Clear text.
+    #[default]
+    Disable,
+    /// Clear text; TLS if that is refused.
+    Allow,
+    /// TLS; clear text if the server has none, or refuses it.
+    Prefer,
+    /// TLS, without verifying the server.
+    #[serde(rename = "encrypt")]
+    Require,
+    /// TLS with a server certificate of a trusted CA.
+    VerifyCa,
+    /// As `VerifyCa`, and the certificate must be for the server's name.
+    #[serde(rename = "require")]
+    VerifyFull,
+}

@@ -1,0 +1,146 @@
+//! Agent calls in flight.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use pointsman_agent::Agents;
+use pointsman_base::{Mono, show_span};
+use pointsman_io::Clock;
+use pointsman_log::{error, info};
+use pointsman_workflow::{Act, Call, Outcome, Retry};
+use tokio::sync::oneshot;
+use tokio::task::{Id, JoinError, JoinSet};
+
+use super::run::RunningStage;
+use super::telemetry;
+
+/// Agent calls, each in a task of its own so that none waits for another.
+pub(super) struct Calls {
+    agents: Agents,
+    tasks: JoinSet<Outcome>,
+    under_way: HashMap<Id, UnderWay>,
+}
+
+struct UnderWay {
+    call: Call,
+    began: Mono,
+    /// Dropping this sender cancels the call.
+    goes_on: Option<oneshot::Sender<()>>,
+}
+
+impl Calls {
+    pub(super) fn new(agents: Agents) -> Self {
+        Self { agents, tasks: JoinSet::new(), under_way: HashMap::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.tasks.len()
+    }
+
+    /// The stages whose calls another process could not simply repeat.
+    pub(super) fn running_stages(&self) -> Vec<RunningStage> {
+        self.under_way.values().filter_map(|under_way| RunningStage::of_call(&under_way.call)).collect()
+    }
+
+    pub(super) fn perform(&mut self, call: Call) {
+        let what = match call.act {
+            Act::Apply => "is performed",
+            Act::Observe => "is looked at",
+        };
+        info!(
+            event = "workflow.call", execution = %call.execution, stage = %call.stage, attempt = call.attempt,
+            token = %call.token, "{}/{} {what} (attempt {})", call.execution, call.stage, call.attempt
+        );
+        let (agents, task_call) = (self.agents.clone(), call.clone());
+        let (goes_on, called_off) = oneshot::channel::<()>();
+        let task = self.tasks.spawn(async move {
+            tokio::select! {
+                outcome = within(task_call.broken_off_after(), agents.perform(&task_call)) => outcome,
+                _ = called_off => {
+                    let reason = "the wait was broken off".to_owned();
+                    Outcome::NotApplied { reason, retry: Retry::Never, shut: None }
+                }
+            }
+        });
+        self.under_way.insert(task.id(), UnderWay { call, began: Clock.mono(), goes_on: Some(goes_on) });
+    }
+
+    /// Cancels the calls that nobody needs any more.
+    pub(super) fn call_off(&mut self, is_in_vain: impl Fn(&Call) -> bool) {
+        for under_way in self.under_way.values_mut().filter(|under_way| is_in_vain(&under_way.call)) {
+            under_way.goes_on = None;
+        }
+    }
+
+    /// Waits until a call has ended, and returns all that have: each decision looks at every execution, so thousands of
+    /// outcomes must share one. `None` if none is in flight. Cancel-safe.
+    pub(super) async fn ended(&mut self) -> Option<Vec<(Call, Outcome)>> {
+        let first = self.tasks.join_next_with_id().await?;
+        let mut ended = vec![self.end(first)];
+        while let Some(next) = self.tasks.try_join_next_with_id() {
+            ended.push(self.end(next));
+        }
+        Some(ended)
+    }
+
+    fn end(&mut self, joined: Result<(Id, Outcome), JoinError>) -> (Call, Outcome) {
+        let (id, outcome) = match joined {
+            Ok(ended) => ended,
+            Err(broken) => {
+                // The agent panicked, perhaps after it had changed its target: the outcome is unknown.
+                let reason = format!("the agent broke: {broken}");
+                error!(%reason, "an agent panicked");
+                (broken.id(), Outcome::Unknown { reason, shut: None })
+            }
+        };
+        let UnderWay { call, began, .. } =
+            self.under_way.remove(&id).expect("noted when its task was started");
+        let (word, words) = outcome.words();
+        let took = Clock.mono().since(began);
+        telemetry::call(workflow_of(&call), &call.stage, word, took);
+        info!(
+            event = "workflow.outcome", execution = %call.execution, stage = %call.stage, attempt = call.attempt,
+            outcome = word, "{}/{}: {word} after {}: {words}", call.execution, call.stage, show_span(took)
+        );
+        (call, outcome)
+    }
+
+    /// Aborts all calls at once, and forgets them.
+    pub(super) fn break_off(&mut self) {
+        self.tasks = JoinSet::new();
+        self.under_way.clear();
+    }
+
+    /// Aborts all calls at once, whatever they are doing.
+    pub(super) fn abort(&mut self) {
+        self.tasks.abort_all();
+    }
+}
+
+/// Limits how long an agent may run; past `span` the outcome is unknown.
+async fn within(span: Duration, performed: impl Future<Output = Outcome>) -> Outcome {
+    let reason = || "the agent did not end in time, and was broken off".to_owned();
+    tokio::time::timeout(span, performed)
+        .await
+        .unwrap_or_else(|_| Outcome::Unknown { reason: reason(), shut: None })
+}
+
+fn workflow_of(call: &Call) -> &str {
+    // An execution's id is the workflow's name, a number and a tag, joined by `-`.
+    call.execution.0.rsplitn(3, '-').last().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_agent_that_does_not_end_is_broken_off() {
+        let outcome = within(Duration::from_millis(10), std::future::pending()).await;
+        assert!(matches!(outcome, Outcome::Unknown { reason, .. } if reason.contains("broken off")));
+    }
+}

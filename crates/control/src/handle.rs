@@ -1,0 +1,255 @@
+//! How other tasks reach the control loop: by message only.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Now, Timestamp};
+use pointsman_decide::{Compiled, Daemon, Event, Lookup, Order, Setup};
+use pointsman_dns::Counts;
+use pointsman_health::Finding;
+use pointsman_probe::Inbox;
+use pointsman_sign::{ZoneKeys, ZoneView};
+use pointsman_store::Reader;
+use pointsman_wire::Name;
+use pointsman_workflow::Readiness;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::ready::TestRequest;
+use super::run::UpgradeObstacle;
+
+/// Control messages that may be queued; further senders wait.
+pub(super) const MESSAGES_MAX: usize = 256;
+
+/// A closure that reads the daemon's state inside the control loop.
+pub(super) type StateQuery = Box<dyn FnOnce(&Daemon, &Running) + Send>;
+
+/// A message to the control loop.
+pub(super) enum ControlMessage {
+    /// Runs a closure on the state, which copies what its caller needs.
+    Look(StateQuery),
+    /// An operator's order.
+    Order(Order, oneshot::Sender<Result<String, String>>),
+    /// Swaps the geo databases. The first setup is the one that the second was made from: if another one runs
+    /// by now, the message is ignored and answered `false`.
+    Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
+    /// Why newer geo databases cannot be taken over; `None` clears the error.
+    GeoTrouble(Option<String>),
+    /// Another configuration, read and validated, with its zones updated and signed.
+    Reconfigure(Arc<Setup>, Compiled, oneshot::Sender<Result<String, String>>),
+    /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
+    /// only for this setup.
+    Keys(Arc<Setup>, Vec<ZoneView>, Option<Vec<Arc<ZoneKeys>>>),
+    /// What resolvers say of alias targets.
+    Resolved(Vec<Lookup>),
+    /// Result of testing whether workflows could be carried out now.
+    Ready(Vec<Readiness>),
+    /// Result of a reload, of one zone (`Some`) or of everything (`None`).
+    Reloaded(Option<Name>, Result<(), ReloadRefused>),
+    /// Hands over to a new process that runs the program on disk, after waiting at most this long for running stages.
+    Upgrade(Duration, oneshot::Sender<Result<String, String>>),
+    /// Asks what the requested upgrade waits for.
+    UpgradeObstacle(oneshot::Sender<Option<UpgradeObstacle>>),
+    /// The predecessor of this process has ended and will not take the store back.
+    Established,
+    /// Stops the daemon.
+    Stop,
+}
+
+/// Why a reload was refused.
+#[derive(Clone, Debug)]
+pub(super) struct ReloadRefused {
+    /// All mistakes in full, for the log and for the operator who asked.
+    pub words: String,
+    /// One line, for `pointsman status` and the like.
+    pub brief: String,
+}
+
+impl From<String> for ReloadRefused {
+    fn from(words: String) -> Self {
+        Self { brief: words.clone(), words }
+    }
+}
+
+/// Runtime facts about the daemon that its decisions do not depend on.
+#[derive(Clone, Debug)]
+pub struct Running {
+    /// Current time, by both clocks.
+    pub now: Now,
+    /// Whether DNS is being served.
+    pub serving: bool,
+    /// Counters of DNS queries since the start.
+    pub counts: Counts,
+    /// NOTIFY messages to secondary servers, by outcome: see
+    /// [`Notifier::counts`](pointsman_notify::Notifier::counts).
+    pub notified: [u64; 3],
+    /// When the TLS certificate shown to clients expires; `None` without TLS.
+    pub certificate_ends: Option<Timestamp>,
+    /// Reads the journal; `None` if there is no store.
+    pub journal: Option<Reader>,
+}
+
+/// The control loop has ended, so that it takes no more messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the daemon is stopping")]
+pub struct DaemonStopped;
+
+/// Something that the control loop reports to a listener; the demo has one.
+#[derive(Clone, Debug)]
+pub enum TraceEvent {
+    /// A probe's result.
+    Sample {
+        /// Name of the check.
+        check: String,
+        /// What the probe found.
+        finding: Finding,
+    },
+    /// All voters of a group were asked.
+    Round {
+        /// Name of the group.
+        group: String,
+        /// One word for each voter's answer.
+        voters: Vec<&'static str>,
+    },
+    /// An event, as logged and journalled.
+    Event(Event),
+    /// A call to an agent begins or has ended.
+    Call {
+        /// Id of the execution that the call belongs to.
+        execution: String,
+        /// Name of the stage.
+        stage: String,
+        /// Name of the agent.
+        agent: &'static str,
+        /// How the call ended; `None` when it begins.
+        outcome: Option<String>,
+    },
+}
+
+/// Reaches the control loop. All clones reach the same one.
+#[derive(Clone, Debug)]
+pub struct Handle {
+    pub(super) messages: mpsc::Sender<ControlMessage>,
+    pub(super) inbox: Inbox,
+    pub(super) serving: watch::Receiver<bool>,
+    pub(super) tests: mpsc::Sender<TestRequest>,
+}
+
+impl Handle {
+    /// Runs `look` on the state inside the control loop and returns its result, which must own all its data.
+    pub async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Daemon, &Running) -> T + Send + 'static,
+    ) -> Result<T, DaemonStopped> {
+        let (reply, seen) = oneshot::channel();
+        let look = move |daemon: &Daemon, running: &Running| drop(reply.send(look(daemon, running)));
+        self.messages.send(ControlMessage::Look(Box::new(look))).await.map_err(|_| DaemonStopped)?;
+        seen.await.map_err(|_| DaemonStopped)
+    }
+
+    /// Inbox for reports that targets send by themselves.
+    pub fn inbox(&self) -> &Inbox {
+        &self.inbox
+    }
+
+    /// Gives an operator's order. Returns its result once the order is written to the store.
+    pub async fn order(&self, order: Order) -> Result<Result<String, String>, DaemonStopped> {
+        let (reply, said) = oneshot::channel();
+        self.messages.send(ControlMessage::Order(order, reply)).await.map_err(|_| DaemonStopped)?;
+        said.await.map_err(|_| DaemonStopped)
+    }
+
+    /// Takes over another configuration, with its zones updated and signed.
+    pub(super) async fn reconfigure(
+        &self,
+        setup: Arc<Setup>,
+        compiled: Compiled,
+    ) -> Result<Result<String, String>, DaemonStopped> {
+        let (reply, said) = oneshot::channel();
+        self.messages
+            .send(ControlMessage::Reconfigure(setup, compiled, reply))
+            .await
+            .map_err(|_| DaemonStopped)?;
+        said.await.map_err(|_| DaemonStopped)
+    }
+
+    /// Reports the state of the zones' keys; `keys` are the new keys to sign with, `None` if they have not changed.
+    pub(super) async fn keys(
+        &self,
+        setup: Arc<Setup>,
+        zones: Vec<ZoneView>,
+        keys: Option<Vec<Arc<ZoneKeys>>>,
+    ) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Keys(setup, zones, keys)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Reports what resolvers say of alias targets.
+    pub(super) async fn resolved(&self, lookups: Vec<Lookup>) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Resolved(lookups)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Tests now whether a workflow, or with `None` every workflow, could be carried out. Returns once the status has
+    /// the result.
+    pub async fn test_readiness(&self, workflow: Option<String>) -> Result<(), DaemonStopped> {
+        let (done, tested) = oneshot::channel();
+        self.tests.send(TestRequest { workflow, done }).await.map_err(|_| DaemonStopped)?;
+        tested.await.map_err(|_| DaemonStopped)
+    }
+
+    /// Reports whether workflows could be carried out now.
+    pub(super) async fn ready(&self, readiness: Vec<Readiness>) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Ready(readiness)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Swaps the geo databases of the running configuration. Returns `false` if another configuration runs by
+    /// now than the one (`base`) that they were read for.
+    pub async fn relocate(&self, base: Arc<Setup>, setup: Arc<Setup>) -> Result<bool, DaemonStopped> {
+        let (reply, said) = oneshot::channel();
+        self.messages.send(ControlMessage::Relocate(base, setup, reply)).await.map_err(|_| DaemonStopped)?;
+        said.await.map_err(|_| DaemonStopped)
+    }
+
+    /// Records why newer geo databases cannot be taken over; `None` clears the error.
+    pub async fn geo_trouble(&self, why: Option<String>) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::GeoTrouble(why)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Records the result of a reload, of one zone or (`zone` is `None`) of everything.
+    pub(super) async fn reloaded(
+        &self,
+        zone: Option<Name>,
+        taken: Result<(), ReloadRefused>,
+    ) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Reloaded(zone, taken)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Hands over to a new process. Returns when that process serves, or when the upgrade has failed.
+    pub(super) async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
+        let (reply, said) = oneshot::channel();
+        self.messages.send(ControlMessage::Upgrade(wait, reply)).await.map_err(|_| DaemonStopped)?;
+        said.await.map_err(|_| DaemonStopped)
+    }
+
+    /// What the requested upgrade waits for; `None` if no upgrade waits.
+    pub async fn upgrade_obstacle(&self) -> Result<Option<UpgradeObstacle>, DaemonStopped> {
+        let (reply, obstacle) = oneshot::channel();
+        self.messages.send(ControlMessage::UpgradeObstacle(reply)).await.map_err(|_| DaemonStopped)?;
+        obstacle.await.map_err(|_| DaemonStopped)
+    }
+
+    /// Waits until DNS is served.
+    pub async fn serving(&mut self) -> Result<(), DaemonStopped> {
+        self.serving.wait_for(|serving| *serving).await.map(drop).map_err(|_| DaemonStopped)
+    }
+
+    /// Says that the predecessor of this process has ended and will not take the store back.
+    pub async fn established(&self) {
+        // If the control loop has ended too, there is nothing to write.
+        let _ = self.messages.send(ControlMessage::Established).await;
+    }
+
+    /// Stops the daemon; agent calls in flight get up to [`STOP_WAIT`](super::STOP_WAIT) to end.
+    pub async fn stop(&self) {
+        // An error means that the daemon has stopped already.
+        let _ = self.messages.send(ControlMessage::Stop).await;
+    }
+}

@@ -1,0 +1,321 @@
+//! Looks after the keys of signed zones, outside the control loop.
+//!
+//! ```text
+//!            ┌───────────────── every few seconds ─────────────────┐
+//!            ▼                                                     │
+//!   keys in the table ──► in force? note it ─► step ─► write ─► sign with the new keys
+//!   DS at the parent ───► DS seen? note it ──┘
+//! ```
+//! The files in the key directory are authoritative: `pointsman keys` changes them under the same lock.
+//! A step of a rollover is written before it is served, and its times count only from when it is served.
+//! Of several sites only the one that leads does so, and the others get its keys ([`Sharing`]). If they share no store,
+//! nothing is written here: each serves the keys that the operator distributes.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
+use pointsman_decide::{Order, Setup, What};
+use pointsman_io::Clock;
+use pointsman_log::{error, info, warn};
+use pointsman_probe::Inbox;
+use pointsman_sign::{KeyRing, ParentSays, ParentView, SigningKey, Turn, ZoneKeys, ZoneView};
+use pointsman_sys::{self as sys, KeyDirectory, Moved};
+use pointsman_wire::Name;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::handle::{ControlMessage, Handle};
+use super::parent::ask_parent;
+use super::ready::TestRequest;
+use super::shared_keys::Sharing;
+
+/// Time between two rounds: how soon a change made by `pointsman keys` is noticed.
+const EVERY: Duration = Duration::from_secs(5);
+/// Time to the next round while a change waits to be served.
+const SOON: Duration = Duration::from_millis(250);
+/// So many times in a row other sites may not take new keys before that is reported: they may have newer ones.
+const REFUSALS_MAX: u32 = 2;
+
+/// Looks after the zones' keys until the daemon ends.
+pub(super) async fn look_after(handle: Handle) {
+    let way = Way::of(handle);
+    let mut keeper = Keeper::default();
+    while let Some(pause) = keeper.round(&way).await {
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// A weak handle: it does not keep the control loop's channel open.
+pub(super) struct Way {
+    messages: mpsc::WeakSender<ControlMessage>,
+    inbox: Inbox,
+    serving: watch::Receiver<bool>,
+    tests: mpsc::Sender<TestRequest>,
+}
+
+impl Way {
+    /// Keeps only a weak sender, so that the channel closes when the last real handle is dropped.
+    pub(super) fn of(handle: Handle) -> Self {
+        let Handle { messages, inbox, serving, tests } = handle;
+        Self { messages: messages.downgrade(), inbox, serving, tests }
+    }
+
+    pub(super) fn handle(&self) -> Option<Handle> {
+        let (inbox, serving) = (self.inbox.clone(), self.serving.clone());
+        Some(Handle { messages: self.messages.upgrade()?, inbox, serving, tests: self.tests.clone() })
+    }
+}
+
+/// State kept from round to round.
+#[derive(Default)]
+struct Keeper {
+    /// What each zone's parent answered last, and when.
+    parents: HashMap<Name, (ParentSays, Timestamp)>,
+    /// When each zone's parent is to be asked again.
+    asked: HashMap<Name, Mono>,
+    /// Questions to parents in flight.
+    asking: JoinSet<(Name, ParentSays)>,
+    /// The key ring that each zone's keys were last read for: they are read again only when it changes.
+    read: HashMap<Name, (KeyRing, Arc<ZoneKeys>)>,
+    /// The problem logged last for each zone, so that it is logged once.
+    troubles: HashMap<Name, String>,
+    /// How often in a row the other sites did not take a zone's new keys.
+    refused: HashMap<Name, u32>,
+    /// The setup that `read` and `asked` belong to.
+    setup: Option<Arc<Setup>>,
+}
+
+/// Result of one round for one zone.
+struct Tended {
+    view: ZoneView,
+    keys: Option<Arc<ZoneKeys>>,
+    ring: Option<KeyRing>,
+    made: Vec<(u16, pointsman_sign::Role)>,
+    turns: Vec<Turn>,
+    /// Gives the zone's newest keys to all sites.
+    offer: Option<What>,
+}
+
+impl Keeper {
+    /// Runs one round and returns the time until the next; `None` if the daemon has ended.
+    async fn round(&mut self, way: &Way) -> Option<Duration> {
+        let handle = way.handle()?;
+        let look = handle.look(|daemon, running| {
+            let setup = Arc::clone(daemon.setup());
+            let zones = sys::signed_zones(&setup.config);
+            let shared =
+                zones.filter_map(|(zone, _)| Some((zone.name.clone(), daemon.shared_keys(&zone.name)?)));
+            let shared: HashMap<_, _> = shared.collect();
+            (setup, daemon.keys_in_force(), running.serving, daemon.decides(), shared)
+        });
+        let (setup, in_force, serving, leads, mut shared) = look.await.ok()?;
+        // Release the handle while parents and disks are slow, or it would keep the channel open.
+        drop(handle);
+        if !self.setup.as_ref().is_some_and(|known| Arc::ptr_eq(known, &setup)) {
+            self.read.clear();
+            self.asked.clear();
+            self.setup = Some(Arc::clone(&setup));
+        }
+        if sys::signed_zones(&setup.config).next().is_none() || setup.config.mode == Mode::Observe {
+            return Some(EVERY);
+        }
+        self.ask_parents(&setup.config);
+        let now = Clock.now();
+        let mut zones = Vec::new();
+        // Keys of a zone that is not served cannot come into force; if they were lost, no new ones are made.
+        let served = |zone: &ZoneFile| !setup.image.is_vacant(zone.name.as_wire());
+        let (site, secret) = (&setup.config.site.name, setup.config.store.etcd.as_ref());
+        let secret = secret.and_then(|etcd| etcd.secret.as_ref());
+        for (zone, dnssec) in sys::signed_zones(&setup.config).filter(|(zone, _)| served(zone)) {
+            let newest = shared.remove(&zone.name);
+            let tending = Tending {
+                zone: zone.name.clone(),
+                dnssec: dnssec.clone(),
+                in_force: in_force.iter().find(|keys| *keys.zone() == zone.name).cloned(),
+                says: self.parents.get(&zone.name).cloned(),
+                read: self.read.get(&zone.name).cloned(),
+                // Keys advance only where this daemon serves the zone, because a step counts from then; and at
+                // one site only, whose keys the others get.
+                moves: serving && leads && (setup.config.sites.len() == 1 || secret.is_some()),
+                sharing: secret.map(|secret| Sharing { secret: secret.clone(), newest }),
+                now,
+            };
+            let mut tended = spawn_blocking(move || tending.tend()).await.ok()?;
+            if let Some(offer) = tended.offer.take() {
+                let (owner, reason) = (site.clone(), "the keys have changed".to_owned());
+                let taken = way.handle()?.order(Order { owner, reason, what: offer }).await.ok()?;
+                self.offered(&mut tended.view, taken);
+            }
+            zones.push(self.tell(tended));
+        }
+        let wanted: Vec<_> = zones.iter().filter_map(|tended| tended.keys.clone()).collect();
+        let same = wanted.len() == in_force.len() && wanted.iter().all(|keys| in_force.contains(keys));
+        let views: Vec<_> = zones.into_iter().map(|tended| tended.view).collect();
+        let settled = same && self.asking.is_empty() && views.iter().all(|view| view.in_force || !serving);
+        let next = views.iter().filter_map(|view| view.next).min();
+        let due = next.and_then(|next| Duration::try_from(next.duration_since(now.wall)).ok());
+        way.handle()?.keys(setup, views, (!same).then_some(wanted)).await.ok()?;
+        Some(if settled { due.unwrap_or(EVERY).clamp(SOON, EVERY) } else { SOON })
+    }
+
+    /// Notes whether the other sites have taken a zone's new keys.
+    fn offered(&mut self, view: &mut ZoneView, taken: Result<String, String>) {
+        let Err(why) = taken else {
+            self.refused.remove(&view.zone);
+            return;
+        };
+        let refused = self.refused.entry(view.zone.clone()).or_default();
+        *refused += 1;
+        if *refused > REFUSALS_MAX {
+            view.trouble.get_or_insert(format!("the other sites do not have its newest keys: {why}"));
+        }
+    }
+
+    /// Collects the answers of parents, and asks those that are due.
+    fn ask_parents(&mut self, config: &Config) {
+        let now = Clock.now();
+        while let Some(answered) = self.asking.try_join_next() {
+            // The task panicked: the parent is asked again when it is due.
+            let Ok((zone, says)) = answered else { continue };
+            self.parents.insert(zone, (says, now.wall));
+        }
+        for (zone, dnssec) in sys::signed_zones(config) {
+            let due = self.asked.get(&zone.name).is_none_or(|next| now.mono >= *next);
+            if due && !zone.name.is_root() {
+                self.asked.insert(zone.name.clone(), now.mono + dnssec.ask_every);
+                let (name, dnssec, resolvers) = (zone.name.clone(), dnssec.clone(), config.resolvers.clone());
+                self.asking.spawn(async move {
+                    let says = ask_parent(&name, &dnssec, resolvers).await;
+                    (name, says)
+                });
+            }
+        }
+    }
+
+    /// Logs new keys, key state changes, and each new problem once.
+    fn tell(&mut self, mut tended: Tended) -> Tended {
+        let zone = tended.view.zone.clone();
+        for (tag, role) in &tended.made {
+            info!(event = "dnssec.key_made", %zone, tag, %role, "{zone} has a new key: {role} {tag}");
+        }
+        for Turn { tag, role, to } in &tended.turns {
+            let state = to.map_or("forgotten", |state| state.word());
+            info!(event = "dnssec.key", %zone, tag, %role, state, "{role} {tag} of {zone} is {state} now");
+        }
+        if let (Some(ring), Some(keys)) = (tended.ring.take(), &tended.keys) {
+            self.read.insert(zone.clone(), (ring, Arc::clone(keys)));
+        }
+        let differs = match &tended.view.parent {
+            ParentView::Differs { why, .. } => Some(why.clone()),
+            _ => None,
+        };
+        let trouble = tended.view.trouble.clone().or(differs);
+        match (&trouble, self.troubles.get(&zone)) {
+            (Some(why), before) if before != Some(why) => match tended.view.trouble {
+                Some(_) => error!(event = "dnssec.keys_stuck", %zone, "{zone}: {why}"),
+                None => warn!(event = "dnssec.parent_differs", %zone, "{why}"),
+            },
+            (None, Some(_)) => info!(event = "dnssec.keys_well", %zone, "the keys of {zone} are well again"),
+            _ => {}
+        }
+        match trouble {
+            Some(why) => drop(self.troubles.insert(zone, why)),
+            None => drop(self.troubles.remove(&zone)),
+        }
+        tended
+    }
+}
+
+/// One zone's work in one round; runs on a thread that may block on disks.
+struct Tending {
+    zone: Name,
+    dnssec: Dnssec,
+    in_force: Option<Arc<ZoneKeys>>,
+    says: Option<(ParentSays, Timestamp)>,
+    read: Option<(KeyRing, Arc<ZoneKeys>)>,
+    moves: bool,
+    /// What the sites share about the keys; `None` if they share none.
+    sharing: Option<Sharing>,
+    now: Now,
+}
+
+impl Tending {
+    fn tend(self) -> Tended {
+        let offer = self.sharing.as_ref().map_or(Ok(None), |sharing| sharing.sync(&self.zone, &self.dnssec));
+        let result = offer.and_then(|offer| Ok((offer, self.advance()?)));
+        let result = result.and_then(|(offer, moved)| Ok((self.keys(&moved.ring)?, moved, offer)));
+        let wall = self.now.wall;
+        match result {
+            Ok((keys, Moved { made, turns, ring }, offer)) => {
+                let mut view = ZoneView::of(&self.zone, &ring, &self.dnssec.policy, wall);
+                if let Some((says, at)) = &self.says {
+                    let entries: Vec<&SigningKey> = keys.key_signers().iter().map(AsRef::as_ref).collect();
+                    view.parent = says.compare(&self.zone, &ring, &entries, *at);
+                }
+                Tended { view, keys: Some(keys), ring: Some(ring), made, turns, offer }
+            }
+            // Keep the keys that are served now.
+            Err(why) => {
+                let ring = self.read.map_or_else(KeyRing::new, |(ring, _)| ring);
+                let mut view = ZoneView::of(&self.zone, &ring, &self.dnssec.policy, wall);
+                view.trouble = Some(why);
+                let (made, turns) = (Vec::new(), Vec::new());
+                Tended { view, keys: self.in_force, ring: None, made, turns, offer: None }
+            }
+        }
+    }
+
+    fn advance(&self) -> Result<Moved, String> {
+        if !self.moves {
+            let ring = KeyDirectory::peek(&self.dnssec.directory)?;
+            let ring =
+                ring.ok_or_else(|| format!("there are no keys in {}", self.dnssec.directory.display()))?;
+            return Ok(Moved { made: Vec::new(), turns: Vec::new(), ring });
+        }
+        // Peek before locking, because locking creates the directory.
+        let there = KeyDirectory::peek(&self.dnssec.directory)?.is_some_and(|ring| !ring.keys.is_empty());
+        if self.in_force.is_some() && !there {
+            return Err(sys::lost_keys(&self.zone, &self.dnssec.directory));
+        }
+        let directory = KeyDirectory::lock(&self.dnssec.directory)?;
+        let before = directory.ring()?;
+        let mut ring = before.clone();
+        let mut turns = Vec::new();
+        let wall = self.now.wall;
+        let is_served = |keys: &ZoneKeys| self.in_force.as_deref() == Some(keys);
+        if !ring.in_force && is_served(&*self.keys(&ring)?) {
+            ring.put_in_force(wall);
+        }
+        // Only answers from all servers of the parent (`all`) prove that a DS record is seen or gone
+        // everywhere; one resolver's answer does not.
+        if let Some((says, _)) = self.says.as_ref().filter(|(says, _)| says.all) {
+            if let Some(record) = ring.awaits_ds().cloned() {
+                let key = sys::signing_key(&self.dnssec.directory, &record)?;
+                if says.all_name(&self.zone, &key) {
+                    turns = ring.ds_seen(record.tag, wall).map_err(|why| why.to_string())?;
+                }
+            }
+            let waits = ring.unsign.is_some_and(|unsign| unsign.ds_gone.is_none());
+            if waits && says.all_are_without() {
+                ring.ds_gone(wall).map_err(|why| why.to_string())?;
+            }
+        }
+        if ring != before {
+            directory.save(&ring)?;
+        }
+        let mut moved = sys::step_keys(&directory, &self.dnssec.policy, wall)?;
+        turns.append(&mut moved.turns);
+        Ok(Moved { turns, ..moved })
+    }
+
+    /// The keys to sign with; read from disk only if the key ring has changed.
+    fn keys(&self, ring: &KeyRing) -> Result<Arc<ZoneKeys>, String> {
+        match &self.read {
+            Some((read, keys)) if read == ring => Ok(Arc::clone(keys)),
+            _ => sys::zone_keys(&self.zone, &self.dnssec, ring).map(Arc::new),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Starts workflows and drills by the clock. Of several sites, the one that leads does.
+
+use std::time::Duration;
+
+use pointsman_io::Clock;
+use pointsman_log::{info, warn};
+
+use super::handle::Handle;
+use super::keys::Way;
+
+/// How often to look at the clock.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Gives the orders that are due, until the daemon ends.
+pub(super) async fn look_after(handle: Handle) {
+    let way = Way::of(handle);
+    // What was due while no daemon ran is not made up for.
+    let mut seen = Clock.now().wall;
+    loop {
+        tokio::time::sleep(EVERY).await;
+        let now = Clock.now().wall;
+        let Some(handle) = way.handle() else { return };
+        let Ok(due) = handle.look(move |daemon, _| daemon.due_by_schedule(seen, now)).await else { return };
+        seen = seen.max(now);
+        for (workflow, order) in due {
+            let reason = order.reason.clone();
+            match handle.order(order).await {
+                Ok(Ok(said)) => {
+                    info!(event = "schedule.started", workflow, "{workflow} starts, because {reason}: {said}")
+                }
+                Ok(Err(why)) => {
+                    warn!(
+                        event = "schedule.refused",
+                        workflow, "{workflow} was due, because {reason}: {why}"
+                    );
+                }
+                Err(_) => return,
+            }
+        }
+    }
+}

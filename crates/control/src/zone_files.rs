@@ -1,0 +1,154 @@
+//! Takes over the files of zones with `follow: true` when they change, with everything that a reload checks.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{FileStamp, Mono, show_span};
+use pointsman_config::{Config, ZoneFile};
+use pointsman_io::Clock;
+use pointsman_log::{info, warn};
+use pointsman_sys::{self as sys, OpenFiles};
+use pointsman_wire::Name;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::file_change::{FileChange, Looks, Step};
+use super::handle::DaemonStopped;
+use super::reload::Reloader;
+
+/// Time between two looks at the files.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Files that changed no longer ago than this when the daemon began to follow them are read again: it may have read
+/// them before that.
+const RECENTLY: Duration = Duration::from_secs(60);
+
+/// How long a writer may keep a file open before the log says so.
+const OPEN_MAX: Duration = Duration::from_secs(30);
+
+/// The files of one zone.
+struct Followed {
+    /// Those that the configuration names.
+    named: Vec<PathBuf>,
+    files: Vec<PathBuf>,
+    /// Their stamps when they were read last; empty if they may have changed since then.
+    loaded: Looks,
+    change: FileChange,
+    /// When to warn next that a writer has one of them open; `None` while none has.
+    warn_at: Option<Mono>,
+}
+
+impl Followed {
+    fn new(zone: &ZoneFile) -> Self {
+        let files = sys::files_of(zone);
+        let loaded = sys::stamps(&files);
+        let recently = (Clock.now().wall - RECENTLY).as_nanosecond();
+        let is_old = |stamp: &FileStamp| stamp.modified < recently;
+        let is_loaded = loaded.iter().all(|stamp| stamp.as_ref().is_some_and(is_old));
+        Self {
+            named: named(zone),
+            files,
+            loaded: loaded.into_iter().filter(|_| is_loaded).collect(),
+            change: FileChange::default(),
+            warn_at: None,
+        }
+    }
+}
+
+fn named(zone: &ZoneFile) -> Vec<PathBuf> {
+    let views = zone.views.iter().map(|view| &view.file);
+    std::iter::once(&zone.file).chain(views).cloned().collect()
+}
+
+/// The zones that are followed.
+#[derive(Default)]
+struct ZoneFiles {
+    zones: BTreeMap<Name, Followed>,
+    /// `None` until a zone is followed, or if the kernel's limit on inotify instances is reached.
+    open: Option<OpenFiles>,
+}
+
+impl ZoneFiles {
+    /// Looks at all files. Returns the zones to read, with the stamps of their files.
+    fn look(&mut self, config: &Config) -> Vec<(Name, Looks)> {
+        let zones = || config.zones.iter().filter(|zone| zone.follow);
+        self.zones
+            .retain(|name, followed| zones().any(|zone| zone.name == *name && followed.named == named(zone)));
+        for zone in zones() {
+            self.zones.entry(zone.name.clone()).or_insert_with(|| Followed::new(zone));
+        }
+        let files: Vec<PathBuf> = self.zones.values().flat_map(|followed| followed.files.clone()).collect();
+        self.open = self.open.take().or_else(|| OpenFiles::new().ok());
+        let open = self.open.as_mut().map(|open| open.among(files.iter())).unwrap_or_default();
+        let (mut due, now) = (Vec::new(), Clock.mono());
+        for zone in zones() {
+            let Some(followed) = self.zones.get_mut(&zone.name) else { continue };
+            // Half of a zone file can be a valid zone.
+            if let Some(file) = followed.files.iter().find(|file| open.contains(file.as_path())) {
+                if now >= *followed.warn_at.get_or_insert(now + OPEN_MAX) {
+                    let (zone, file, span) = (&zone.name, file.display(), show_span(OPEN_MAX));
+                    warn!(
+                        event = "zone.still_open", %zone,
+                        "{zone} is not reloaded, because a writer has had {file} open for more than {span}; \
+                         `pointsman reload --zone {zone}` loads it as it is"
+                    );
+                    followed.warn_at = Some(now + OPEN_MAX * 10);
+                }
+                continue;
+            }
+            followed.warn_at = None;
+            if followed.change.look(&sys::stamps(&followed.files), &followed.loaded) != Step::Wait {
+                // It may include other files now. Their stamps are taken before they are read, so that no later change
+                // is missed.
+                followed.files = sys::files_of(zone);
+                due.push((zone.name.clone(), sys::stamps(&followed.files)));
+            }
+        }
+        due
+    }
+
+    /// Notes that the files of a zone were read.
+    fn read(&mut self, name: &Name, seen: Looks, is_valid: bool) {
+        let Some(followed) = self.zones.get_mut(name) else { return };
+        match is_valid {
+            true => (followed.loaded, followed.change) = (seen, FileChange::Loaded),
+            false => followed.change = FileChange::Refused(seen),
+        }
+    }
+}
+
+impl Reloader {
+    /// Follows the files of zones until the daemon ends.
+    pub async fn watch_zones(&self) {
+        let mut files = ZoneFiles::default();
+        while self.look_at_zones(&mut files).await.is_ok() {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn look_at_zones(&self, files: &mut ZoneFiles) -> Result<(), DaemonStopped> {
+        let config = self.handle.look(|daemon, _| Arc::clone(&daemon.setup().config)).await?;
+        if !config.zones.iter().any(|zone| zone.follow) {
+            return Ok(());
+        }
+        let mut looking = std::mem::take(files);
+        // The files may lie on a slow network mount.
+        let looked = spawn_blocking(move || {
+            let due = looking.look(&config);
+            (looking, due)
+        });
+        let Ok((looked, due)) = looked.await else { return Ok(()) };
+        *files = looked;
+        for (zone, seen) in due {
+            // Mistakes are logged where the reload is refused.
+            let said = self.reload_zone(&zone.to_string()).await;
+            if let Ok(said) = &said {
+                info!("reloaded: {said}");
+            }
+            files.read(&zone, seen, said.is_ok());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Puts the configuration of another server in Pointsman's words: that of gdnsd 3.
+//!
+//! ```text
+//! config ─ vscf ─► options ─────────────────────────────────────┐
+//!                  service_types ─ monitors ─► checks           ├─ write ─► pointsman.yaml
+//!                  plugins ─ groups, datacenters, geo ─► plans ─┤
+//! zones/ ─ zones ─► DYNA, DYNC ─ services ──────────────────────┘
+//!              └──► all other records ────────────────────────────────────► zones/
+//! ```
+//!
+//! gdnsd monitors addresses, Pointsman regions. `plan` says how one becomes the other. What has no counterpart is never
+//! guessed at: a note says so on standard error and in the new files. Such a note is a warning among [`Mistakes`]; an
+//! error is a mistake that gdnsd would refuse as well.
+
+mod datacenters;
+mod geo;
+mod groups;
+mod monitors;
+mod options;
+mod plan;
+mod services;
+mod vscf;
+mod write;
+mod zones;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use pointsman_base::{Mistakes, SourceSpan, SourceText};
+use vscf::{Map, Value};
+
+type Read<T> = Result<T, Mistakes>;
+
+/// Where the files of a configuration come from.
+pub trait Files {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// Why it cannot be read.
+    fn read(&self, path: &Path) -> Result<Arc<SourceText>, String>;
+    /// The files in a directory, in order, without hidden ones and directories; `None` if it is no directory.
+    fn list(&self, path: &Path) -> Option<Vec<PathBuf>>;
+    /// Whether there is such a file.
+    fn exists(&self, path: &Path) -> bool;
+}
+
+/// A converted configuration.
+#[derive(Debug)]
+pub struct Converted {
+    /// The new files by their relative paths; `pointsman.yaml` is one of them.
+    pub files: BTreeMap<PathBuf, Vec<u8>>,
+    /// What behaves otherwise than before, and names that are not answered any more.
+    pub notes: Mistakes,
+    /// How many services and zones there are, and names that are left out.
+    pub counts: [usize; 3],
+}
+
+/// Converts gdnsd's configuration in a directory. `site`: what the new site is called.
+///
+/// # Errors
+/// The first mistake in the configuration.
+pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Mistakes> {
+    let path = home.join("config");
+    // gdnsd does without this file as well.
+    let config = if files.exists(&path) { vscf::read(files, &path)? } else { Map::default() };
+    config.only(&["options", "service_types", "plugins"], "gdnsd")?;
+    let options = options::Options::read(config.get("options"))?;
+    let types = monitors::ServiceTypes::read(config.get("service_types"))?;
+    let none = Map::default();
+    let plugins = config.get("plugins").map(Value::map).transpose()?.unwrap_or(&none);
+    let of_plugins = datacenters::check_plugins(plugins)?;
+    let maps = geo::maps(files, &home.join("geoip"), plugins)?;
+    let resources = datacenters::Resources { plugins, types: &types, maps: &maps };
+    let mut services = services::Services::new(&resources);
+    let zones_home = home.join("zones");
+    let mut zones = zones::Zones { files, home: &zones_home, ttls: &options.ttls, texts: BTreeMap::new() };
+    let mut apexes = Vec::new();
+    for path in files.list(&zones_home).unwrap_or_default() {
+        apexes.push((zones.zone(&path, &mut services)?, path));
+    }
+    if apexes.is_empty() {
+        let place = SourceSpan::whole(&SourceText::new(zones_home.display().to_string(), ""));
+        return wrong(&place, "there are no zone files", "name the directory that has `config` and `zones/`");
+    }
+    let texts = zones.texts;
+    let counts = [services.all.len(), apexes.len(), services.left_out.iter().len()];
+    let mut notes = Mistakes::default();
+    let of_maps = maps.iter().map(|map| &map.notes);
+    let of_services = services.all.iter().map(|service| &service.notes);
+    for more in [&options.notes, &types.notes, &of_plugins].into_iter().chain(of_maps).chain(of_services) {
+        notes.extend(more.clone());
+    }
+    notes.extend(services.left_out.clone());
+    notes.extend(forced_states(files, config.get("options"))?);
+    let config = write::Config {
+        home,
+        site,
+        options: &options,
+        types: &types,
+        plugins: &of_plugins,
+        maps: &maps,
+        services: &services.all,
+        zones: &apexes,
+    };
+    let mut new = config.files();
+    new.extend(texts.into_iter().map(|(path, text)| (Path::new("zones").join(path), text)));
+    Ok(Converted { files: new, notes: notes.sorted(), counts })
+}
+
+/// A warning for each state that gdnsd's `admin_state` forces. Orders are no part of a configuration, so without one
+/// a datacenter that was taken out would get clients again.
+fn forced_states(files: &dyn Files, options: Option<&Value>) -> Read<Mistakes> {
+    let directory = options.map(Value::map).transpose()?.and_then(|options| options.get("state_dir"));
+    let path = Path::new(directory.map_or(Ok("/var/lib/gdnsd"), Value::text)?).join("admin_state");
+    let mut notes = Mistakes::default();
+    if !files.exists(&path) {
+        return Ok(notes);
+    }
+    for entry in &vscf::read(files, &path)?.entries {
+        let state = entry.value.text()?;
+        let order = if state.to_ascii_uppercase().starts_with("DOWN") { "drain" } else { "force" };
+        notes
+            .warn(
+                &entry.place,
+                format!("`{}` is forced {state} in gdnsd, and not in the new configuration", entry.key),
+            )
+            .help(format!("before you delegate the zone, run `pointsman region {order}` for its regions"));
+    }
+    Ok(notes)
+}
+
+/// What a resource answers with.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Target {
+    Address(IpAddr),
+    /// A name, with its final dot.
+    Name(String),
+}
+
+impl Target {
+    fn parse(value: &Value) -> Read<Self> {
+        let text = value.text()?;
+        Ok(match text.parse() {
+            Ok(address) => Self::Address(address),
+            Err(_) if text.contains(':') || pointsman_wire::Name::parse(text).is_err() => {
+                return wrong(
+                    &value.place,
+                    format!("`{text}` is neither an address nor a name"),
+                    "correct it first",
+                );
+            }
+            Err(_) => Self::Name(format!("{}.", text.trim_end_matches('.'))),
+        })
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => address.fmt(f),
+            Self::Name(name) => f.write_str(name),
+        }
+    }
+}
+
+/// A mistake of the configuration, with its cure.
+fn wrong<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
+    let mut mistakes = Mistakes::default();
+    mistakes.error(place, words).help(help);
+    Err(mistakes)
+}
+
+/// Something that Pointsman cannot do, and what to do instead. The names that need it are left out.
+fn no_counterpart<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
+    let mut mistakes = Mistakes::default();
+    mistakes.warn(place, words).help(help);
+    Err(mistakes)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,181 @@
+//! Decides whether a workflow may start. Triggers, schedules, webhooks, operators, drills, `workflow plan` and
+//! `workflow ready` all ask [`StateView::admit`], so the same guards bind automation and people.
+
+use pointsman_base::{Health, Now, RegionId, Timestamp};
+use pointsman_config::Trigger;
+use pointsman_region::OverrideKind;
+use pointsman_workflow::{Ends, Gate, ObligationId, Plan, Refusal, Wish, Workflow};
+
+use super::guard::Stages;
+use super::show::moment;
+use super::sites::spare_sites;
+use super::state_view::StateView;
+use super::trigger::{objection, target_objection};
+use super::{Guard, What};
+
+/// A reason to refuse an order or a start.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Objection {
+    pub(super) why: String,
+    pub(super) kind: Obstacle,
+}
+
+/// What kind of objection it is, and so what overcomes it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Obstacle {
+    /// No workflow can start at present, for example because automation is off or the store is lost.
+    Closed,
+    /// Another execution holds the workflow or one of its databases.
+    Busy,
+    /// A flag overrides this guard.
+    Guard(Guard),
+    /// The obligation must be fulfilled first. The daemon does that by fencing the region's database as soon as it
+    /// can.
+    Owed(ObligationId),
+    /// A trigger must not start the workflow in this state. An operator may.
+    Unattended,
+    /// The same, in a state that only an operator can resolve, so the request for one is not delayed.
+    NeedsOperator,
+    /// The target region was left recently, and a trigger may move back to it at this time.
+    Cooldown(Timestamp),
+}
+
+/// Who wants to start a workflow.
+#[derive(Clone, Copy)]
+pub(super) enum Initiator<'a> {
+    /// A trigger of this workflow, which has chosen these regions.
+    Trigger(&'a Workflow, &'a Trigger, Ends),
+    /// An operator, or a schedule or webhook that an operator has set up.
+    Order,
+    /// Somebody who only asks. The order would go to the leader if another site leads.
+    Inquiry,
+}
+
+impl Objection {
+    pub(super) fn new(kind: Obstacle, why: String) -> Self {
+        Self { why, kind }
+    }
+}
+
+/// The order with the flags that override these objections.
+///
+/// # Errors
+/// An obligation that must be settled first, because no flag overrides it.
+pub(super) fn overriding_all(what: What, objections: Vec<Objection>) -> Result<What, ObligationId> {
+    objections.into_iter().try_fold(what, |what, objection| match objection.kind {
+        Obstacle::Guard(guard) => Ok(what.overriding(guard)),
+        Obstacle::Owed(obligation) => Err(obligation),
+        _ => Ok(what),
+    })
+}
+
+impl StateView<'_> {
+    /// All objections to starting a plan now. Changes nothing.
+    pub(super) fn admit(&self, plan: &Plan, initiator: Initiator<'_>, now: Now) -> Vec<Objection> {
+        let mut objections = Vec::new();
+        if let Initiator::Trigger(_, trigger, ends) = initiator {
+            objections.extend(self.against_unattended(trigger, ends));
+        }
+        objections.extend(self.against_plan(&Stages::of(plan), now));
+        let gate = match (self.gate(), initiator) {
+            (Gate::Elsewhere(_), Initiator::Inquiry) if self.has_leader() => Gate::Open,
+            (gate, _) => gate,
+        };
+        if let Err(refusal) = self.engine.admits(plan, &gate) {
+            let kind = match refusal {
+                Refusal::Owes { obligation, .. } => Obstacle::Owed(obligation),
+                Refusal::Busy { .. } => Obstacle::Busy,
+                _ => Obstacle::Closed,
+            };
+            if !objections.iter().any(|known| known.kind == kind) {
+                objections.push(Objection::new(kind, refusal.to_string()));
+            }
+        }
+        if let Initiator::Trigger(workflow, trigger, ends) = initiator {
+            objections.extend(self.question_for_operator(workflow, trigger, ends, now));
+        }
+        objections
+    }
+
+    /// The regions that a workflow moves from and to: to a healthy one, or to a degraded one if there is no healthy
+    /// one. If that leaves a choice, it moves to one for which `may` is true.
+    pub(super) fn ends(
+        &self,
+        workflow: &Workflow,
+        wish: Wish,
+        may: &dyn Fn(RegionId) -> bool,
+    ) -> Result<Ends, String> {
+        let config = &self.setup.config;
+        let eligibility = |region: RegionId| self.traffic.eligibility_of(region);
+        let healthy =
+            |region: RegionId| eligibility(region).is_some_and(|eligibility| eligibility.fully_fit());
+        let serves = |region: RegionId| {
+            eligibility(region)
+                .is_some_and(|eligibility| target_objection(config, region, eligibility).is_none())
+        };
+        let ends = workflow.ends(config, wish, &|region| healthy(region) && may(region));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &|region| serves(region) && may(region)));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &healthy));
+        let ends = ends.or_else(|_| workflow.ends(config, wish, &serves));
+        ends.map_err(|why| why.to_string())
+    }
+
+    /// The objections that apply only to a trigger and can clear without an operator.
+    fn against_unattended(&self, trigger: &Trigger, ends: Ends) -> impl Iterator<Item = Objection> {
+        let config = &self.setup.config;
+        let forced =
+            self.traffic.override_of(ends.deactivate).filter(|word| word.kind == OverrideKind::Force);
+        let forced = forced.map(|word| {
+            let name = config.regions.name(ends.deactivate);
+            format!("{name} is kept in service ({word}); `pointsman region release {name}` lets the workflow start")
+        });
+        // An operator may promote a region that lacks nothing but a writer. A trigger needs one that serves.
+        let target = self.traffic.eligibility_of(ends.activate);
+        let target = target.and_then(|eligibility| target_objection(config, ends.activate, eligibility));
+        let whys = [objection(config, trigger, self.turned(trigger.region)), forced, target];
+        whys.into_iter().flatten().map(|why| Objection::new(Obstacle::Unattended, why))
+    }
+
+    /// The objection that a trigger reports before its hold-down is over, because waiting would not remove it.
+    pub(super) fn question_for_operator(
+        &self,
+        workflow: &Workflow,
+        trigger: &Trigger,
+        ends: Ends,
+        now: Now,
+    ) -> Option<Objection> {
+        let regions = &self.setup.config.regions;
+        let ask = |why: String| Some(Objection::new(Obstacle::NeedsOperator, why));
+        if let Some(why) = self.lacks_judges(trigger.region) {
+            let (name, health) = (regions.name(trigger.region), self.turned(trigger.region).health());
+            return ask(format!("{name} is {health}, and {why}"));
+        }
+        let (from, to) = (regions.name(ends.deactivate), regions.name(ends.activate));
+        let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
+        let drained = self.traffic.override_of(ends.deactivate);
+        if let Some(word) = drained.filter(|word| trigger.leaves() && word.kind == OverrideKind::Drain) {
+            let still = self.still_in(workflow, ends.deactivate);
+            let still = still.map_or_else(|| "what this moves".to_owned(), |still| still.join(" and "));
+            return ask(format!("{from} is {health} and drained ({word}), with {still} still there"));
+        }
+        let at = self.left_within(workflow, ends.activate, trigger.cooldown, now.wall)?;
+        let until = at.saturating_add(trigger.cooldown).unwrap_or(at);
+        let why = format!(
+            "{from} is {health}, and {to} was left at {}: by itself this moves back at {}",
+            moment(at),
+            moment(until)
+        );
+        // While the region that it would leave still serves, no client suffers from the wait.
+        if health.is_bad() { ask(why) } else { Some(Objection::new(Obstacle::Cooldown(until), why)) }
+    }
+
+    /// Why the configured sites can never agree on the loss of a region; `None` if they can.
+    pub(super) fn lacks_judges(&self, region: RegionId) -> Option<String> {
+        let config = &self.setup.config;
+        (self.sites.is_some() && spare_sites(config, region).is_none()).then(|| {
+            let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region));
+            let (name, needed) = (config.regions.name(region), config.evidence);
+            format!("{needed} sites must see {name} lost, and only {} lie outside it", outside.count())
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! Chooses which of a region's database servers a workflow promotes.
+
+use std::cmp::Reverse;
+
+use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
+use pointsman_workflow::{DatabaseOp, DatabaseRole};
+
+use super::daemon::Daemon;
+
+impl Daemon {
+    /// Makes the best server of the stage's region its [`DatabaseOp::candidate`], as of the newest round.
+    pub(super) fn choose_candidate(&self, op: &mut DatabaseOp) {
+        let group =
+            self.setup.config.clusters.id(&op.cluster).and_then(|cluster| self.view().servers(cluster));
+        let round = group.and_then(|group| self.senses.groups[group].round.as_ref());
+        let Some(round) = round.filter(|_| op.role == DatabaseRole::Writer && op.patroni.is_none()) else {
+            return;
+        };
+        // Plan and round list the servers in the order of the configuration.
+        let own: Vec<usize> = (0..op.nodes.len()).filter(|at| op.nodes[*at].region == op.region).collect();
+        if let Some(best) = best(&round.views, &own) {
+            op.nodes.swap(own[0], best);
+        }
+    }
+}
+
+/// The best of the servers at the positions `own`; `None` if none of them answers.
+fn best(views: &[NodeView], own: &[usize]) -> Option<usize> {
+    let newest = views.iter().filter_map(facts).map(|facts| facts.timeline).max();
+    let has_role = |facts: &DatabaseFacts| !facts.standby && Some(facts.timeline) == newest;
+    // While a writer answers, every standby can catch up, and positions differ only by when each was asked.
+    let log_is_final = !views.iter().filter_map(facts).any(has_role);
+    let answering = own.iter().filter_map(|at| Some((*at, facts(views.get(*at)?)?)));
+    let best = answering.max_by_key(|(at, facts)| {
+        let progress = if log_is_final { facts.received } else { u64::from(facts.streaming) };
+        (has_role(facts), facts.standby, !facts.replays_late, progress, Reverse(*at))
+    });
+    best.map(|(at, _)| at)
+}
+
+fn facts(view: &NodeView) -> Option<&DatabaseFacts> {
+    match view {
+        NodeView::Answered(Facts::Database(facts)) => Some(facts),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_that_follows_or_the_one_with_most_of_a_lost_writers_log() {
+        let view = |facts| NodeView::Answered(Facts::Database(facts));
+        let primary = |timeline| view(DatabaseFacts { timeline, received: 99, ..DatabaseFacts::default() });
+        let standby = |received, streaming| {
+            view(DatabaseFacts {
+                standby: true,
+                timeline: 2,
+                received,
+                streaming,
+                ..DatabaseFacts::default()
+            })
+        };
+        let late = || {
+            view(DatabaseFacts { standby: true, received: 9, replays_late: true, ..DatabaseFacts::default() })
+        };
+        let gone = || NodeView::Silent(String::new());
+        // A server elsewhere, then the region's two → which is promoted.
+        let table = [
+            ([primary(2), standby(5, true), standby(7, true)], Some(1)),
+            ([primary(2), standby(5, false), standby(5, true)], Some(2)),
+            ([primary(2), gone(), standby(5, true)], Some(2)),
+            ([gone(), standby(5, false), standby(7, false)], Some(2)),
+            // The second one follows the first.
+            ([gone(), standby(7, false), standby(7, true)], Some(1)),
+            ([gone(), late(), standby(5, false)], Some(2)),
+            // An earlier promotion has left the first one behind.
+            ([gone(), primary(1), standby(5, false)], Some(2)),
+            ([gone(), standby(99, true), primary(2)], Some(2)),
+            ([primary(2), gone(), gone()], None),
+        ];
+        for (views, promoted) in table {
+            assert_eq!(best(&views, &[1, 2]), promoted, "{views:?}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Writes an order as a command line that can be pasted into a shell.
+
+use std::time::Duration;
+
+use pointsman_base::{Timestamp, show_span};
+use pointsman_workflow::{Subject, Word, quoted};
+
+use super::{Guard, What};
+
+/// The command that gives this order with this reason.
+pub fn command(what: &What, reason: &str, now: Timestamp) -> String {
+    let q = quoted;
+    let order = match what {
+        What::Override { region, kind, expires, .. } => {
+            format!("region {} {} --expires {}", kind.word(), q(region), span(*expires, now))
+        }
+        What::Release { region } => format!("region release {}", q(region)),
+        What::Dial { service, shares, expires, .. } => {
+            let shares: String =
+                shares.iter().map(|(region, share)| format!(" {}={share}", q(region))).collect();
+            let expires = expires.map(|expires| format!(" --expires {}", span(expires, now)));
+            format!("dial {}{shares}{}", q(service), expires.unwrap_or_default())
+        }
+        What::ReleaseDial { service } => format!("dial {} --release", q(service)),
+        What::AutomationOff { expires } => format!("automation off --expires {}", span(*expires, now)),
+        What::AutomationOn => "automation on".to_owned(),
+        What::Adopt => "store adopt".to_owned(),
+        What::AdoptCopy { site } => format!("store adopt --from {}", q(site)),
+        What::Update { zone, .. } => format!("zone export {}", q(zone)),
+        What::ResetUpdates { zone, name, rtype } => {
+            let of = name.iter().chain(rtype).map(|word| format!(" {}", q(word)));
+            format!("zone reset {}{}", q(zone), of.collect::<String>())
+        }
+        What::ShareKeys { zone, .. } => format!("keys status {}", q(zone)),
+        What::Run { workflow, activate, deactivate, parameters, .. } => {
+            let to = activate.as_ref().map_or(String::new(), |region| format!(" --to {}", q(region)));
+            let given =
+                parameters.iter().map(|(name, value)| format!(" --set {}", q(&format!("{name}={value}"))));
+            format!("workflow run {} --from {}{to}{}", q(workflow), q(deactivate), given.collect::<String>())
+        }
+        What::EndDrill { workflow, activate, deactivate, .. } => {
+            format!("workflow run {} --from {} --to {}", q(workflow), q(deactivate), q(activate))
+        }
+        What::Drill { workflow, activate, deactivate, percent, whole, expires } => {
+            let to = activate.as_ref().map_or(String::new(), |region| format!(" --to {}", q(region)));
+            let share = if *whole { "--whole".to_owned() } else { format!("--percent {percent}") };
+            format!(
+                "workflow drill {} --from {}{to} {share} --expires {}",
+                q(workflow),
+                q(deactivate),
+                span(*expires, now)
+            )
+        }
+        What::Steer { of, word, .. } => {
+            let (word, outcome) = match word {
+                Word::Applied => ("resolve", " --as applied"),
+                Word::NotApplied => ("resolve", " --as not-applied"),
+                word => (word.word(), ""),
+            };
+            let of = match of {
+                Subject::Execution(execution) => q(&execution.0).into_owned(),
+                Subject::Stage { execution, stage } => format!("{} {}", q(&execution.0), q(stage)),
+                Subject::Obligation(id) => id.to_string(),
+            };
+            format!("workflow {word} {of}{outcome}")
+        }
+    };
+    let given = Guard::ALL.into_iter().filter(|guard| what.overrides(*guard));
+    let flags: String = given.map(|guard| format!(" {}", guard.flag())).collect();
+    format!("pointsman {order}{flags} --reason {}", quoted(reason))
+}
+
+/// The time from now until then, rounded up to whole seconds, as the operator typed it a moment ago.
+fn span(until: Timestamp, now: Timestamp) -> String {
+    let span = Duration::try_from(until.duration_since(now)).unwrap_or_default();
+    show_span(Duration::from_secs(span.as_millis().div_ceil(1000) as u64))
+}
+
+#[cfg(test)]
+mod tests {
+    use pointsman_region::OverrideKind;
+    use pointsman_workflow::{ExecutionId, ObligationId};
+
+    use super::*;
+    use crate::EvenIf;
+
+    fn shown(what: &What) -> String {
+        command(what, "it's time", Timestamp::UNIX_EPOCH)
+    }
+
+    #[test]
+    fn an_order_is_shown_as_it_is_typed() {
+        let even_if = EvenIf { unfit: true, standby: true, contradictory: true };
+        let run = |activate: Option<&str>| What::Run {
+            workflow: "failover".into(),
+            activate: activate.map(str::to_owned),
+            deactivate: "fra".into(),
+            parameters: Default::default(),
+            even_if: EvenIf::default(),
+        };
+        assert_eq!(
+            shown(&run(Some("ams"))),
+            r"pointsman workflow run failover --from fra --to ams --reason 'it'\''s time'"
+        );
+        assert_eq!(shown(&run(None)), r"pointsman workflow run failover --from fra --reason 'it'\''s time'");
+        let shares = [("fra".to_owned(), 100)].into();
+        let dial = What::Dial { service: "shop".into(), shares, expires: None, even_if };
+        assert!(shown(&dial).starts_with(
+            "pointsman dial shop fra=100 --even-if-unfit --even-if-standby --even-if-contradictory --reason "
+        ));
+        let expires = Timestamp::from_millisecond(7_199_700).unwrap();
+        let drain =
+            What::Override { region: "fra".into(), kind: OverrideKind::Drain, expires, even_if_empty: true };
+        assert!(
+            shown(&drain).starts_with("pointsman region drain fra --expires 2h --even-if-empty --reason ")
+        );
+        let steer = |of: Subject, word: Word| shown(&What::Steer { of, word, even_if: EvenIf::default() });
+        let execution = ExecutionId("failover-7-abcd".into());
+        let stage = Subject::Stage { execution, stage: "promote".into() };
+        assert!(
+            steer(stage, Word::Approve)
+                .starts_with("pointsman workflow approve failover-7-abcd promote --reason ")
+        );
+        let owed = Subject::Obligation(ObligationId(43));
+        assert!(
+            steer(owed, Word::Applied).starts_with("pointsman workflow resolve 43 --as applied --reason ")
+        );
+    }
+}

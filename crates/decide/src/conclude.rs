@@ -1,0 +1,317 @@
+//! Decides once for all inputs since the last conclusion, and reports what happened.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use pointsman_base::{Index, Mono, Now, RegionId, ServiceId};
+use pointsman_region::{Known, UNKNOWN};
+use pointsman_workflow::{Op, Step};
+
+use super::daemon::{Aftermath, Daemon, Effects, ROUNDS_MAX};
+use super::event::Answer;
+use super::keys::StateKey;
+use super::publisher::Decided;
+use super::sense::place_name;
+use super::sites::Sites;
+use super::traffic::Moved;
+use super::watch::Watch;
+use super::{Event, ServiceMemory, view};
+
+/// An event lists at most this many different answers of one service for other classes of clients.
+const ELSEWHERE_MAX: usize = 16;
+
+impl Daemon {
+    /// Decides for all inputs since the last conclusion. The caller carries out the effects first, because clients
+    /// wait for the table, and then calls [`Daemon::aftermath`]. The head of `daemon.rs` gives the whole order of
+    /// calls.
+    pub fn conclude(&mut self, now: Now) -> Effects {
+        let mut effects = Effects::default();
+        self.note_promotions(now);
+        self.flips(now);
+        self.tend_sites(now);
+        self.amend_if_quick();
+        self.expire(now);
+        self.follow_forgotten(now);
+        let mut moved = Moved::default();
+        for _ in 0..ROUNDS_MAX {
+            self.look_outside();
+            let config = Arc::clone(&self.setup.config);
+            moved.extend(&self.traffic.step(
+                &config,
+                &self.setup.audiences,
+                &self.senses,
+                &self.outside,
+                now,
+            ));
+            let waits = self.pull_triggers(now);
+            self.oversee(now);
+            if !self.drive_engine(now, &mut effects) && !waits {
+                break;
+            }
+        }
+        self.watch_for_stalls(now);
+        self.moved.extend(&moved);
+        // Addresses of alias targets are reported by themselves.
+        moved.answers.extend(&self.aliases.take_changed());
+        let Self { setup, traffic, aliases, outbox, events, .. } = self;
+        let decided = Decided { setup, traffic, aliases, moved: &moved };
+        effects.publish = self.publisher.compile(&decided, now, outbox, events);
+        effects.looks = self.senses.looks(&self.setup.config);
+        effects
+    }
+
+    /// Returns what happened since the last aftermath, and what must be written.
+    pub fn aftermath(&mut self, now: Now) -> Aftermath {
+        let moved = std::mem::take(&mut self.moved);
+        for id in moved.places.iter() {
+            self.keep_service(id);
+        }
+        self.tell_answers(&moved, now);
+        self.tell_duties();
+        self.tell_store();
+        self.aliases.keep(&mut self.outbox);
+        let shared = self.shared_work(now);
+        let events = std::mem::take(&mut self.events);
+        let mut write = None;
+        if self.storeless.is_none() {
+            for record in events.iter().flat_map(Event::records) {
+                self.outbox.fact(now.wall, record);
+            }
+            let has_updates = self.sites.is_none() && self.updates.waiting() > 0;
+            write = self.outbox.next(now.mono, has_updates);
+            if let Some(write) = write.as_mut().filter(|_| self.sites.is_none()) {
+                write.state.extend(self.updates.next_write(self.outbox.writes_until(), None));
+            }
+        }
+        let (replies, wake) = (std::mem::take(&mut self.replies), self.wake(now));
+        let settled = std::mem::take(&mut self.settled);
+        Aftermath { events, write, replies, settled, notices: self.take_notices(now), shared, wake }
+    }
+
+    fn flips(&mut self, now: Now) {
+        let config = Arc::clone(&self.setup.config);
+        let (turned, changes) = self.senses.settle(now.mono);
+        self.changes(changes);
+        if turned {
+            let blind = self.senses.self_check.blind();
+            let words = blind.map_or_else(|| "enough answers again".to_owned(), |blind| blind.words.clone());
+            let blind = blind.is_some();
+            self.events.push(Event::Blind { blind, words });
+        }
+        let turns = self.senses.turns(&config, now);
+        for flip in turns.regions {
+            let region = config.regions.name(flip.region).to_string();
+            if flip.from.is_bad() && flip.to.serves() {
+                self.engine.nudge(&region);
+            }
+            if flip.to.is_bad() {
+                self.stop_drills(&region, &format!("turned {}", flip.to.word()));
+            }
+            self.events.push(Event::Flip {
+                region,
+                from: flip.from,
+                to: flip.to,
+                generation: flip.generation,
+                why: flip.why,
+            });
+        }
+        for (service, flip) in turns.places {
+            self.events.push(Event::Place {
+                service: config.services.name(service).to_string(),
+                region: config.regions.name(flip.region).to_string(),
+                from: flip.from,
+                to: flip.to,
+                why: flip.why,
+            });
+        }
+        for (place, state) in &self.senses.places {
+            let kept = self.kept_places.entry(*place).or_default();
+            if let Some(known) = state.known().filter(|known| differs(Some(known), kept.as_ref())) {
+                self.outbox.put(StateKey::Place(&place_name(&config, place.0, place.1)), known);
+                *kept = Some(known.clone());
+            }
+        }
+        for region in config.regions.ids() {
+            let known = self.senses.regions[region].known();
+            let differs = differs(known, self.kept[region].as_ref());
+            if let Some(known) = known.filter(|_| differs) {
+                self.outbox.put(StateKey::Region(config.regions.name(region)), known);
+                self.kept[region] = Some(known.clone());
+            }
+        }
+    }
+
+    fn expire(&mut self, now: Now) {
+        // Sites whose clocks differ would end an order one after the other: the one that leads ends it for all.
+        if self.sites.as_ref().is_some_and(|sites| !sites.may_expire(now.mono)) {
+            return;
+        }
+        let config = Arc::clone(&self.setup.config);
+        let clock = |region| {
+            Self::clock_of(self.sites.as_ref(), StateKey::Override(config.regions.name(region)), now)
+        };
+        for (region, word) in self.traffic.expire(clock) {
+            let region = self.setup.config.regions.name(region).to_string();
+            self.outbox.remove(StateKey::Override(&region));
+            self.events.push(Event::Released {
+                region,
+                word: Some(word.kind.word().to_owned()),
+                owner: None,
+                reason: format!("expired: {}", word.reason),
+            });
+        }
+        let clock =
+            |service| Self::clock_of(self.sites.as_ref(), StateKey::Dial(config.services.name(service)), now);
+        for (service, dial) in self.traffic.end_dials(clock) {
+            self.keep_service(service);
+            let service = self.setup.config.services.name(service).to_string();
+            let reason = format!("expired: {}", dial.reason);
+            self.events.push(Event::DialReleased { service, by: None, reason });
+        }
+        let clock = || Self::clock_of(self.sites.as_ref(), StateKey::Automation, now);
+        if let Some(off) = self.off.take_if(|off| off.expires.is_over(clock())) {
+            self.outbox.remove(StateKey::Automation);
+            let reason = format!("expired: {}", off.reason);
+            self.events.push(Event::Automation { enabled: true, owner: None, reason });
+        }
+    }
+
+    /// Works out what the engine's state means for traffic: which regions are quarantined, and which services will be
+    /// dialled.
+    fn look_outside(&mut self) {
+        let config = &self.setup.config;
+        let owes = |region: &RegionId| self.engine.owes(config.regions.name(*region));
+        let mut dialling: BTreeSet<ServiceId> =
+            self.engine.dials_ahead().filter_map(|service| config.services.id(service)).collect();
+        // Services of workflows that are about to start count too, so that clients get a short TTL and ask again
+        // soon.
+        for watch in self.triggers.all().iter().filter(|watch| watch.state.waits()) {
+            let stages = self.setup.workflows[watch.workflow].stages.iter();
+            dialling.extend(stages.flat_map(|stage| stage.spec.services()).copied());
+        }
+        self.outside.quarantined = config.regions.ids().filter(owes).collect();
+        self.outside.dialling = dialling;
+    }
+
+    /// Lets the engine do what is due; returns whether it has dialled a service or ended a wait, so that all must be
+    /// decided again.
+    fn drive_engine(&mut self, now: Now, effects: &mut Effects) -> bool {
+        self.show_engine(now);
+        let gate = self.view().gate();
+        if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
+            return false;
+        }
+        let mut again = false;
+        for step in self.engine.advance(now, &gate, &mut self.rng) {
+            match step {
+                Step::Append(entries) => match &mut self.sites {
+                    Some(sites) => sites.outbox.engine(entries),
+                    None => self.outbox.engine(entries),
+                },
+                Step::Refuse(receipt, refusal) => self.refused(receipt, &refusal),
+                Step::Perform(call) => match &call.op {
+                    Op::Dial(op) => {
+                        let outcome = self.perform_dial(&call, &op.clone(), now);
+                        self.outcome(&call, outcome);
+                        again = true;
+                    }
+                    _ => {
+                        let mut call = *call;
+                        if let Op::Database(op) = call.op.itself_mut() {
+                            self.positions.inform(op);
+                            self.add_last_promotion(op);
+                        }
+                        effects.calls.push(call);
+                    }
+                },
+            }
+        }
+        self.end_steps() || again
+    }
+
+    fn tell_answers(&mut self, moved: &Moved, now: Now) {
+        let mut services = moved.answers.clone();
+        services.extend(&moved.picks);
+        if services.is_empty() {
+            return;
+        }
+        let config = &self.setup.config;
+        let services = services.iter().map(|id| {
+            let audience = &self.setup.audiences[id.position()];
+            let (rule, _) = self
+                .traffic
+                .explain(config, &self.senses, id, audience, UNKNOWN, now.mono)
+                .unwrap_or_default();
+            let choice = self.traffic.choice(id);
+            Answer {
+                service: config.services.name(id).to_string(),
+                regions: view::answers(config, choice, UNKNOWN),
+                elsewhere: view::elsewhere(config, choice, UNKNOWN)
+                    .into_iter()
+                    .take(ELSEWHERE_MAX)
+                    .map(|elsewhere| elsewhere.answers)
+                    .collect(),
+                rule,
+                ttl: self.answer_ttl(id),
+                only_ttl: !moved.picks.contains(id),
+            }
+        });
+        self.events.push(Event::Answers { table: self.publisher.generation, services: services.collect() });
+    }
+
+    pub(super) fn keep_service(&mut self, id: ServiceId) {
+        let config = &self.setup.config;
+        let key = StateKey::Service(config.services.name(id));
+        let memory = self.traffic.memory(config, id);
+        match memory == ServiceMemory::default() {
+            true => self.outbox.remove(key),
+            false => self.outbox.put(key, &memory),
+        }
+    }
+
+    fn tell_duties(&mut self) {
+        let config = &self.setup.config;
+        let duties = self.traffic.duties(config);
+        for (region, to) in duties.iter() {
+            let from = std::mem::replace(&mut self.duties[region], *to);
+            if from != *to {
+                let region = config.regions.name(region).to_string();
+                self.events.push(Event::Duty { region, from, to: *to });
+            }
+        }
+    }
+
+    fn tell_store(&mut self) {
+        let failing = self.store_trouble().or(self.storeless.as_deref()).map(str::to_owned);
+        if failing.is_some() != self.was_failing {
+            self.was_failing = failing.is_some();
+            let healthy = failing.is_none();
+            self.events.push(Event::Store { healthy, reason: failing.unwrap_or_default() });
+        }
+    }
+
+    fn wake(&self, now: Now) -> Option<Mono> {
+        let due = |watch: &Watch| watch.state.due_in(watch.trigger(&self.setup), now.mono);
+        // A trigger that is due and has not started waits for something other than time.
+        let due = self.triggers.all().iter().filter_map(due).filter(|due| !due.is_zero());
+        let triggers = due.map(|due| now.mono + due);
+        let notices = self.notices.wake().filter(|_| !self.stopping);
+        let engine = self.engine.wake().filter(|_| self.sites.as_ref().is_none_or(Sites::leads));
+        triggers.chain(engine).chain(self.outbox.retry_at()).chain(notices).min()
+    }
+}
+
+/// Whether a region's known health has changed since it was last stored.
+fn differs(known: Option<&Known>, kept: Option<&Known>) -> bool {
+    match (known, kept) {
+        (Some(known), Some(kept)) => {
+            (known.health, known.generation, known.armed) != (kept.health, kept.generation, kept.armed)
+        }
+        (known, kept) => known.is_some() != kept.is_some(),
+    }
+}
+
+pub(super) fn shares_words(shares: &BTreeMap<String, u32>) -> String {
+    let parts: Vec<_> = shares.iter().map(|(region, share)| format!("{region} {share}")).collect();
+    parts.join(", ")
+}

@@ -1,0 +1,657 @@
+//! The whole daemon as one fold: inputs and the present time go in, decisions come out.
+//!
+//! ```text
+//!   samples, rounds ───► HealthTracker ─► flips ─┐
+//!   orders ──────────────────────────────────────┼─► Traffic ─► choices ─► Publisher ─► table
+//!   outcomes, stored ──► Engine ◄─ triggers ◄────┘
+//!                          └─► calls to agents, records for the journal
+//! ```
+//! A caller repeats three steps. `control/run.rs` does so in the daemon, and `sim/run.rs` in the simulator:
+//!
+//! 1. It hands in **inputs**, as many as there are and in any order. They only change the state:
+//!    - [`Daemon::sample`] and [`Daemon::round`]: what probes of checks and of voters have found;
+//!    - [`Daemon::outcome`] and [`Daemon::notice_ended`]: how a call to an agent, or a message to a channel, has ended;
+//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: what became of the last write;
+//!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::remembered`]: operators' orders, and the fencing tokens that
+//!      the databases remember;
+//!    - [`Daemon::shared`]: what the store reports that several sites share;
+//!    - [`Daemon::resolved`]: which addresses alias targets have;
+//!    - [`Daemon::reconfigure`], [`Daemon::relocate`] and [`Daemon::sign`]: a new configuration, new data on where
+//!      clients are, new signatures. A new configuration drops the signatures, so `sign` comes after it;
+//!    - [`Daemon::succeeds`] and [`Daemon::reads_fences`] at the start, before the first conclusion;
+//!      [`Daemon::established`] once no other process needs the store; and [`Daemon::stop`] at the end.
+//! 2. [`Daemon::conclude`] decides once for all these inputs and compiles at most one table. The caller publishes the
+//!    table, makes the calls and plans the early probes before anything else, because clients wait for the table. It
+//!    must not drop a call: each is handed out only once, and its stage waits until the answer is overdue.
+//! 3. [`Daemon::aftermath`] returns what happened, the next write to the store, replies, and when to conclude again.
+//!
+//! What may be skipped:
+//! - Steps 2 and 3, if only samples and rounds came in and [`Daemon::has_news`] is false. They still run once a second
+//!   and at [`Aftermath::wake`], because holds, expiries and timeouts need no input.
+//! - Step 3, by a caller that only wants the table, such as `pointsman query`. What happened then waits for the next
+//!   aftermath; until then nothing is written, and no stage of a workflow begins.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pointsman_base::{Expiry, Mono, Named, Now, RegionId, ServiceId, Timestamp};
+use pointsman_cluster::Round;
+use pointsman_config::Config;
+use pointsman_health::{Look, Sample};
+use pointsman_region::{Duty, Known, Override};
+use pointsman_sign::{SharedKeys, ZoneKeys};
+use pointsman_table::{Image, Signed, Table};
+use pointsman_wire::Name;
+use pointsman_workflow::{
+    Call, DatabaseRole, Engine, ExecutionView, Heard, Op, Outcome, Receipt, Refusal, Replayed,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::aliases::{Aliases, Changed, Lookup};
+use super::arming::Arming;
+use super::bulletin::Bulletin;
+use super::dial_book::{DialBook, StoredDial, displaced, is_unusable};
+use super::journal::{Outbox, Write};
+use super::keys::StateKey;
+use super::notices::Notices;
+use super::oversight::Oversight;
+use super::positions::Positions;
+use super::publisher::Publisher;
+use super::seen::Nodes;
+use super::sense::{Change, place_name};
+use super::sites::{SharedWork, Sites, Ticket};
+use super::traffic::Moved;
+use super::updates::Ledger;
+use super::watch::Triggers;
+use super::writer::Writers;
+use super::{Event, HealthTracker, Outside, ServiceMemory, Setup, Traffic};
+
+/// The state that an earlier process left in the store.
+#[derive(Debug)]
+pub struct Restored {
+    /// Number of this process; each process that can write to the store has a higher one.
+    pub epoch: u64,
+    /// The index of the newest journal record.
+    pub head: u64,
+    /// The stored state: keys and their values.
+    pub state: BTreeMap<String, Value>,
+    /// The workflow engine, with its executions and obligations.
+    pub engine: Engine,
+    /// The journal's records that the engine was restored from, for a store that several sites share.
+    pub replayed: Vec<Replayed>,
+}
+
+impl Restored {
+    /// An empty state: the store is new, or it cannot be read.
+    pub fn nothing() -> Self {
+        Self { epoch: 0, head: 0, state: BTreeMap::new(), engine: Engine::new(0), replayed: Vec::new() }
+    }
+}
+
+/// What the caller must do at once after a conclusion.
+#[derive(Debug, Default)]
+pub struct Effects {
+    /// The new table to serve; `None` if nothing has changed.
+    pub publish: Option<Arc<Table>>,
+    /// Calls that agents must perform; each ends with [`Daemon::outcome`].
+    pub calls: Vec<Call>,
+    /// Targets to probe before their next turn.
+    pub looks: Vec<Look>,
+}
+
+/// What happened since the last aftermath, and what must be written.
+#[derive(Debug)]
+pub struct Aftermath {
+    /// What happened, for logs, metrics and the journal.
+    pub events: Vec<Event>,
+    /// The next write to the store; it ends with [`Daemon::stored`] or [`Daemon::store_failed`].
+    pub write: Option<Write>,
+    /// Answers to orders that were answered with [`OrderResult::Later`].
+    pub replies: Vec<(Receipt, Result<String, String>)>,
+    /// Executions that have ended, once their end is written.
+    pub settled: Vec<ExecutionView>,
+    /// Messages to the channels; each ends with [`Daemon::notice_ended`].
+    pub notices: Vec<Call>,
+    /// What is to be done at the store that several sites share; `None` if there is none.
+    pub shared: Option<SharedWork>,
+    /// When to conclude again if no input comes before; `None` if nothing is due.
+    pub wake: Option<Mono>,
+}
+
+/// The result of an order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum OrderResult {
+    /// The order is in force. Its answer is given once it is written ([`Daemon::answer`]).
+    Done {
+        /// The answer for the operator.
+        words: String,
+        /// The write that will hold the order.
+        ticket: Ticket,
+    },
+    /// The order is in force once it is written; the answer follows in [`Aftermath::replies`].
+    Later(Receipt),
+    /// Another site carries the order out; the answer follows in [`SharedWork::answers`] under this key.
+    Asked(String),
+}
+
+/// An operator's order that keeps workflows from starting and going on.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Off {
+    pub(super) owner: String,
+    pub(super) reason: String,
+    pub(super) expires: Expiry,
+}
+
+/// The daemon's whole state, and everything that decides from it.
+#[derive(Debug)]
+pub struct Daemon {
+    pub(super) setup: Arc<Setup>,
+    pub(super) senses: HealthTracker,
+    pub(super) positions: Positions,
+    pub(super) nodes: Nodes,
+    pub(super) oversight: Oversight,
+    pub(super) notices: Notices,
+    pub(super) arming: Arming,
+    pub(super) traffic: Traffic,
+    pub(super) aliases: Aliases,
+    pub(super) triggers: Triggers,
+    pub(super) writers: Writers,
+    pub(super) engine: Engine,
+    /// The other sites; `None` if this one decides alone.
+    pub(super) sites: Option<Sites>,
+    pub(super) epoch: u64,
+    pub(super) head: u64,
+    pub(super) off: Option<Off>,
+    /// Why there is no store to write to; `None` if there is one.
+    pub(super) storeless: Option<String>,
+    pub(super) outbox: Outbox,
+    pub(super) publisher: Publisher,
+    /// What dynamic updates have changed, by zone.
+    pub(super) updates: Ledger,
+    pub(super) bulletin: Bulletin,
+    pub(super) duties: Named<RegionId, Duty>,
+    /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
+    /// back, they go on from it.
+    pub(super) parked: BTreeMap<String, Value>,
+    /// What was last handed to the store about each region.
+    pub(super) kept: Named<RegionId, Option<Known>>,
+    /// The same for each service that has layers of its own in a region.
+    pub(super) kept_places: BTreeMap<(ServiceId, RegionId), Option<Known>>,
+    pub(super) outside: Outside,
+    /// Services whose answers have changed since the last aftermath.
+    pub(super) moved: Moved,
+    pub(super) events: Vec<Event>,
+    pub(super) replies: Vec<(Receipt, Result<String, String>)>,
+    pub(super) was_failing: bool,
+    pub(super) stopping: bool,
+    /// Executions that have ended and were not returned by an aftermath yet.
+    pub(super) settled: Vec<ExecutionView>,
+    pub(super) rng: fastrand::Rng,
+}
+
+/// The most rounds within one conclusion, in which traffic, triggers and the engine react to each other.
+pub(super) const ROUNDS_MAX: usize = 64;
+
+impl Daemon {
+    /// Goes on from the stored state. `storeless`: why the store cannot be written to. Then no workflow starts or
+    /// goes on, but dials, drains and obligations stay in force.
+    pub fn new(setup: Arc<Setup>, restored: Restored, storeless: Option<String>, rng: fastrand::Rng) -> Self {
+        let config = &setup.config;
+        let Restored { epoch, head, mut state, engine, replayed } = restored;
+        let shares = config.store.etcd.is_some();
+        let sites = shares.then(|| Sites::new(&setup, &state, &replayed, head, epoch));
+        let (updates, unreadable_update) = match &sites {
+            Some(sites) => (sites.updates(), None),
+            None => {
+                let updates = state.iter().filter(|(key, _)| StateKey::parse(key).is_update());
+                Ledger::restore(updates.map(|(key, value)| (key.as_str(), value.to_string().into())))
+            }
+        };
+        state.retain(|key, _| !StateKey::parse(key).is_update() && !Sites::is_copy_key(key));
+        let storeless =
+            storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_remedy));
+        let senses = HealthTracker::new(
+            config,
+            |region| value(&state, StateKey::Region(region)),
+            |group| value(&state, StateKey::Group(group)),
+            |place| value(&state, StateKey::Place(place)),
+        );
+        let overrides = config.regions.ids().filter_map(|region| {
+            let word: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
+            Some((region, word))
+        });
+        let traffic = Traffic::new(config, overrides.collect(), |service| {
+            value::<ServiceMemory>(&state, StateKey::Service(service))
+        });
+        let (nodes, notices) = (Nodes::new(&state), Notices::new(&state));
+        let arming = Arming::new(&state, head);
+        let off = value(&state, StateKey::Automation);
+        let positions = Positions::restored(&state);
+        let writers = Writers::new(&setup, &state);
+        let dials = local_dials(&state);
+        let (image, mut events) = (setup.image.with_updates(updates.stored()), Vec::new());
+        let mut publisher = Publisher::new(&state, epoch, &setup, image, storeless.is_some(), &mut events);
+        for (key, version) in sites.iter().flat_map(Sites::versions) {
+            publisher.zones.share(key, version);
+        }
+        let shared = sites.as_ref().map_or_else(|| state.clone(), Sites::state);
+        let oversight = Oversight::new(&setup, &shared);
+        let aliases = Aliases::new(&setup, &publisher.image, &state);
+        let parked =
+            state.into_iter().filter(|(key, _)| is_unknown_to(config, StateKey::parse(key))).collect();
+        let mut daemon = Self {
+            triggers: Triggers::new(&setup),
+            positions,
+            duties: config.regions.map(|_, _| Duty::Active),
+            kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),
+            kept_places: kept_places(&senses),
+            senses,
+            writers,
+            nodes,
+            oversight,
+            notices,
+            arming,
+            traffic,
+            outside: Outside { nameless: aliases.gone(), ..Outside::default() },
+            aliases,
+            engine,
+            sites,
+            epoch,
+            head,
+            off,
+            parked,
+            storeless,
+            outbox: Outbox::default(),
+            publisher,
+            updates,
+            bulletin: Bulletin::default(),
+            moved: Moved::default(),
+            events: Vec::new(),
+            replies: Vec::new(),
+            was_failing: false,
+            stopping: false,
+            settled: Vec::new(),
+            rng,
+            setup,
+        };
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        let epoch = daemon.storeless.is_none().then_some(epoch);
+        daemon.events.push(Event::Started { version, epoch });
+        daemon.events.extend(events);
+        daemon.inherit_dials(&dials);
+        // Orders that are given before the store is reached need tokens above those of the stored dials.
+        if let Some(head) = daemon.sites.as_ref().and_then(Sites::head) {
+            (daemon.epoch, daemon.head) = (head.epoch, head.next.saturating_sub(1));
+        }
+        // Until the sites' store is reached, what it said last counts: a region may be quarantined.
+        daemon.follow_engine(Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH });
+        daemon
+    }
+
+    // ── what comes in ──
+
+    /// Takes in the result of one check's probe.
+    pub fn sample(&mut self, sample: &Sample, now: Now) {
+        let change = self.senses.sample(sample, now);
+        self.changes(change);
+    }
+
+    /// Whether results since the last conclusion may change what was decided. If not, the next conclusion can wait
+    /// for the next tick or another input.
+    pub fn has_news(&self) -> bool {
+        self.senses.has_news()
+    }
+
+    /// Takes in one round of a group of voters.
+    pub fn round(&mut self, round: Round, now: Now) {
+        let config = Arc::clone(&self.setup.config);
+        let (group, began) = (round.group, now.mono - round.took);
+        self.positions.round(&config, &round, now);
+        // A blind site would take all nodes for silent.
+        if self.senses.self_check.blind().is_none()
+            && let Some((key, nodes)) = self.nodes.take(&config, &round, now)
+        {
+            self.outbox.put(key, nodes);
+        }
+        self.oversee_round(&round, now);
+        let changes = self.senses.round(&config, &round, now);
+        self.senses.groups[group].round = Some(round);
+        self.changes(changes);
+        self.look_for_writer(config.groups[group].cluster, began, now);
+        if let Some(well) = self.senses.groups[group].take_well(&config.groups[group]) {
+            self.outbox.put(StateKey::Group(config.groups.name(group)), &well);
+        }
+    }
+
+    pub(super) fn changes(&mut self, changes: impl IntoIterator<Item = Change>) {
+        let config = &self.setup.config;
+        for change in changes {
+            self.events.push(match change {
+                Change::Verdict { check, from, to } => Event::Verdict {
+                    check: config.checks.name(check).to_string(),
+                    from,
+                    to,
+                    reason: self.senses.checks[check].reason().to_owned(),
+                },
+                Change::Standing { group, from, to } => {
+                    let judgement =
+                        self.senses.groups[group].judgement.as_ref().map(|(judgement, _)| judgement);
+                    Event::Standing {
+                        group: config.groups.name(group).to_string(),
+                        from,
+                        to,
+                        reason: judgement.map_or(String::new(), |judgement| judgement.reason.clone()),
+                        evidence: self.senses.evidence(config, group).unwrap_or_default(),
+                    }
+                }
+            });
+        }
+    }
+
+    /// Takes in how a call to an agent has ended.
+    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> Heard {
+        if let (Op::Database(op), Outcome::Applied { .. }) = (call.op.itself(), &outcome)
+            && op.role == DatabaseRole::Writer
+        {
+            self.writers.promoted(&op.cluster, &op.region);
+        }
+        self.oversee_outcome(call, &outcome);
+        if matches!((&outcome, call.op.itself()), (Outcome::Stale { .. }, Op::Database(_))) {
+            self.doubt_fences();
+        }
+        self.engine.outcome(call, outcome)
+    }
+
+    /// The last write is durable; its first record has the index `first`.
+    pub fn stored(&mut self, first: u64, now: Now) {
+        let Some(written) = self.outbox.stored() else { return };
+        if self.sites.is_none() {
+            self.updates.written();
+            self.head = self.head.max((first + written.entries).saturating_sub(1));
+        }
+        if written.engine {
+            self.engine_stored(first, written.settled, now);
+        }
+    }
+
+    /// The workflow engine's last records are durable; the first of them has the index `first`.
+    pub(super) fn engine_stored(&mut self, first: u64, settled: Vec<ExecutionView>, now: Now) {
+        self.note_ends(&settled);
+        self.release_drills(&settled, now);
+        self.forget_drills(&settled, now);
+        self.settled.extend(settled);
+        match self.engine.stored(first, now.mono) {
+            Ok(done) => {
+                for done in done {
+                    let words = done.execution.map_or("done".to_owned(), |execution| execution.to_string());
+                    if !self.triggers.settle(done.receipt, Ok(())) {
+                        self.replies.push((done.receipt, Ok(words)));
+                    }
+                }
+            }
+            Err(fault) => self.events.push(Event::Store { healthy: false, reason: fault.to_string() }),
+        }
+    }
+
+    /// The last write has failed, and nothing of it is durable.
+    pub fn store_failed(&mut self, why: &str, now: Now) {
+        let Some(written) = self.outbox.failed(why, now.mono) else { return };
+        if written.engine {
+            for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
+                self.refused(receipt, &Refusal::NotStored(why.to_owned()));
+            }
+        }
+    }
+
+    pub(super) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
+        if !self.triggers.settle(receipt, Err(refusal)) {
+            self.replies.push((receipt, Err(refusal.to_string())));
+        }
+    }
+
+    /// The store's file cannot be opened again, so it is unknown whether the last write is durable; `None`: the
+    /// trouble is over.
+    pub fn store_in_trouble(&mut self, why: Option<String>) {
+        self.outbox.trouble(why);
+    }
+
+    /// This process takes over from another one, which may still have to go on from the store. Until
+    /// [`Daemon::established`] only reserved numbers are written, no workflow starts, and no order is confirmed.
+    pub fn succeeds(&mut self) {
+        self.outbox.hold();
+    }
+
+    /// The other process is gone, and the store is this one's for good.
+    pub fn established(&mut self) {
+        self.outbox.release();
+    }
+
+    /// Takes in what resolvers say of alias targets. Those that are not in use yet wait for the next configuration.
+    pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
+        for lookup in lookups {
+            let target = self.setup.config.target_words(&lookup.target);
+            if let Some(Changed { state, addresses, reason, only_addresses }) =
+                self.aliases.take(&self.publisher.image, lookup, now)
+            {
+                self.events.push(Event::Alias { target, state, addresses, reason, only_addresses });
+            }
+        }
+        self.outside.nameless = self.aliases.gone();
+    }
+
+    /// Stores a value that the caller needs at the next start.
+    pub fn keep(&mut self, key: &str, value: &impl Serialize) {
+        self.outbox.put(key.to_owned(), value);
+    }
+
+    /// Stores how far the writers of databases have got, if that is due; `all`: at once.
+    pub fn keep_writers(&mut self, all: bool, now: Now) {
+        self.positions.keep(all, now, &mut self.outbox);
+    }
+
+    /// Takes over signatures for the zones of the present setup; the next table has them. Names that updates have changed
+    /// since they were made are signed here.
+    pub fn sign(&mut self, mut signed: Option<Arc<Signed>>) {
+        if let Some(signed) = signed.as_mut().filter(|signed| !signed.is_for(self.image())) {
+            Arc::make_mut(signed).follow(self.image(), &self.setup.config.services);
+        }
+        self.publisher.sign(signed);
+    }
+
+    /// The signatures that are in the table, or will be in the next one.
+    pub fn signed(&self) -> Option<&Arc<Signed>> {
+        self.publisher.signed()
+    }
+
+    /// The keys of the signatures in the table.
+    pub fn keys_in_force(&self) -> Vec<Arc<ZoneKeys>> {
+        self.publisher.keys_in_force()
+    }
+
+    /// The keys with which all sites sign a zone, encrypted; `None` if they share none.
+    pub fn shared_keys(&self, zone: &Name) -> Option<SharedKeys> {
+        self.sites.as_ref()?.keys_of(zone)
+    }
+
+    /// Notes whether this site serves DNS, for the other sites.
+    pub fn serves(&mut self, serving: bool) {
+        if let Some(sites) = &mut self.sites {
+            sites.serving = serving;
+        }
+    }
+
+    /// The process is about to end: nothing new is started from now on.
+    pub fn stop(&mut self) {
+        self.stopping = true;
+        self.publisher.zones.seal(&mut self.outbox);
+    }
+
+    /// Why another configuration must be refused: it would move clients that a dial has placed, for example to the
+    /// first region of a policy, whose database may no longer be the writer.
+    pub fn stranded(&self, new: &Config) -> Option<String> {
+        displaced(&self.setup.config, new, |service| self.traffic.dial(service))
+    }
+
+    /// Gives services the dials that were stored for their DNS names, and stores each dial with its present names.
+    fn inherit_dials(&mut self, dials: &DialBook) {
+        let config = Arc::clone(&self.setup.config);
+        for service in config.services.ids() {
+            let Some(StoredDial { dial: Some(dial), left, .. }) = dials.applying_to(&config, service) else {
+                continue;
+            };
+            if !is_unusable(&config, service, dial) {
+                self.traffic.take_over(&config, service, Some(dial.clone()), left.clone());
+            }
+            let stored = dials.get(config.services.name(service)).map(|stored| (&stored.dial, &stored.names));
+            let ServiceMemory { dial, names, .. } = self.traffic.memory(&config, service);
+            if stored != Some((&dial, &names)) {
+                self.keep_service(service);
+            }
+        }
+    }
+
+    /// Warnings for the operator who reloads zones: files that have changed under a serial that is not newer.
+    pub fn stale_zones(&self, new: &Setup) -> Vec<String> {
+        self.publisher.zones.stale(new).collect()
+    }
+
+    /// Takes over another configuration. Regions, services, checks and triggers of the same name keep their state.
+    pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
+        let image = Arc::clone(&setup.image);
+        self.reconfigure_with(setup, &image, words);
+    }
+
+    /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones are compiled here.
+    pub fn reconfigure_with(&mut self, setup: Arc<Setup>, image: &Arc<Image>, words: String) {
+        let image = image.with_updates(self.updates.stored());
+        let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
+        self.park(&old, &new);
+        let mut dials = local_dials(&self.parked);
+        for service in old.services.ids().filter(|service| self.traffic.ordered(*service).0.is_some()) {
+            let ServiceMemory { dial, left, names, .. } = self.traffic.memory(&old, service);
+            dials.set(old.services.name(service), Some(StoredDial { dial, left, at: None, names }));
+        }
+        let parked = &self.parked;
+        self.senses = self.senses.reconfigured(
+            &old,
+            &new,
+            |region| value(parked, StateKey::Region(region)),
+            |place| value(parked, StateKey::Place(place)),
+        );
+        self.traffic = self.traffic.reconfigured(
+            &old,
+            &new,
+            |region| value(parked, StateKey::Override(region)),
+            |service| value(parked, StateKey::Service(service)),
+        );
+        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
+        self.triggers.reconfigure(&self.setup, &setup);
+        self.writers.reconfigure(&setup);
+        self.duties = new.regions.map(|id, _| {
+            old.regions.id(new.regions.name(id)).map_or(Duty::Active, |before| self.duties[before])
+        });
+        self.kept = new.regions.map(|id, _| self.senses.regions[id].known().cloned());
+        self.kept_places = kept_places(&self.senses);
+        self.aliases.reconfigured(&setup, &image);
+        self.publisher.reconfigured(&setup, image, self.storeless.is_some(), &mut self.events);
+        self.outside.nameless = self.aliases.gone();
+        self.oversight.reconfigure(&setup);
+        if let Some(sites) = &mut self.sites {
+            sites.reconfigured(&setup);
+        }
+        self.setup = setup;
+        self.inherit_dials(&dials);
+        self.geo_in_trouble(None);
+        self.notices.stale = true;
+        self.events.push(Event::Reloaded { words });
+    }
+
+    /// Takes over new data on where clients are, under the same configuration. Only answers change.
+    pub fn relocate(&mut self, setup: Arc<Setup>, words: String) {
+        debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
+        self.setup = setup;
+        self.traffic.relocated(&self.setup.config);
+        self.geo_in_trouble(None);
+        self.publisher.forget_answers();
+        self.events.push(Event::Relocated { words });
+    }
+
+    /// Keeps the state of regions and services that a new configuration does not have, as the store does. If a later
+    /// configuration brings them back, they must not begin anew.
+    fn park(&mut self, old: &Config, new: &Config) {
+        let mut park = |key: StateKey<'_>, value: serde_json::Result<Value>| {
+            self.parked.insert(key.to_string(), value.expect("keys are texts and numbers are finite"));
+        };
+        for region in old.regions.ids() {
+            let name = old.regions.name(region);
+            if new.regions.id(name).is_some() {
+                continue;
+            }
+            if let Some(known) = self.senses.regions[region].known() {
+                park(StateKey::Region(name), serde_json::to_value(known));
+            }
+            if let Some(word) = self.traffic.override_of(region) {
+                park(StateKey::Override(name), serde_json::to_value(word));
+            }
+        }
+        for (&(service, region), state) in &self.senses.places {
+            let place = place_name(old, service, region);
+            let stays = !is_unknown_to(new, StateKey::Place(&place));
+            if let Some(known) = state.known().filter(|_| !stays) {
+                park(StateKey::Place(&place), serde_json::to_value(known));
+            }
+        }
+        for service in old.services.ids().filter(|id| new.services.id(old.services.name(*id)).is_none()) {
+            let memory = self.traffic.memory(old, service);
+            park(StateKey::Service(old.services.name(service)), serde_json::to_value(memory));
+        }
+    }
+}
+
+/// Whether a state key is about a region or a service that the configuration does not have.
+fn is_unknown_to(config: &Config, key: StateKey<'_>) -> bool {
+    match key {
+        StateKey::Region(name) | StateKey::Override(name) => config.regions.id(name).is_none(),
+        StateKey::Service(name) => config.services.id(name).is_none(),
+        StateKey::Place(place) => {
+            let (service, region) = place.split_once('/').unwrap_or((place, ""));
+            let service = config.services.id(service).map(|id| &config.services[id]);
+            let there = config.regions.id(region).zip(service);
+            !there.is_some_and(|(region, service)| service.layers.contains_key(&region))
+        }
+        _ => false,
+    }
+}
+
+fn kept_places(senses: &HealthTracker) -> BTreeMap<(ServiceId, RegionId), Option<Known>> {
+    senses.places.iter().map(|(place, state)| (*place, state.known().cloned())).collect()
+}
+
+/// Reads a value. [`unreadable`] reports those that cannot be measured again.
+fn value<T: serde::de::DeserializeOwned>(state: &BTreeMap<String, Value>, key: StateKey<'_>) -> Option<T> {
+    T::deserialize(state.get(&key.to_string())?).ok()
+}
+
+/// Why a stored state must not be continued or overwritten; `None` if all of its values can be read.
+fn unreadable(state: &BTreeMap<String, Value>) -> Option<String> {
+    state.iter().find_map(|(key, value)| {
+        let why = StateKey::parse(key).check(&value.to_string(), false).err()?;
+        Some(format!("the stored value `{key}` cannot be read ({why})"))
+    })
+}
+
+fn with_remedy(unreadable: String) -> String {
+    format!("{unreadable}: run the release that wrote it, or restore the state directory")
+}
+
+/// The dials in this site's own state.
+fn local_dials(state: &BTreeMap<String, Value>) -> DialBook {
+    let mut dials = DialBook::default();
+    for (key, value) in state {
+        if let StateKey::Service(service) = StateKey::parse(key) {
+            dials.set(service, StoredDial::deserialize(value).ok());
+        }
+    }
+    dials
+}

@@ -1,0 +1,121 @@
+//! `dial` stages. The daemon performs them itself, because it serves the table.
+//!
+//! Regions were fit when the execution began. Each dial checks again that it makes nothing worse, and the wait after a
+//! step ends as soon as one of its two regions is lost.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{Expiry, Now, RegionId, ServiceId, listed};
+use pointsman_config::SwitchedBy;
+use pointsman_region::Dial;
+use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
+
+use super::command::command;
+use super::conclude::shares_words;
+use super::daemon::Daemon;
+use super::obey::DialRefused;
+use super::trigger::target_objection;
+use super::{EvenIf, Guard, What};
+
+impl Daemon {
+    pub(super) fn perform_dial(&mut self, call: &Call, op: &DialOp, now: Now) -> Outcome {
+        if let Some(undone) = &op.undoes {
+            return self.undo_dial(call, op, undone, now);
+        }
+        let key = call.idempotency_key();
+        let services: Vec<&str> = op.services().collect();
+        let (services, are) = (listed(&services), if services.len() > 1 { "are" } else { "is" });
+        let dialled = |service: &str| {
+            let dial = self.setup.config.services.id(service).and_then(|id| self.traffic.dial(id));
+            dial.is_some_and(|dial| dial.by == key && dial.shares == op.shares)
+        };
+        if op.services().all(dialled) {
+            return applied(format!("{services} {are} dialled"));
+        }
+        let again = |reason: String| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+        if call.act == Act::Observe {
+            return again(format!("{services} {are} dialled otherwise"));
+        }
+        if let Some((service, why)) = self.worsens(op).filter(|_| !op.even_if_unfit) {
+            let (service, shares, even_if) = (service.to_owned(), op.shares.clone(), EvenIf::default());
+            let dial = What::Dial { service, shares, expires: None, even_if }.overriding(Guard::Unfit);
+            return again(format!(
+                "{why}; to send clients there all the same: `{}`",
+                command(&dial, "…", now.wall)
+            ));
+        }
+        let dial = Dial {
+            shares: op.shares.clone(),
+            token: call.token,
+            by: key,
+            reason: "a workflow's stage".to_owned(),
+            expires: op.lasts.map(|lasts| Expiry::from(now.wall + lasts)),
+        };
+        match self.dial(op, dial, now) {
+            Ok(()) => applied(format!("{services} {are} dialled: {}", shares_words(&op.shares))),
+            Err(DialRefused::Stale(reason)) => Outcome::Stale { reason },
+            Err(DialRefused::Unfit(reason)) => again(reason),
+        }
+    }
+
+    /// A service whose clients a dial would take from a region that serves them to one that does not, and why that one
+    /// does not. For a service that follows health, no dial does that.
+    pub(super) fn worsens<'a>(&self, op: &'a DialOp) -> Option<(&'a str, String)> {
+        let config = &self.setup.config;
+        op.services().find_map(|name| {
+            let service = config.services.id(name)?;
+            (config.services[service].switched_by == SwitchedBy::Workflow).then_some(())?;
+            let before = self.traffic.choice(service)?.regions();
+            before.iter().find(|region| !self.is_lost(service, **region))?;
+            let why = self.view().gaining(service, &op.shares).into_iter().find_map(|region| {
+                // Clients follow their writer: they could write nowhere else, and the region's health may still be that
+                // from before the promotion.
+                let why = self.refuses(service, region)?;
+                let writes = |cluster| self.view().writer_of(cluster) == Some(region);
+                (!self.view().clusters_of(service).into_iter().any(writes)).then_some(why)
+            })?;
+            Some((name, why))
+        })
+    }
+
+    /// Whether the clients that a region has are not served there. A region that is only drained still serves them.
+    fn is_lost(&self, service: ServiceId, region: RegionId) -> bool {
+        self.traffic
+            .place_of(service, region)
+            .is_some_and(|place| place.known.is_some_and(|known| known.is_bad()))
+    }
+
+    /// Why a region must get no more clients of a service. What cannot be measured counts as it was last known.
+    fn refuses(&self, service: ServiceId, region: RegionId) -> Option<String> {
+        let place = self.traffic.place_of(service, region).filter(|place| !place.fit() || place.held)?;
+        target_objection(&self.setup.config, region, place)
+    }
+
+    /// Ends the waits after steps one of whose regions is lost. Returns whether there were any.
+    pub(super) fn end_steps(&mut self) -> bool {
+        let ends = self.engine.steps().filter_map(|step| Some((step.intent, self.step_ends(&step)?)));
+        let ends: Vec<_> = ends.collect();
+        ends.iter().for_each(|(intent, outcome)| self.engine.end_wait(*intent, outcome));
+        !ends.is_empty()
+    }
+
+    fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {
+        let config = &self.setup.config;
+        let services = || step.dial.services().filter_map(|service| config.services.id(service));
+        let from = config.regions.id(step.from)?;
+        let regions = step.dial.shares.keys().filter_map(|region| config.regions.id(region));
+        let mut others = regions.filter(|region| *region != from);
+        let unfit = others.find_map(|region| services().find_map(|service| self.refuses(service, region)));
+        match (services().any(|service| self.is_lost(service, from)), unfit) {
+            (true, None) => Some(applied(format!("cut short, because {} is lost", step.from))),
+            (false, Some(reason)) if !step.dial.even_if_unfit => {
+                Some(Outcome::NotApplied { reason, retry: Retry::Never, shut: None })
+            }
+            _ => None,
+        }
+    }
+}
+
+pub(super) fn applied(detail: String) -> Outcome {
+    Outcome::Applied { detail, outputs: BTreeMap::new(), owed: None, also_owed: Vec::new() }
+}

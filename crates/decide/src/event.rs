@@ -1,0 +1,419 @@
+//! Everything that the daemon reports as an event: events are logged, counted, journaled and sent to listeners.
+
+use std::net::IpAddr;
+
+use pointsman_base::{Generation, Health, Timestamp};
+use pointsman_cluster::{Evidence, Standing};
+use pointsman_health::Verdict;
+use pointsman_region::{Duty, Why};
+use serde::{Deserialize, Serialize};
+
+use super::AliasState;
+use super::oversight::DatabaseEvent;
+
+/// Something that happened.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "snake_case")]
+pub enum Event {
+    /// The daemon started.
+    Started {
+        /// The program's version.
+        version: String,
+        /// The store's epoch; `None` if there is no store to write to.
+        epoch: Option<u64>,
+    },
+    /// A configuration was taken over.
+    Reloaded {
+        /// What has changed, for operators.
+        words: String,
+    },
+    /// New data on where clients are were taken over, without anything else.
+    Relocated {
+        /// The databases, as text.
+        words: String,
+    },
+    /// A check's verdict changed.
+    Verdict {
+        /// Name of the check.
+        check: String,
+        /// Verdict before.
+        from: Verdict,
+        /// Verdict now.
+        to: Verdict,
+        /// Reason for the verdict.
+        reason: String,
+    },
+    /// The standing of a group of voters changed.
+    Standing {
+        /// Name of the group.
+        group: String,
+        /// Standing before; `None` before the first round.
+        from: Option<Standing>,
+        /// Standing now.
+        to: Standing,
+        /// Reason for the standing.
+        reason: String,
+        /// What the standing is based on.
+        evidence: Evidence,
+    },
+    /// A region's health changed.
+    Flip {
+        /// Name of the region.
+        region: String,
+        /// The last known health before.
+        from: Health,
+        /// Its health now.
+        to: Health,
+        /// Counts the flips of this region.
+        generation: u64,
+        /// Reason for its new health.
+        why: Why,
+    },
+    /// A region's health for one service changed, by that service's own layers.
+    Place {
+        /// Name of the service.
+        service: String,
+        /// Name of the region.
+        region: String,
+        /// The last known health before.
+        from: Health,
+        /// Its health now.
+        to: Health,
+        /// Reason for its new health.
+        why: Why,
+    },
+    /// A region's duty changed.
+    Duty {
+        /// Name of the region.
+        region: String,
+        /// Duty before.
+        from: Duty,
+        /// Duty now.
+        to: Duty,
+    },
+    /// The answers of services changed, even if only in their TTL or in the rule behind them.
+    Answers {
+        /// The first table with these answers.
+        table: Generation,
+        /// The services and their present answers.
+        services: Vec<Answer>,
+    },
+    /// An alias target stands otherwise than before, or has other addresses.
+    Alias {
+        /// Its name.
+        target: String,
+        /// How it stands now.
+        state: AliasState,
+        /// Its last known addresses.
+        addresses: Vec<IpAddr>,
+        /// What was wrong with the resolver's newest answer; empty if nothing was.
+        reason: String,
+        /// It stands as before. Some targets have other addresses every minute, so the journal leaves that out.
+        #[serde(skip)]
+        only_addresses: bool,
+    },
+    /// Secondary servers see another version of a zone, or the zone has a problem.
+    Zone {
+        /// Name of the zone.
+        zone: String,
+        /// Its serial before; `None` at the start.
+        from: Option<u32>,
+        /// Its serial now.
+        serial: u32,
+        /// How many records were removed, and how many added; `None` if that is unknown.
+        records: Option<(usize, usize)>,
+        /// What is wrong with the new version; `None` if nothing is.
+        problem: Option<String>,
+        /// Only dynamic updates have made the version. The journal has those already.
+        #[serde(skip)]
+        by_update: bool,
+    },
+    /// Updated record sets conflict with a zone's file or with the configuration. This is not journaled.
+    UpdateConflicts {
+        /// A line for each of the first sets.
+        conflicts: Vec<String>,
+    },
+    /// An update has added a name below one that a wildcard service answered for. This is not journaled.
+    WildcardHidden {
+        /// The new name.
+        name: String,
+        /// The name above it, which the wildcard does not match any more.
+        parent: String,
+        /// The wildcard.
+        wildcard: String,
+    },
+    /// A dynamic update has changed records of a zone.
+    ZoneUpdated {
+        /// Name of the zone.
+        zone: String,
+        /// The key that signed the update, or the operator who gave records back to the zone's file.
+        by: String,
+        /// The zone's serial now.
+        serial: u32,
+        /// The record sets that have changed, by name and type; none if an operator gave some back.
+        sets: Vec<String>,
+    },
+    /// A workflow or an operator has set a service's shares.
+    Dialled {
+        /// Name of the service.
+        service: String,
+        /// Regions and their shares.
+        shares: std::collections::BTreeMap<String, u32>,
+        /// An execution and its stage, or an operator.
+        by: String,
+        /// Reason for the dial.
+        reason: String,
+    },
+    /// A dial has ended, and the service's policy decides again.
+    DialReleased {
+        /// Name of the service.
+        service: String,
+        /// Operator who released it; `None` if it expired.
+        by: Option<String>,
+        /// Reason that the operator gave, or that the dial expired.
+        reason: String,
+    },
+    /// An operator has drained, forced or held a region.
+    Overridden {
+        /// Name of the region.
+        region: String,
+        /// Drain, force or hold.
+        word: String,
+        /// Operator who gave the order.
+        owner: String,
+        /// Reason that the operator gave.
+        reason: String,
+        /// When it ends.
+        expires: Timestamp,
+    },
+    /// An operator's order for a region has ended.
+    Released {
+        /// Name of the region.
+        region: String,
+        /// Drain, force or hold; `None` if there was no such order.
+        word: Option<String>,
+        /// Operator who released it; `None` if it expired.
+        owner: Option<String>,
+        /// Reason that the operator gave, or that the order expired.
+        reason: String,
+    },
+    /// Automation was switched off or on.
+    Automation {
+        /// Workflows may start and go on.
+        enabled: bool,
+        /// Operator who switched it; `None` if the order to switch it off expired.
+        owner: Option<String>,
+        /// Reason that the operator gave, or that the order expired.
+        reason: String,
+    },
+    /// A state that was lost or restored has taken over what the databases remember.
+    Adopted {
+        /// The epoch at which fencing tokens continue.
+        epoch: u64,
+        /// Operator who gave the order.
+        owner: String,
+        /// Reason that the operator gave.
+        reason: String,
+        /// What the databases remember, and what follows from it.
+        words: String,
+    },
+    /// Something has happened to a database that a workflow moves. It is not journaled: release 0.1 does not know it.
+    Database {
+        /// Name of the cluster.
+        cluster: String,
+        /// What has happened.
+        what: DatabaseEvent,
+        /// The same for operators.
+        words: String,
+    },
+    /// A trigger of a workflow changed its state.
+    Trigger {
+        /// Name of the workflow.
+        workflow: String,
+        /// `idle`, `holding`, `blocked` or `ran`.
+        state: String,
+        /// What it waits for, or what prevents the start.
+        words: String,
+    },
+    /// This site has become blind, or is not blind any more.
+    Blind {
+        /// The site is blind now.
+        blind: bool,
+        /// Which regions fell silent together, or that enough of them answer again.
+        words: String,
+    },
+    /// This site has begun to lead the others, or leads no more. Only the site that leads runs workflows.
+    Leader {
+        /// It leads now.
+        leads: bool,
+        /// Name of this site.
+        site: String,
+        /// Epoch of its fencing tokens.
+        epoch: u64,
+        /// Why it leads no more; empty if it does.
+        reason: String,
+    },
+    /// An order is no longer in force, because one that was given at an isolated site was admitted again.
+    OrderDropped {
+        /// Which order has lost, and why.
+        reason: String,
+    },
+    /// Something else has happened between the sites. It is not journaled: release 0.1 does not know it.
+    Sites {
+        /// What has happened.
+        what: SitesEvent,
+        /// The same for operators.
+        words: String,
+    },
+    /// The store has begun to fail, or works again.
+    Store {
+        /// Writes succeed.
+        healthy: bool,
+        /// Why writes fail; empty if they succeed.
+        reason: String,
+    },
+}
+
+/// What [`Event::Sites`] reports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SitesEvent {
+    /// A copy was written back to a store that had lost shared state.
+    Restored,
+    /// This site has given up writes that only its copy had.
+    CopyDiscarded,
+    /// Another site's clock differs from this site's.
+    ClockSkew,
+    /// A failover should have started and has not.
+    Stalled,
+}
+
+/// The present answer of one service.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Answer {
+    /// Name of the service.
+    pub service: String,
+    /// The regions for clients about whom nothing is known, with their shares; without shares, all are answered
+    /// together.
+    pub regions: Vec<(String, Option<u32>)>,
+    /// The different answers for other classes of clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub elsewhere: Vec<Vec<(String, Option<u32>)>>,
+    /// The rule that decided.
+    pub rule: String,
+    /// For how long a cache may keep the answer, in seconds.
+    pub ttl: u32,
+    /// Only the TTL has changed. That happens with each failed probe, so the journal leaves it out.
+    #[serde(skip)]
+    pub only_ttl: bool,
+}
+
+impl Answer {
+    /// Its approximate size in the journal, in octets.
+    fn octets(&self) -> usize {
+        let regions = self.regions.iter().chain(self.elsewhere.iter().flatten());
+        let regions: usize = regions.map(|(region, _)| region.len() + 16).sum();
+        regions + self.service.len() + self.rule.len() + 64
+    }
+}
+
+/// The approximate size of the answers in one journal record, in octets: a tenth of what the store takes at a time.
+const ANSWERS_OCTETS_MAX: usize = 400_000;
+
+impl Event {
+    /// The journal records of this event. Long lists of answers are split. Answers with only a new TTL are left out,
+    /// and so are alias targets with only new addresses.
+    pub fn records(&self) -> Vec<Self> {
+        if matches!(
+            self,
+            Self::Alias { only_addresses: true, .. }
+                | Self::Database { .. }
+                | Self::Sites { .. }
+                | Self::Zone { by_update: true, .. }
+                | Self::UpdateConflicts { .. }
+                | Self::WildcardHidden { .. }
+        ) {
+            return Vec::new();
+        }
+        let Self::Answers { table, services } = self else { return vec![self.clone()] };
+        let mut records: Vec<Vec<Answer>> = Vec::new();
+        let mut octets = ANSWERS_OCTETS_MAX;
+        for answer in services.iter().filter(|answer| !answer.only_ttl) {
+            octets += answer.octets();
+            match records.last_mut().filter(|_| octets <= ANSWERS_OCTETS_MAX) {
+                Some(record) => record.push(answer.clone()),
+                None => {
+                    records.push(vec![answer.clone()]);
+                    octets = answer.octets();
+                }
+            }
+        }
+        records.into_iter().map(|services| Self::Answers { table: *table, services }).collect()
+    }
+
+    /// Name of the event in the journal and in logs.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Started { .. } => "daemon.started",
+            Self::Reloaded { .. } => "daemon.reloaded",
+            Self::Relocated { .. } => "geo.reloaded",
+            Self::Verdict { .. } => "check.verdict",
+            Self::Standing { .. } => "cluster.standing",
+            Self::Flip { .. } => "region.flip",
+            Self::Place { .. } => "service.place",
+            Self::Duty { .. } => "region.duty",
+            Self::Answers { .. } => "service.answers",
+            Self::Alias { .. } => "alias.target",
+            Self::Zone { .. } => "zone.version",
+            Self::ZoneUpdated { .. } => "zone.updated",
+            Self::UpdateConflicts { .. } => "update.stuck",
+            Self::WildcardHidden { .. } => "update.hides_wildcard",
+            Self::Dialled { .. } => "service.dialled",
+            Self::DialReleased { .. } => "service.dial_released",
+            Self::Overridden { .. } => "region.overridden",
+            Self::Released { .. } => "region.released",
+            Self::Automation { .. } => "automation",
+            Self::Adopted { .. } => "store.adopted",
+            Self::Database { what, .. } => what.kind(),
+            Self::Trigger { .. } => "trigger",
+            Self::Blind { .. } => "site.blind",
+            Self::Leader { .. } => "site.leader",
+            Self::OrderDropped { .. } => "site.order_dropped",
+            Self::Sites { what: SitesEvent::Restored, .. } => "store.restored",
+            Self::Sites { what: SitesEvent::CopyDiscarded, .. } => "store.copy_discarded",
+            Self::Sites { what: SitesEvent::ClockSkew, .. } => "site.clock_skew",
+            Self::Sites { what: SitesEvent::Stalled, .. } => "workflow.stalled",
+            Self::Store { .. } => "store",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_journal_keeps_what_is_new_in_records_that_fit() {
+        let region = |nth| (format!("region-{nth}"), Some(100));
+        let answer = |nth: u32| Answer {
+            service: format!("service-{nth}"),
+            regions: (0..20).map(region).collect(),
+            elsewhere: vec![(0..20).map(region).collect(); 4],
+            rule: "policy weighted".to_owned(),
+            ttl: 60,
+            only_ttl: nth % 2 == 1,
+        };
+        let event = Event::Answers { table: Generation(7), services: (0..10_000).map(answer).collect() };
+        let records = event.records();
+        let texts: Vec<_> = records.iter().map(|record| serde_json::to_string(record).unwrap()).collect();
+        assert!(texts.iter().all(|text| text.len() < 1 << 20) && texts.len() > 5, "{}", texts.len());
+        let kept: Vec<_> = records
+            .iter()
+            .flat_map(|record| match record {
+                Event::Answers { services, .. } => services.iter().map(|answer| answer.service.as_str()),
+                _ => panic!("{record:?}"),
+            })
+            .collect();
+        assert_eq!((kept.len(), kept[0], kept[4999]), (5000, "service-0", "service-9998"));
+    }
+}

@@ -1,0 +1,88 @@
+//! Finds out where clients belong after the state directory was lost: a service that a workflow moves along with its
+//! database is dialled to the region of the database's writer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pointsman_base::{ClusterId, Now, RegionId, ServiceId, Token};
+use pointsman_region::Dial;
+use pointsman_workflow::DialOp;
+
+use super::Daemon;
+
+impl Daemon {
+    /// Runs once, as soon as every node of these databases has been seen after a state directory was created.
+    pub(super) fn follow_forgotten(&mut self, now: Now) {
+        if !self.arming.forgot_dials {
+            return;
+        }
+        let seen = self.seen([]).databases;
+        let config = &self.setup.config;
+        if self
+            .moved_together()
+            .iter()
+            .all(|(_, cluster)| seen.contains_key(&**config.clusters.name(*cluster)))
+        {
+            self.arming.forgot_dials = false;
+            self.follow_writers(false, now);
+        }
+    }
+
+    /// Dials services to the region of their database's writer, if exactly one node writes and clients are sent
+    /// elsewhere. `dialled_too`: also services that have a dial already. Returns what was done, for the operator.
+    pub(super) fn follow_writers(&mut self, dialled_too: bool, now: Now) -> Vec<String> {
+        let config = Arc::clone(&self.setup.config);
+        let mut said = Vec::new();
+        for (service, cluster) in self.moved_together() {
+            let (name, database) = (config.services.name(service), config.clusters.name(cluster));
+            let Some(writer) = self.only_writer(database) else { continue };
+            let elsewhere = self.traffic.choice(service).is_some_and(|choice| !choice.has(writer));
+            let served_there = config.services[service].regions.contains(&writer);
+            let known = self.traffic.dial(service).is_some() && !dialled_too;
+            if known || !elsewhere || !served_there {
+                continue;
+            }
+            let region = config.regions.name(writer).to_string();
+            let shares = BTreeMap::from([(region.clone(), 100)]);
+            let dial = Dial {
+                shares: shares.clone(),
+                token: Token { epoch: self.epoch, index: self.head + 1 },
+                by: "pointsman".to_owned(),
+                reason: format!(
+                    "`{database}` is written in {region}, and the state directory knew nothing of it"
+                ),
+                expires: None,
+            };
+            let words = match self.dial(&DialOp::of(name, shares), dial, now) {
+                Ok(()) => format!("`{name}` is dialled to {region}, where `{database}` is written"),
+                Err(why) => {
+                    format!("`{name}` is not dialled to {region}, where `{database}` is written: {why}")
+                }
+            };
+            said.push(words);
+        }
+        said
+    }
+
+    /// Services that some workflow dials, with the database whose writer it moves.
+    fn moved_together(&self) -> Vec<(ServiceId, ClusterId)> {
+        let each = self.setup.workflows.iter().flat_map(|workflow| {
+            let clusters = workflow.clusters();
+            // With more than one cluster it is unclear which one the clients follow.
+            let cluster = clusters.first().copied().filter(|_| clusters.len() == 1);
+            workflow.services().into_iter().filter_map(move |service| Some((service, cluster?)))
+        });
+        let mut each: Vec<_> = each.collect();
+        each.sort_unstable();
+        each.dedup();
+        each
+    }
+
+    /// The region of the one node that takes writes; `None` unless every node has been seen and exactly one writes.
+    fn only_writer(&self, database: &str) -> Option<RegionId> {
+        let seen = self.seen([]);
+        let mut writers = seen.databases.get(database)?.writers();
+        let region = writers.next()?.0;
+        self.setup.config.regions.id(region).filter(|_| writers.next().is_none())
+    }
+}

@@ -1,0 +1,281 @@
+//! Guards against harmful orders of operators. Each guard has a flag that overrides it. A refusal prints the same
+//! command with that flag, and an order that overrides a guard says so wherever its reason is shown.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pointsman_base::{ClusterId, Now, RegionId, ServiceId, listed};
+use pointsman_config::{CheckKind, LayerChecks, SwitchedBy};
+use pointsman_health::Verdict;
+use pointsman_region::{OverrideKind, UNKNOWN};
+use pointsman_workflow::{Contradiction, DatabaseRole, Op, Plan, StageState, StageView, Subject, Word};
+
+use super::admit::{Objection, Obstacle};
+use super::command::command;
+use super::state_view::StateView;
+use super::trigger::target_objection;
+use super::{Guard, What};
+
+/// A plan, and which of its stages are still to come.
+pub(super) struct Stages<'a> {
+    plan: &'a Plan,
+    /// Stages that are skipped.
+    skipped: BTreeSet<String>,
+    /// Stages that have ended or are skipped.
+    over: BTreeSet<String>,
+}
+
+impl<'a> Stages<'a> {
+    /// A plan of which no stage has begun.
+    pub(super) fn of(plan: &'a Plan) -> Self {
+        Self { plan, skipped: BTreeSet::new(), over: BTreeSet::new() }
+    }
+
+    /// The region whose server the plan makes the writer of a cluster; `None` if it promotes none.
+    fn promoted(&self, cluster: &str) -> Option<&str> {
+        let done = self.plan.stages.iter().filter(|stage| !self.skipped.contains(&stage.name));
+        let mut promoted = done.filter_map(|stage| match stage.op.itself() {
+            Op::Database(op) if op.role == DatabaseRole::Writer && op.cluster == cluster => Some(&*op.region),
+            _ => None,
+        });
+        promoted.next()
+    }
+}
+
+impl StateView<'_> {
+    /// Accepts an order if there are no objections, or if it overrides them all. Returns its reason, extended by what
+    /// it overrides: that is journaled, and shown with the order.
+    ///
+    /// # Errors
+    /// The objections, and the command that gives the order all the same.
+    pub(super) fn pass(
+        &self,
+        what: &What,
+        objections: Vec<Objection>,
+        reason: &str,
+        now: Now,
+    ) -> Result<String, String> {
+        let (mut allowed, mut noted, mut refused) = (what.clone(), reason.to_owned(), Vec::new());
+        if let Some(closed) = objections.iter().find(|objection| objection.kind == Obstacle::Closed) {
+            return Err(closed.why.clone());
+        }
+        for Objection { why, kind } in objections {
+            match kind {
+                Obstacle::Owed(id) => {
+                    let paid = command(&What::resolve(id), reason, now.wall);
+                    return Err(format!("{why}\nonce somebody has seen to that:\n  {paid}"));
+                }
+                Obstacle::Guard(guard) if what.overrides(guard) => {
+                    noted.push_str(&format!(" ({}: {why})", guard.flag()));
+                }
+                Obstacle::Guard(guard) => {
+                    allowed = allowed.overriding(guard);
+                    refused.push(why);
+                }
+                // No flag helps, but the guards are reported first.
+                _ if refused.is_empty() => return Err(why),
+                _ => {}
+            }
+        }
+        match (refused.join("\n"), allowed == *what) {
+            (refused, _) if refused.is_empty() => Ok(noted),
+            // The way back of a drill takes no flags.
+            (refused, true) => Err(refused),
+            (refused, false) => {
+                Err(format!("{refused}\nto do it all the same:\n  {}", command(&allowed, reason, now.wall)))
+            }
+        }
+    }
+
+    /// All objections to an order.
+    pub(super) fn against(&self, what: &What, now: Now) -> Vec<Objection> {
+        let mut objections = match what {
+            What::Override { region, kind: OverrideKind::Drain, .. } => self.against_draining(region),
+            What::Dial { service, shares, .. } => self.against_dial(service, shares, now),
+            What::Steer { of, word, .. } => self.against_steering(of, *word, now),
+            _ => Vec::new(),
+        };
+        objections.dedup();
+        objections
+    }
+
+    /// A drain must leave every service a fit region.
+    fn against_draining(&self, name: &str) -> Vec<Objection> {
+        let config = &self.setup.config;
+        let Some(region) = config.regions.id(name) else { return Vec::new() };
+        let emptied = self.traffic.would_empty(config, &self.setup.audiences, region);
+        let emptied: Vec<&str> = emptied.into_iter().map(|id| &**config.services.name(id)).collect();
+        if emptied.is_empty() {
+            return Vec::new();
+        }
+        let why = format!("without {name} there would be no fit region for {}", listed(&emptied));
+        vec![Objection { why, kind: Obstacle::Guard(Guard::Empty) }]
+    }
+
+    /// A service that a workflow switches sends clients wherever its dial says, fit or not. (For a service that
+    /// follows health, a dial sends no clients to an unfit region.) Shares that a region has already are no reason to
+    /// refuse.
+    fn against_dial(&self, service: &str, shares: &BTreeMap<String, u32>, now: Now) -> Vec<Objection> {
+        let config = &self.setup.config;
+        let Some(service) = config.services.id(service) else { return Vec::new() };
+        if config.services[service].switched_by == SwitchedBy::Health {
+            return Vec::new();
+        }
+        let mut objections = Vec::new();
+        for region in self.gaining(service, shares) {
+            objections.extend(self.unfit(region, Some(service), &BTreeSet::new(), now));
+            let standbys = self.clusters_of(service).into_iter();
+            objections.extend(standbys.filter_map(|cluster| self.standby(cluster, region)));
+        }
+        objections
+    }
+
+    /// The regions that would get more of a service's clients by these shares.
+    pub(super) fn gaining(&self, service: ServiceId, shares: &BTreeMap<String, u32>) -> Vec<RegionId> {
+        let config = &self.setup.config;
+        let outcome = self.traffic.choice(service).and_then(|choice| choice.outcome(UNKNOWN));
+        let before = outcome.map(|outcome| outcome.pick.shares()).unwrap_or_default();
+        let whole: f64 = shares.values().map(|share| f64::from(*share)).sum();
+        let gains = |region: RegionId, share: u32| {
+            let before = before.iter().find(|(id, _)| *id == region).map_or(0.0, |(_, share)| *share);
+            f64::from(share) / whole > before + f64::EPSILON
+        };
+        let shares = shares.iter().filter_map(|(name, share)| Some((config.regions.id(name)?, *share)));
+        let known = shares.filter(|(region, _)| config.services[service].regions.contains(region));
+        known
+            .filter(|(region, share)| *share > 0 && gains(*region, *share))
+            .map(|(region, _)| region)
+            .collect()
+    }
+
+    /// The objections to a plan: it moves to a region that is not fit, it dials a service to a standby that it does
+    /// not promote, or a stage contradicts its direction.
+    pub(super) fn against_plan(&self, stages: &Stages<'_>, now: Now) -> Vec<Objection> {
+        let (config, plan) = (&self.setup.config, stages.plan);
+        let mut objections = Vec::new();
+        let promoted =
+            config.clusters.ids().filter_map(|id| Some((id, stages.promoted(config.clusters.name(id))?)));
+        let promoted: Vec<(ClusterId, &str)> = promoted.collect();
+        let dialled = self.dialled(stages);
+        let used = std::iter::once(plan.activate.as_str()).chain(promoted.iter().map(|(_, region)| *region));
+        let used: BTreeSet<&str> = used.chain(dialled.iter().map(|(_, region)| *region)).collect();
+        for name in used.into_iter().filter(|region| *region != plan.deactivate) {
+            let Some(region) = config.regions.id(name) else { continue };
+            let here = promoted.iter().filter(|(_, there)| *there == name).map(|(cluster, _)| *cluster);
+            objections.extend(self.unfit(region, None, &here.collect(), now));
+        }
+        objections.extend(self.dialled_to_standbys(stages));
+        let wrong = plan.contradictions(config).into_iter().filter(|wrong| wrong.harms);
+        let ahead = wrong.filter(|wrong| !stages.over.contains(&plan.stages[wrong.stage].name));
+        objections.extend(ahead.map(|wrong| Objection {
+            why: format!("{}: {}", wrong.words, Contradiction::CURE),
+            kind: Obstacle::Guard(Guard::Contradictory),
+        }));
+        objections.dedup();
+        objections
+    }
+
+    /// Where a plan will send clients: each service that it dials, with the region, if only dials move that service.
+    fn dialled<'a>(&self, stages: &Stages<'a>) -> Vec<(ServiceId, &'a str)> {
+        let (config, plan) = (&self.setup.config, stages.plan);
+        let ahead = plan.stages.iter().filter(|stage| !stages.over.contains(&stage.name));
+        let dials = ahead.filter_map(|stage| if let Op::Dial(dial) = &stage.op { Some(dial) } else { None });
+        let dialled = dials.flat_map(|dial| {
+            dial.services().filter_map(move |service| Some((config.services.id(service)?, dial)))
+        });
+        let switched = dialled.filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Workflow);
+        let each = switched.flat_map(|(service, dial)| {
+            let regions = dial.shares.iter().filter(|(_, share)| **share > 0);
+            regions.map(move |(region, _)| (service, region.as_str()))
+        });
+        each.filter(|(_, region)| *region != plan.deactivate).collect()
+    }
+
+    fn dialled_to_standbys(&self, stages: &Stages<'_>) -> Vec<Objection> {
+        let config = &self.setup.config;
+        let mut objections = Vec::new();
+        for (service, name) in self.dialled(stages) {
+            let Some(region) = config.regions.id(name) else { continue };
+            let others = self.clusters_of(service).into_iter();
+            let others = others.filter(|id| stages.promoted(config.clusters.name(*id)) != Some(name));
+            objections.extend(others.filter_map(|cluster| self.standby(cluster, region)));
+        }
+        objections
+    }
+
+    /// The objections to approving or skipping. To approve an execution sends clients to where it leads; to skip a
+    /// promotion may send them to a standby.
+    fn against_steering(&self, of: &Subject, word: Word, now: Now) -> Vec<Objection> {
+        let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = of else { return Vec::new() };
+        let plan = self.engine.plan(id).filter(|_| matches!(word, Word::Approve | Word::Skip));
+        let Some((plan, view)) = plan.zip(self.engine.execution(&id.0, now)) else { return Vec::new() };
+        let asks = view.decisions.iter().any(|decision| decision.choices.contains(&Word::Approve));
+        let named = |is: fn(&StageView) -> bool| {
+            view.stages.iter().filter(|stage| is(stage)).map(|stage| stage.name.clone()).collect()
+        };
+        let skipped = named(|stage| stage.state == StageState::Skipped);
+        let mut stages = Stages { plan, skipped, over: named(|stage| stage.ended.is_some()) };
+        match (word, of) {
+            (Word::Skip, Subject::Stage { stage, .. }) => {
+                let before = self.dialled_to_standbys(&stages);
+                stages.skipped.insert(stage.clone());
+                stages.over.insert(stage.clone());
+                let mut after = self.dialled_to_standbys(&stages);
+                after.retain(|objection| !before.contains(objection));
+                after
+            }
+            // The engine itself refuses an approval that it has not asked for.
+            (Word::Approve, _) if asks => self.against_plan(&stages, now),
+            _ => Vec::new(),
+        }
+    }
+
+    fn standby(&self, cluster: ClusterId, region: RegionId) -> Option<Objection> {
+        let why = self.takes_no_writes(cluster, region)?;
+        Some(Objection { why, kind: Obstacle::Guard(Guard::Standby) })
+    }
+
+    /// Why a region, or a service's place in it, is not fit to take over. Failures that will end when the region's
+    /// server is promoted in the `promoted` clusters do not count.
+    fn unfit(
+        &self,
+        region: RegionId,
+        service: Option<ServiceId>,
+        promoted: &BTreeSet<ClusterId>,
+        now: Now,
+    ) -> Option<Objection> {
+        let config = &self.setup.config;
+        let name = config.regions.name(region);
+        let eligibility = match service {
+            Some(service) => self.traffic.place_of(service, region),
+            None => self.traffic.eligibility_of(region),
+        }?;
+        let why = target_objection(config, region, eligibility)?;
+        if let Some(owed) =
+            self.engine.obligations(now).find(|owed| owed.region == **name && owed.within.is_none())
+        {
+            let why = format!("{name} owes, and must not serve before that is done: {}", owed.what);
+            return Some(Objection { why, kind: Obstacle::Owed(owed.id) });
+        }
+        let ordered = self.traffic.override_of(region).filter(|_| eligibility.drained || eligibility.held);
+        if ordered.is_none() && !promoted.is_empty() && self.lacks_nothing_but(region, promoted) {
+            return None;
+        }
+        let place = service.and_then(|service| self.senses.places.get(&(service, region)));
+        let details = match (ordered, place) {
+            (Some(word), _) => word.to_string(),
+            (None, Some(place)) if !place.health().serves() => place.why().to_string(),
+            (None, _) => self.senses.regions[region].why().to_string(),
+        };
+        Some(Objection { why: format!("{why} ({details})"), kind: Obstacle::Guard(Guard::Unfit) })
+    }
+
+    /// Whether every check of a region passes, apart from those of these clusters.
+    fn lacks_nothing_but(&self, region: RegionId, clusters: &BTreeSet<ClusterId>) -> bool {
+        let config = &self.setup.config;
+        let mut checks = config.regions[region].layers.values().flat_map(LayerChecks::deciding);
+        checks.all(|check| match &config.checks[check].kind {
+            CheckKind::Cluster(cluster) if clusters.contains(cluster) => true,
+            _ => self.senses.checks[check].verdict() == Verdict::Pass,
+        })
+    }
+}

@@ -1,0 +1,403 @@
+//! Queues what must be written to the store, in order: facts for the journal, and values for the state.
+//!
+//! One write is under way at a time. While the store fails, facts and values wait here, and nothing that moves
+//! traffic waits for them. If the store fails for too long, the oldest facts are dropped and counted. Values are
+//! never dropped, because a newer one replaces the older.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use pointsman_base::{Mono, Timestamp};
+use pointsman_workflow::{Entry, ExecutionView, Record};
+use serde_json::Value;
+
+use super::Event;
+use super::publisher::CEILING;
+use super::zones;
+
+/// The most facts that wait; the workflow engine's records are not counted.
+const WAITING_MAX: usize = 20_000;
+/// How long after a failed write the next one is tried.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Whether a state key holds the highest table generation or zone serial that may have been published.
+fn is_bound(key: &str) -> bool {
+    key == CEILING || key.starts_with(zones::KEY)
+}
+
+/// State keys and their new values; `None` removes a key.
+type Values = Vec<(String, Option<Value>)>;
+
+/// One write: all or nothing.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Write {
+    /// Records for the journal, in order; the engine's come first.
+    pub entries: Vec<Entry>,
+    /// State keys and their new values; `None` removes a key.
+    pub state: Vec<(String, Option<Value>)>,
+}
+
+/// Facts and values on their way to the store.
+#[derive(Debug, Default)]
+pub struct Outbox {
+    facts: VecDeque<(Timestamp, Event)>,
+    state: BTreeMap<String, Option<Value>>,
+    /// The engine's records that wait for the next write.
+    engine: Option<Vec<Entry>>,
+    under_way: Option<UnderWay>,
+    failing: Option<(String, Mono)>,
+    trouble: Option<String>,
+    given_up: u64,
+    /// Counts the calls of [`Self::next`]. What is queued between two of them is one round.
+    round: u64,
+    /// The round in which each waiting value was first queued, and that of the engine's records.
+    rounds: BTreeMap<String, u64>,
+    engine_round: u64,
+    /// All rounds before this one are durable.
+    durable: u64,
+    /// Only reserved numbers are written, because another process may still have to go on from the store.
+    held: bool,
+    limit: Option<Limit>,
+}
+
+/// The most that one write takes of the values. A single value that is larger is written alone.
+#[derive(Clone, Copy, Debug)]
+pub struct Limit {
+    /// Number of values.
+    pub values: usize,
+    /// Their size, with their keys.
+    pub octets: usize,
+}
+
+/// The write that the store is working on.
+#[derive(Debug, Default)]
+struct UnderWay {
+    facts: Vec<(Timestamp, Event)>,
+    state: Vec<(String, Option<Value>)>,
+    engine: bool,
+    entries: u64,
+    settled: Vec<ExecutionView>,
+    /// The first round that it does not complete.
+    until: u64,
+}
+
+/// A write that has ended.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Written {
+    /// It contained records of the engine.
+    pub engine: bool,
+    /// How many journal records it held.
+    pub entries: u64,
+    /// Executions whose end it records.
+    pub settled: Vec<ExecutionView>,
+}
+
+impl Outbox {
+    /// An outbox that splits what waits into writes of limited size, oldest first.
+    pub fn limited(limit: Limit) -> Self {
+        Self { limit: Some(limit), ..Self::default() }
+    }
+
+    /// Has only reserved numbers written from now on, so that none is published twice. Another process may still have
+    /// to go on from the store, and its older version may not understand anything else.
+    pub fn hold(&mut self) {
+        self.held = true;
+    }
+
+    /// Ends [`Self::hold`]: the store is this process's for good, and everything that waited is written.
+    pub fn release(&mut self) {
+        self.held = false;
+    }
+
+    /// Whether another process may still have to go on from the store.
+    pub fn is_held(&self) -> bool {
+        self.held
+    }
+
+    /// Queues a fact for the journal.
+    pub fn fact(&mut self, at: Timestamp, event: Event) {
+        if self.facts.len() >= WAITING_MAX {
+            self.facts.pop_front();
+            self.given_up += 1;
+        }
+        self.facts.push_back((at, event));
+    }
+
+    /// Queues a value for the state, in place of an older one.
+    pub fn put(&mut self, key: impl ToString, value: &impl serde::Serialize) {
+        let value = serde_json::to_value(value).expect("keys are texts and numbers are finite");
+        self.queue(key.to_string(), Some(value));
+    }
+
+    /// Queues the removal of a value from the state.
+    pub fn remove(&mut self, key: impl ToString) {
+        self.queue(key.to_string(), None);
+    }
+
+    /// Queues a value, or with `None` its removal.
+    pub fn set(&mut self, key: impl ToString, value: Option<&impl serde::Serialize>) {
+        match value {
+            Some(value) => self.put(key, value),
+            None => self.remove(key),
+        }
+    }
+
+    fn queue(&mut self, key: String, value: Option<Value>) {
+        if self.limit.is_some() {
+            self.rounds.entry(key.clone()).or_insert(self.round);
+        }
+        self.state.insert(key, value);
+    }
+
+    /// Has everything that is queued written no later than what follows.
+    pub fn end_round(&mut self) {
+        self.round += 1;
+    }
+
+    /// Queues the engine's records for the next write.
+    pub fn engine(&mut self, entries: Vec<Entry>) {
+        (self.engine, self.engine_round) = (Some(entries), self.round);
+    }
+
+    /// Takes the values of the next write, and the engine's records if they belong to it.
+    fn take_batch(&mut self) -> (Values, Option<Vec<Entry>>) {
+        let Some(limit) = self.limit else {
+            return (std::mem::take(&mut self.state).into_iter().collect(), self.engine.take());
+        };
+        // A record can say that a dial was set, so it must not be written before the dial. Later values wait for it.
+        let last = if self.engine.is_some() { self.engine_round } else { u64::MAX };
+        let due = self.rounds.iter().filter(|(_, round)| **round <= last);
+        let mut due: Vec<(u64, String)> = due.map(|(key, round)| (*round, key.clone())).collect();
+        due.sort_unstable();
+        let (mut values, mut octets) = (Vec::new(), 0);
+        for (_, key) in due.iter().take(limit.values) {
+            octets += key.len() + self.state[key].as_ref().map_or(0, |value| value.to_string().len());
+            if octets > limit.octets && !values.is_empty() {
+                break;
+            }
+            self.rounds.remove(key);
+            values.extend(self.state.remove_entry(key));
+        }
+        let has_room = values.len() == due.len() && octets <= limit.octets;
+        (values, self.engine.take_if(|_| has_room))
+    }
+
+    /// The next write; `None` if there is nothing to write, one is under way, or the store has just failed. Later
+    /// after a failure there is always a write, even an empty one, to find out whether the store works again.
+    /// `has_more`: the caller has values to add, so it needs a write even if nothing waits here.
+    pub fn next(&mut self, now: Mono, has_more: bool) -> Option<Write> {
+        self.end_round();
+        if self.under_way.is_some() || self.failing.as_ref().is_some_and(|(_, until)| now < *until) {
+            return None;
+        }
+        if self.held {
+            return self.next_bounds();
+        }
+        let nothing = self.facts.is_empty() && self.state.is_empty() && self.engine.is_none();
+        if nothing && !has_more && self.failing.is_none() {
+            return None;
+        }
+        let (state, engine) = self.take_batch();
+        let facts: Vec<_> = self.facts.drain(..).collect();
+        let mut entries = engine.clone().unwrap_or_default();
+        let ended = entries.iter().filter(|entry| entry.kind == "workflow.settled");
+        let settled = ended.filter_map(|entry| match Record::read(entry.kind, &entry.body)?.ok()? {
+            Record::Settled(view) => Some(*view),
+            _ => None,
+        });
+        let settled = settled.collect();
+        entries.extend(facts.iter().map(|(at, event)| Entry {
+            at: *at,
+            kind: event.kind(),
+            body: serde_json::to_string(event).expect("keys are texts and numbers are finite"),
+            threads: Vec::new(),
+            mark: None,
+        }));
+        let waiting = self.rounds.values().copied().chain(self.engine.as_ref().map(|_| self.engine_round));
+        self.under_way = Some(UnderWay {
+            facts,
+            state: state.clone(),
+            engine: engine.is_some(),
+            entries: entries.len() as u64,
+            settled,
+            until: waiting.min().unwrap_or(self.round),
+        });
+        Some(Write { entries, state })
+    }
+
+    /// The next write of reserved numbers, while everything else is held back.
+    fn next_bounds(&mut self) -> Option<Write> {
+        let (bounds, rest) = std::mem::take(&mut self.state).into_iter().partition(|(key, _)| is_bound(key));
+        self.state = rest;
+        let state: Vec<_> = BTreeMap::into_iter(bounds).collect();
+        if state.is_empty() && self.failing.is_none() {
+            return None;
+        }
+        // It completes no round, because it holds none of the orders that wait for a write.
+        self.under_way = Some(UnderWay { state: state.clone(), ..UnderWay::default() });
+        Some(Write { entries: Vec::new(), state })
+    }
+
+    /// The write under way is durable. Returns `None` if none was.
+    pub fn stored(&mut self) -> Option<Written> {
+        self.failing = None;
+        let done = self.under_way.take()?;
+        self.durable = self.durable.max(done.until);
+        Some(Written { engine: done.engine, entries: done.entries, settled: done.settled })
+    }
+
+    /// The write under way has failed. What it held waits again, apart from the engine's records, which the engine
+    /// makes anew.
+    pub fn failed(&mut self, why: &str, now: Mono) -> Option<Written> {
+        self.failing = Some((why.to_owned(), now + RETRY_AFTER));
+        let lost = self.under_way.take()?;
+        for (key, value) in lost.state {
+            if !self.state.contains_key(&key) {
+                self.queue(key, value);
+            }
+        }
+        for fact in lost.facts.into_iter().rev() {
+            self.facts.push_front(fact);
+        }
+        while self.facts.len() > WAITING_MAX {
+            self.facts.pop_front();
+            self.given_up += 1;
+        }
+        Some(Written { engine: lost.engine, entries: lost.entries, settled: Vec::new() })
+    }
+
+    /// Why it is unknown whether the write under way is durable; `None`: the trouble is over.
+    pub fn trouble(&mut self, why: Option<String>) {
+        self.trouble = why;
+    }
+
+    /// Why the store fails; `None` if it works.
+    pub fn failing(&self) -> Option<&str> {
+        self.trouble.as_deref().or(self.failing.as_ref().map(|(why, _)| why.as_str()))
+    }
+
+    /// When the store is tried again after a failure.
+    pub fn retry_at(&self) -> Option<Mono> {
+        self.failing.as_ref().filter(|_| self.under_way.is_none()).map(|(_, until)| *until)
+    }
+
+    /// Values that wait to be written; `None` removes a key.
+    pub fn state(&self) -> &BTreeMap<String, Option<Value>> {
+        &self.state
+    }
+
+    /// How many facts were dropped because the store failed for too long.
+    pub fn given_up(&self) -> u64 {
+        self.given_up
+    }
+
+    /// The first round that the write under way does not complete.
+    pub fn writes_until(&self) -> u64 {
+        self.under_way.as_ref().map_or(0, |write| write.until)
+    }
+
+    /// The round of what is queued now.
+    pub fn ticket(&self) -> u64 {
+        self.round
+    }
+
+    /// Whether this round is durable, or nothing is left to write.
+    pub fn has_written(&self, ticket: u64) -> bool {
+        self.durable > ticket || self.is_settled()
+    }
+
+    /// Whether nothing waits and no write is under way.
+    pub fn is_settled(&self) -> bool {
+        self.under_way.is_none() && self.facts.is_empty() && self.state.is_empty() && self.engine.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Mono = Mono(Duration::from_secs(100));
+
+    /// An order is answered once the write that holds it is durable, not the one before.
+    #[test]
+    fn a_ticket_is_written_with_its_own_write() {
+        let mut outbox = Outbox::default();
+        outbox.put("first".to_owned(), &1);
+        assert!(outbox.next(NOW, false).is_some());
+        let ticket = outbox.ticket();
+        outbox.put("second".to_owned(), &2);
+        assert_eq!(outbox.next(NOW, false), None, "one at a time");
+        outbox.stored();
+        assert!(!outbox.has_written(ticket), "that was the one before");
+        assert!(outbox.next(NOW, false).is_some());
+        // The write fails, and its values go out with the next one.
+        outbox.failed("disk full", NOW);
+        assert!(!outbox.has_written(ticket));
+        assert!(outbox.next(NOW + RETRY_AFTER, false).is_some());
+        assert!(!outbox.has_written(ticket));
+        outbox.stored();
+        assert!(outbox.has_written(ticket));
+    }
+
+    #[test]
+    fn only_bounds_are_written_while_another_process_may_go_on_from_the_store() {
+        let mut outbox = Outbox::default();
+        outbox.hold();
+        outbox.put("override/eu".to_owned(), &1);
+        let ticket = outbox.ticket();
+        assert_eq!(outbox.next(NOW, false), None);
+        outbox.put(CEILING.to_owned(), &2);
+        let bounds = outbox.next(NOW, false).unwrap();
+        assert_eq!(bounds.state, [(CEILING.to_owned(), Some(2.into()))]);
+        outbox.stored();
+        assert!(!outbox.has_written(ticket), "an order is not written by that");
+        assert_eq!(outbox.next(NOW, false), None);
+        outbox.release();
+        let rest = outbox.next(NOW, false).unwrap();
+        assert_eq!(rest.state, [("override/eu".to_owned(), Some(1.into()))]);
+        outbox.stored();
+        assert!(outbox.has_written(ticket));
+    }
+
+    /// Whatever is queued meanwhile, writes keep their limit, and a ticket is written only with all of its values.
+    #[test]
+    fn limited_writes_complete_rounds_in_order() {
+        let limit = Limit { values: 3, octets: 100 };
+        for seed in 0..200 {
+            let (mut rng, mut outbox) = (fastrand::Rng::with_seed(seed), Outbox::limited(limit));
+            let (mut tickets, mut stored) = (Vec::new(), Vec::new());
+            for round in 0..40 {
+                let keys: Vec<String> =
+                    (0..rng.usize(..5)).map(|_| format!("{}-{round}", rng.u64(..))).collect();
+                keys.iter().for_each(|key| outbox.put(key, &"x".repeat(rng.usize(..120))));
+                tickets.push((outbox.ticket(), keys));
+                if let Some(Write { state, .. }) = outbox.next(NOW, false) {
+                    let octets =
+                        state.iter().map(|(key, value)| key.len() + value.clone().unwrap().to_string().len());
+                    assert!(
+                        state.len() == 1 || (state.len() <= 3 && octets.sum::<usize>() <= 100),
+                        "{state:?}"
+                    );
+                    stored.extend(state.into_iter().map(|(key, _)| key));
+                    outbox.stored();
+                }
+                for (ticket, keys) in tickets.iter().filter(|(ticket, _)| outbox.has_written(*ticket)) {
+                    assert!(keys.iter().all(|key| stored.contains(key)), "seed {seed}, ticket {ticket}");
+                }
+            }
+            assert!(outbox.has_written(tickets[0].0));
+        }
+    }
+
+    #[test]
+    fn the_engines_records_wait_for_the_values_before_them() {
+        let mut outbox = Outbox::limited(Limit { values: 1, octets: 100 });
+        outbox.engine(Vec::new());
+        ["dial/a", "dial/b"].into_iter().for_each(|key| outbox.put(key, &1));
+        let with_engine =
+            |outbox: &mut Outbox| outbox.next(NOW, false).and_then(|_| outbox.stored()).unwrap().engine;
+        assert!(!with_engine(&mut outbox));
+        outbox.put("a later one", &1);
+        assert!(with_engine(&mut outbox));
+    }
+}

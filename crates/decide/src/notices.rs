@@ -1,0 +1,431 @@
+//! Sends messages to the notification channels when an operator must decide something, each question once even over
+//! restarts, and a message when the execution is over.
+//!
+//! ```text
+//!  a stage begins to wait ─► pending ─► sent ──accepted──► stored: never sent again
+//!                              ▲        │
+//!                              └─ later ┘ not accepted
+//! ```
+//! Each channel is served on its own, so that one that hangs delays no other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now, Token, stable_hash};
+use pointsman_config::Channel;
+use pointsman_workflow::{
+    Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Jitter, NotifyOp, Op, Outcome,
+    Receiver, RetryPolicy, State, Word, spans,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::Daemon;
+
+/// Prefix of the state keys that hold which messages were sent; the execution follows.
+const KEY: &str = "told/";
+/// Prefix of the state keys that hold announcements until every channel has accepted them; the incident follows.
+const ANNOUNCED: &str = "announcement/";
+/// Used in place of an execution's id when the state directory itself needs an operator.
+const STATE: &str = "state directory";
+/// Subject of the last message about an execution: it is over.
+const OVER: &str = "over";
+/// Subject of an execution's trace, which goes to no channel but to the collector of traces.
+const TRACE: &str = "trace";
+/// The collector's place among the names of channels, none of which is empty.
+const COLLECTOR: &str = "";
+/// The longest that a channel may take to accept a message.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a message is sent again, and after how long. A question is sent again for as long as it is open,
+/// whatever `max_attempts` says.
+const RETRY: RetryPolicy = RetryPolicy {
+    max_attempts: 20,
+    initial_interval: Duration::from_secs(1),
+    multiplier: 2.0,
+    max_interval: Duration::from_secs(60),
+    jitter: Jitter::None,
+};
+
+/// The messages sent about one execution: for each subject, the channels that have accepted it.
+type SentNotice = BTreeMap<String, BTreeSet<String>>;
+/// One message: the execution, the subject, and the channel.
+type Which = (String, String, String);
+
+/// What the channels were told, and what they must still be told.
+#[derive(Debug, Default)]
+pub(super) struct Notices {
+    told: BTreeMap<String, SentNotice>,
+    pending: BTreeMap<Which, Pending>,
+    /// Messages about something that is no execution, such as a trigger that waits. The key is what they are about,
+    /// and its state; beside the text stands whether nobody has to do anything about it any more.
+    said: BTreeMap<(String, String), (String, bool)>,
+    /// Those of them that are stored; see [`Daemon::announce`].
+    announced: BTreeSet<String>,
+    /// Executions or messages have changed since it was last worked out what must be sent.
+    pub(super) stale: bool,
+}
+
+/// A stored message about something that is no execution.
+#[derive(Serialize, Deserialize)]
+struct Announcement {
+    state: String,
+    message: String,
+    settled: bool,
+}
+
+/// A message that a channel has not accepted yet.
+#[derive(Debug)]
+struct Pending {
+    text: String,
+    /// Nobody has to do anything about it any more.
+    settled: bool,
+    attempts: u32,
+    until: Mono,
+    under_way: bool,
+}
+
+impl Notices {
+    /// Starts from the messages that an earlier process has sent.
+    pub(super) fn new(state: &BTreeMap<String, Value>) -> Self {
+        let told = state.iter().filter_map(|(key, value)| {
+            Some((key.strip_prefix(KEY)?.to_owned(), serde_json::from_value(value.clone()).ok()?))
+        });
+        let said = state.iter().filter_map(|(key, value)| {
+            let incident = key.strip_prefix(ANNOUNCED)?.to_owned();
+            let Announcement { state, message, settled } = Announcement::deserialize(value).ok()?;
+            Some(((incident, state), (message, settled)))
+        });
+        let said: BTreeMap<(String, String), _> = said.collect();
+        let announced = said.keys().map(|(incident, _)| incident.clone()).collect();
+        Self { told: told.collect(), pending: BTreeMap::new(), said, announced, stale: true }
+    }
+
+    /// Continues from the last leader's messages. Those that only this site knows of are kept.
+    pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
+        let before = std::mem::replace(self, Self::new(state));
+        let own = before.said.into_iter().filter(|((about, _), _)| !before.announced.contains(about));
+        self.said.extend(own);
+        let is_own =
+            |about: &String| self.said.keys().any(|(of, _)| of == about) && !self.announced.contains(about);
+        let told: Vec<_> = before.told.into_iter().filter(|(about, _)| is_own(about)).collect();
+        self.pending = before.pending.into_iter().filter(|((about, ..), _)| is_own(about)).collect();
+        self.told.extend(told);
+    }
+
+    /// Whether a message about an execution was sent, or is being sent.
+    pub(super) fn has_asked(&self, execution: &ExecutionId) -> bool {
+        self.told.contains_key(&execution.0) || self.pending.keys().any(|(of, ..)| *of == execution.0)
+    }
+
+    /// Sends every channel a message about something that is no execution, once. It replaces an older message about
+    /// the same thing that was not accepted yet.
+    pub(super) fn tell(&mut self, about: &str, state: &str, message: &str, settled: bool) {
+        self.said.retain(|(of, _), _| of != about);
+        self.said.insert((about.to_owned(), state.to_owned()), (message.to_owned(), settled));
+        self.stale = true;
+    }
+
+    /// When the next message is due.
+    pub(super) fn wake(&self) -> Option<Mono> {
+        self.pending.values().filter(|pending| !pending.under_way).map(|pending| pending.until).min()
+    }
+
+    fn want(
+        &mut self,
+        execution: &str,
+        about: &str,
+        channel: &str,
+        (text, settled): (&str, bool),
+        now: Mono,
+    ) {
+        let told = self.told.get(execution).and_then(|told| told.get(about));
+        if told.is_some_and(|channels| channels.contains(channel)) {
+            return;
+        }
+        let which = (execution.to_owned(), about.to_owned(), channel.to_owned());
+        let fresh =
+            || Pending { text: String::new(), settled: false, attempts: 0, until: now, under_way: false };
+        let pending = self.pending.entry(which).or_insert_with(fresh);
+        text.clone_into(&mut pending.text);
+        pending.settled = settled;
+    }
+}
+
+impl Daemon {
+    /// Like [`Notices::tell`], but the message is stored until every channel has it, so that the next process or the
+    /// next leading site sends it if this one does not.
+    pub(super) fn announce(&mut self, incident: &str, state: &str, message: &str, settled: bool) {
+        if !self.setup.config.channels.is_empty() {
+            self.notices.tell(incident, state, message, settled);
+            self.notices.announced.insert(incident.to_owned());
+            let announcement = Announcement { state: state.to_owned(), message: message.to_owned(), settled };
+            self.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
+        }
+    }
+
+    /// Has the end of executions reported to the channels, if they failed, have moved something for a flip, or if a
+    /// question about them was sent; and to the collector of traces.
+    pub(super) fn note_ends(&mut self, ended: &[ExecutionView]) {
+        self.notices.stale = true;
+        let config = &self.setup.config;
+        let channels: BTreeSet<String> = config.channels.keys().cloned().collect();
+        let others =
+            config.channels.iter().filter(|(_, channel)| !matches!(channel, Channel::Pagerduty { .. }));
+        let without_incidents: BTreeSet<String> = others.map(|(name, _)| name.clone()).collect();
+        let (traced, anybody) = (config.traces.is_some(), config.traces.is_some() || !channels.is_empty());
+        for view in ended.iter().filter(|_| anybody) {
+            let id = &view.id.0;
+            let asked =
+                self.notices.pending.iter().any(|((execution, ..), it)| execution == id && it.under_way);
+            // A workflow that notifies has chosen its messages. Only the incidents that it has opened must be resolved.
+            let notified = view.stages.iter().any(|stage| stage.agent == "notify" && stage.attempts > 0);
+            let moved = view.moves.iter().any(|moved| moved.done.is_some());
+            let concerns_people = view.state == State::Failed
+                || (moved && !notified && matches!(view.cause, Cause::Flip { .. }))
+                || asked
+                || self.notices.told.contains_key(id);
+            let resolves = notified && without_incidents != channels;
+            if concerns_people || resolves || traced {
+                let told = self.notices.told.entry(id.clone()).or_default();
+                if !concerns_people {
+                    told.insert(
+                        OVER.to_owned(),
+                        if resolves { &without_incidents } else { &channels }.clone(),
+                    );
+                }
+                let told = told.clone();
+                self.remember(format!("{KEY}{id}"), Some(&told));
+            }
+        }
+    }
+
+    /// The messages to send to the channels now. Each ends with [`Daemon::notice_ended`].
+    pub(super) fn take_notices(&mut self, now: Now) -> Vec<Call> {
+        if self.stopping || self.outbox.is_held() {
+            return Vec::new();
+        }
+        if std::mem::take(&mut self.notices.stale) {
+            self.gather_notices(now);
+        }
+        let epoch = self.epoch;
+        let config = &self.setup.config;
+        let due = self.notices.pending.iter_mut().filter(|(_, it)| !it.under_way && it.until <= now.mono);
+        let calls = due.filter_map(|((execution, about, channel), pending)| {
+            let to = match about.as_str() {
+                TRACE => Receiver::Traces { traces: Collector::from(config.traces.as_ref()?) },
+                _ => Receiver::from(config.channels.get(channel)?),
+            };
+            (pending.under_way, pending.attempts) = (true, pending.attempts + 1);
+            Some(Call {
+                execution: ExecutionId(execution.clone()),
+                stage: about.clone(),
+                attempt: pending.attempts,
+                act: Act::Apply,
+                token: Token { epoch, index: 0 },
+                op: Op::Notify(NotifyOp {
+                    channel: channel.clone(),
+                    to,
+                    message: pending.text.clone(),
+                    settled: pending.settled,
+                }),
+                timeout: CALL_TIMEOUT,
+                began: None,
+                approved: false,
+                asked: String::new(),
+                hazards: None,
+            })
+        });
+        calls.collect()
+    }
+
+    /// Takes in whether a channel has accepted a message.
+    pub fn notice_ended(&mut self, call: &Call, outcome: &Outcome, now: Now) {
+        let Op::Notify(op) = &call.op else { return };
+        let (execution, about) = (&call.execution.0, &call.stage);
+        let which = (execution.clone(), about.clone(), op.channel.clone());
+        let Some(pending) = self.notices.pending.get_mut(&which) else { return };
+        let taken = matches!(outcome, Outcome::Applied { .. });
+        let said = (execution.clone(), about.clone());
+        let is_said = self.notices.said.contains_key(&said);
+        let given_up = (about == OVER || about == TRACE || is_said) && pending.attempts >= RETRY.max_attempts;
+        if !taken && !given_up {
+            pending.under_way = false;
+            pending.until = now.mono + RETRY.wait(pending.attempts, &mut self.rng);
+            return;
+        }
+        self.notices.pending.remove(&which);
+        let told = self.notices.told.entry(execution.clone()).or_default();
+        told.entry(about.clone()).or_default().insert(op.channel.clone());
+        let channels = &self.setup.config.channels;
+        let key = format!("{KEY}{execution}");
+        if is_said {
+            if told.get(about).is_some_and(|told| channels.keys().all(|channel| told.contains(channel))) {
+                self.notices.said.remove(&said);
+                self.notices.told.remove(execution);
+                if self.notices.announced.remove(execution) {
+                    self.remember(format!("{ANNOUNCED}{execution}"), None::<&()>);
+                }
+            }
+            return;
+        }
+        let traced = self.setup.config.traces.is_none() || told.contains_key(TRACE);
+        match traced
+            && told.get(OVER).is_some_and(|told| channels.keys().all(|channel| told.contains(channel)))
+        {
+            // No more messages about this execution will follow.
+            true => {
+                self.notices.told.remove(execution);
+                self.remember(&key, None::<&()>);
+            }
+            false => {
+                let told = told.clone();
+                self.remember(&key, Some(&told));
+            }
+        }
+    }
+
+    /// Works out every message that a channel must still get.
+    fn gather_notices(&mut self, now: Now) {
+        let channels: Vec<String> = self.setup.config.channels.keys().cloned().collect();
+        let collector = self.setup.config.traces.is_some();
+        let mut traces: Vec<(String, String)> = Vec::new();
+        let mut wanted: Vec<(String, String, (String, bool))> = Vec::new();
+        // Only the leader reports on executions and stored announcements. Any site reports what only it knows.
+        let leads = self.decides();
+        let mut waiting = if channels.is_empty() || !leads { Vec::new() } else { self.engine.waiting(now) };
+        self.show_what_is_so(&mut waiting);
+        for view in &waiting {
+            let ask = |decision: &Decision| {
+                (view.id.0.clone(), subject(decision), (question(view, decision), false))
+            };
+            wanted.extend(view.decisions.iter().map(ask));
+        }
+        let said = &self.notices.said;
+        let own = said.iter().filter(|((of, _), _)| leads || !self.notices.announced.contains(of));
+        wanted.extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
+        let is_said = |about: &String| said.keys().any(|(of, _)| of == about);
+        let told: Vec<String> =
+            self.notices.told.keys().filter(|about| leads && !is_said(about)).cloned().collect();
+        let disarmed = self.disarmed().filter(|_| leads);
+        if let Some(why) = &disarmed {
+            let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);
+            wanted.push((STATE.to_owned(), about, (why.clone(), false)));
+        }
+        for execution in told.into_iter().filter(|told| told != STATE || disarmed.is_none()) {
+            match self.execution(&execution, now).filter(|_| collector || !channels.is_empty()) {
+                Some(view) if view.ended.is_some() => {
+                    if collector {
+                        let site = &self.setup.config.site.name;
+                        traces.push((execution.clone(), spans(&view, site).to_string()));
+                    }
+                    let settled = view.state != State::Failed;
+                    wanted.push((execution, OVER.to_owned(), (end(&view), settled)));
+                }
+                Some(_) => {}
+                None => {
+                    self.notices.told.remove(&execution);
+                    self.outbox.remove(format!("{KEY}{execution}"));
+                }
+            }
+        }
+        let stands: BTreeSet<(&str, &str)> = wanted
+            .iter()
+            .map(|(of, about, _)| (of.as_str(), about.as_str()))
+            .chain(traces.iter().map(|(of, _)| (of.as_str(), TRACE)))
+            .collect();
+        self.notices.pending.retain(|(execution, about, channel), _| {
+            stands.contains(&(execution, about)) && (about == TRACE || channels.contains(channel))
+        });
+        for (execution, spans) in &traces {
+            self.notices.want(execution, TRACE, COLLECTOR, (spans, true), now.mono);
+        }
+        for (execution, about, (text, settled)) in &wanted {
+            for channel in &channels {
+                self.notices.want(execution, about, channel, (text, *settled), now.mono);
+            }
+        }
+    }
+}
+
+/// Identifies a question by its hazards, or else by its text without numbers.
+///
+/// A question with a larger amount is a new one, because the earlier approval does not cover it.
+fn subject(decision: &Decision) -> String {
+    let stage = decision.stage.as_deref().unwrap_or("whole");
+    let hazards = decision.hazards.iter().map(|hazard| serde_json::json!(hazard).to_string());
+    let identity = match hazards.collect::<BTreeSet<_>>() {
+        hazards if hazards.is_empty() => numberless(&decision.what),
+        // A question that can no longer be approved needs another answer.
+        hazards => format!("{} {}", String::from_iter(hazards), decision.choices.contains(&Word::Approve)),
+    };
+    format!("{stage}/asked-{:08x}", stable_hash(identity.as_bytes()) >> 32)
+}
+
+/// The text with every word that contains a digit replaced by `#`.
+fn numberless(text: &str) -> String {
+    let numberless = text.split_whitespace().map(|word| match word.contains(|c: char| c.is_ascii_digit()) {
+        true => "#",
+        false => word,
+    });
+    numberless.collect::<Vec<_>>().join(" ")
+}
+
+fn question(view: &ExecutionView, decision: &Decision) -> String {
+    let about = decision.stage.as_deref().unwrap_or("it");
+    let mut text = format!(
+        "{} (from {} to {}) waits for a word: {about} is {}",
+        view.id, view.deactivate, view.activate, decision.what
+    );
+    // Each command has a line of its own, so that it can be copied.
+    for line in std::iter::once(&view.headline).chain(&decision.commands).filter(|line| !line.is_empty()) {
+        text.push('\n');
+        text.push_str(line);
+    }
+    text
+}
+
+fn end(view: &ExecutionView) -> String {
+    let why = view.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+    let headline = if view.headline.is_empty() { String::new() } else { format!("\n{}", view.headline) };
+    format!(
+        "{} (from {} to {}) is over, {}{why}{headline}",
+        view.id,
+        view.deactivate,
+        view.activate,
+        view.state.words()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_question_is_the_same_with_other_numbers_in_it() {
+        let about = |what: &str| {
+            subject(&Decision {
+                stage: Some("promote".to_owned()),
+                what: what.to_owned(),
+                choices: Vec::new(),
+                commands: Vec::new(),
+                hazards: Vec::new(),
+            })
+        };
+        let asked = about("asking: 23s ago fra was 57480 bytes ahead. Promote?");
+        assert_eq!(asked, about("asking: 1m4s ago fra was 0 bytes ahead. Promote?"));
+        assert_ne!(asked, about("asking: 23s ago ams was 57480 bytes ahead. Promote?"));
+    }
+
+    #[test]
+    fn a_question_with_hazards_is_identified_by_them() {
+        use pointsman_workflow::Hazard;
+        let about = |what: &str, hazards: &[Hazard]| {
+            let (what, hazards) = (what.to_owned(), hazards.to_vec());
+            subject(&Decision { stage: None, what, choices: Vec::new(), commands: Vec::new(), hazards })
+        };
+        let loss = |amount| Hazard::Loss { at_least: Some(amount) };
+        assert_eq!(about("one text", &[loss(1)]), about("another text", &[loss(1)]));
+        assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(2)]));
+        assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(1), Hazard::WriterAlive]));
+    }
+}

@@ -1,0 +1,412 @@
+//! Carries out operators' orders: the rules that guard them, and the answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Expiry, Now, ServiceId, Timestamp, Token, legible_lines, listed, show_span};
+use pointsman_config::SwitchedBy;
+use pointsman_region::{Dial, Override, OverrideKind};
+use pointsman_update::Sender;
+use pointsman_wire::{Name, Rcode};
+use pointsman_workflow::{By, Cause, DialOp, Plan, Wish, quoted};
+
+use super::admit::Initiator;
+use super::conclude::shares_words;
+use super::daemon::{Daemon, Off, OrderResult};
+use super::keys::StateKey;
+use super::{Event, OVERRIDE_SPAN_MAX, Order, What};
+
+impl Daemon {
+    /// Carries out an operator's order, or hands it to the workflow engine.
+    ///
+    /// # Errors
+    /// Why the order is refused, and what would be accepted.
+    pub fn order(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
+        if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
+            return Err("an order needs an owner and a reason".to_owned());
+        }
+        // Both are shown in terminals, logs and notifications.
+        let (owner, reason) = (legible_lines(&order.owner).into(), legible_lines(&order.reason).into());
+        let order = Order { owner, reason, ..order };
+        match self.hand_over(&order, now)? {
+            Some(elsewhere) => Ok(elsewhere),
+            None => self.order_here(order, now),
+        }
+    }
+
+    /// Carries out an order that was given at this site.
+    pub(super) fn order_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
+        let done = self.carry_out_here(order.clone(), now);
+        self.tell_refusal(&order, done.as_ref().err());
+        let mut done = done?;
+        if let OrderResult::Done { words, ticket } = &mut done {
+            let config = &self.setup.config;
+            let apart = (self.sites.is_none() && config.sites.len() > 1).then(|| {
+                let (site, sites) = (&config.site.name, config.sites.len());
+                format!("\nit holds at {site} alone: the {sites} sites share no store")
+            });
+            let alone = self.owe(order, *ticket, now).or(apart);
+            words.push_str(&alone.unwrap_or_default());
+        }
+        Ok(done)
+    }
+
+    pub(super) fn carry_out_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
+        let ticket = self.ticket(&order.what);
+        let done = |words: String| OrderResult::Done { words, ticket };
+        match order.what.clone() {
+            What::Override { region, kind, expires, even_if_empty: _ } => {
+                let id = self.view().region(&region)?;
+                expiry(expires, now)?;
+                // Only one order per region: if this one replaced the other, the other would not be back when this
+                // one ends.
+                let other = self.traffic.override_of(id).filter(|other| other.kind != kind);
+                if let Some(other) = other {
+                    return Err(format!(
+                        "there is another word on {region}: {other}; `pointsman region release {region}` takes it back"
+                    ));
+                }
+                let reason = self.view().pass(
+                    &order.what,
+                    self.view().against(&order.what, now),
+                    &order.reason,
+                    now,
+                )?;
+                let word =
+                    Override { kind, owner: order.owner, reason, since: now.wall, expires: expires.into() };
+                self.outbox.put(StateKey::Override(&region), &word);
+                self.events.push(Event::Overridden {
+                    region: region.clone(),
+                    word: kind.word().to_owned(),
+                    owner: word.owner.clone(),
+                    reason: word.reason.clone(),
+                    expires,
+                });
+                let said = format!("{region}: {word}");
+                self.traffic.set_override(id, word);
+                if kind == OverrideKind::Drain {
+                    self.stop_drills(&region, "was drained");
+                }
+                let stays = match kind {
+                    OverrideKind::Drain => self.view().ways_out_words(&region, &order.reason, now),
+                    OverrideKind::Force | OverrideKind::Hold => String::new(),
+                };
+                Ok(done(said + &stays))
+            }
+            What::Release { region } => {
+                let id = self.view().region(&region)?;
+                let held: Vec<_> = self.traffic.held_services(id).collect();
+                let word = self.traffic.release(id);
+                let was_left = self.forget_leaving(id, now.wall);
+                // Another site may hold it.
+                let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
+                if word.is_none() && held.is_empty() && !was_left && !elsewhere {
+                    return Err(format!(
+                        "nothing holds {region}: no override, no cooldown, and no service waits to have it back"
+                    ));
+                }
+                self.outbox.remove(StateKey::Override(&region));
+                self.share_release(&region, now);
+                self.events.push(Event::Released {
+                    region: region.clone(),
+                    word: word.as_ref().map(|word| word.kind.word().to_owned()),
+                    owner: Some(order.owner),
+                    reason: order.reason,
+                });
+                let names = |ids: &[&ServiceId]| {
+                    let each: Vec<_> =
+                        ids.iter().map(|id| &**self.setup.config.services.name(**id)).collect();
+                    listed(&each)
+                };
+                let mut said = format!("{region} is released");
+                if let Some(word) = word {
+                    said.push_str(&format!("; it was: {word}"));
+                }
+                let (follow, dialled): (Vec<_>, Vec<_>) = held
+                    .iter()
+                    .partition(|id| self.setup.config.services[**id].switched_by == SwitchedBy::Health);
+                if !follow.is_empty() {
+                    said.push_str(&format!("; it returns to {}", names(&follow)));
+                }
+                if !dialled.is_empty() {
+                    said.push_str(&format!("; {} moves when it is dialled", names(&dialled)));
+                }
+                if was_left {
+                    said.push_str("; workflows may move back to it by themselves");
+                }
+                Ok(done(said))
+            }
+            What::Dial { service, shares, expires, even_if: _ } => {
+                let switched_by = self.switched_by(&service)?;
+                if let Some(expires) = expires {
+                    expiry(expires, now)?;
+                    if switched_by == SwitchedBy::Workflow {
+                        return Err(stays_dialled(&service));
+                    }
+                }
+                let reason = self.view().pass(
+                    &order.what,
+                    self.view().against(&order.what, now),
+                    &order.reason,
+                    now,
+                )?;
+                // This token is higher than those of all calls in the journal, and lower than those of all calls
+                // still to come.
+                let token = Token { epoch: self.epoch, index: self.head + 1 };
+                let dial = Dial {
+                    shares: shares.clone(),
+                    token,
+                    by: order.owner,
+                    reason,
+                    expires: expires.map(Expiry::from),
+                };
+                let words = shares_words(&shares);
+                let dialled = self.dial(&DialOp::of(&service, shares), dial, now);
+                dialled.map_err(|why| why.to_string())?;
+                let until = match (switched_by, expires) {
+                    (SwitchedBy::Workflow, _) => String::new(),
+                    (SwitchedBy::Health, Some(expires)) => {
+                        format!("; its policy decides again at {}", expires.strftime("%Y-%m-%dT%H:%M:%SZ"))
+                    }
+                    (SwitchedBy::Health, None) => {
+                        format!(
+                            "; `pointsman dial {} --release` lets its policy decide again",
+                            quoted(&service)
+                        )
+                    }
+                };
+                Ok(done(format!("{service} is dialled: {words}{until}")))
+            }
+            What::ReleaseDial { service } => {
+                if self.switched_by(&service)? == SwitchedBy::Workflow {
+                    return Err(stays_dialled(&service));
+                }
+                let id = self.setup.config.services.id(&service).expect("it was just looked at");
+                let before = self.traffic.dial(id);
+                let before =
+                    before.ok_or_else(|| format!("`{service}` is not dialled: its policy decides"))?;
+                let was = format!("{} by {}: {}", shares_words(&before.shares), before.by, before.reason);
+                let token = Token { epoch: self.epoch, index: self.head + 1 };
+                let dial = Dial { token, ..before.released() };
+                let config = Arc::clone(&self.setup.config);
+                self.traffic.set_dial(&config, id, dial, now.wall).map_err(|_| "it was dialled meanwhile")?;
+                self.keep_service(id);
+                let (by, reason) = (Some(order.owner), order.reason);
+                self.events.push(Event::DialReleased { service: service.clone(), by, reason });
+                Ok(done(format!("the policy of {service} decides again; it was dialled: {was}")))
+            }
+            What::AutomationOff { expires } => {
+                expiry(expires, now)?;
+                let off = Off { owner: order.owner, reason: order.reason, expires: expires.into() };
+                self.outbox.put(StateKey::Automation, &off);
+                let (owner, reason) = (Some(off.owner.clone()), off.reason.clone());
+                self.events.push(Event::Automation { enabled: false, owner, reason });
+                self.off = Some(off);
+                let until = expires.strftime("%Y-%m-%dT%H:%M:%SZ");
+                Ok(done(format!(
+                    "automation is off until {until}: no workflow starts or goes on; answers still follow health"
+                )))
+            }
+            What::AutomationOn => {
+                if self.off.take().is_none() {
+                    return Err("automation is on already".to_owned());
+                }
+                self.outbox.remove(StateKey::Automation);
+                let (owner, reason) = (Some(order.owner), order.reason);
+                self.events.push(Event::Automation { enabled: true, owner, reason });
+                let held: Vec<_> = self.pending().into_iter().collect();
+                Ok(done(match held.is_empty() {
+                    true => "automation is on".to_owned(),
+                    false => format!("automation is on; this may start now: {}", listed(&held)),
+                }))
+            }
+            What::Run { workflow, activate, deactivate, parameters, even_if: _ } => {
+                let plan = self.plan(&workflow, activate.as_deref(), &deactivate, &parameters)?;
+                let given = parameters.iter().map(|(name, value)| format!("{name}={value}"));
+                let given = given.collect::<Vec<_>>().join(", ");
+                self.run(plan, order, &given, now)
+            }
+            What::EndDrill { execution, .. } => {
+                let plan = self.way_back(&execution, now.wall)?;
+                self.run(plan, order, "", now)
+            }
+            What::Drill { workflow, activate, deactivate, percent, whole, expires } => {
+                expiry(expires, now)?;
+                let earnest = self.plan(&workflow, activate.as_deref(), &deactivate, &BTreeMap::new())?;
+                if whole {
+                    return self.run(self.whole_drill(earnest, expires)?, order, "", now);
+                }
+                let lasts = Duration::try_from(expires.duration_since(now.wall)).unwrap_or_default();
+                let plan = self.drill(&earnest, percent, lasts)?;
+                self.run(plan, order, "", now)
+            }
+            // Sites of all releases read the response code from the text.
+            What::Update { zone, message, client, unsigned } => {
+                let key = Name::parse(&order.owner).ok().filter(|_| !unsigned);
+                Ok(match self.update(&zone, &message, &Sender { key, address: client }, now) {
+                    Ok(()) => self.once_served(Rcode::NOERROR.to_string(), ticket),
+                    Err(refusal) => done(format!("{} {}", refusal.rcode, refusal.why)),
+                })
+            }
+            What::ResetUpdates { zone, name, rtype } => {
+                let words = self.reset_updates(&zone, name.as_deref(), rtype.as_deref(), order.owner, now)?;
+                Ok(self.once_served(words, ticket))
+            }
+            What::ShareKeys { zone, before, keys } => {
+                let sites = self.sites.as_mut().ok_or("the sites share no store")?;
+                sites.share_keys(&zone, before.as_deref(), &keys)?;
+                Ok(done(format!("all sites get the keys of {zone}")))
+            }
+            What::Adopt | What::AdoptCopy { .. } => {
+                Err("give this order to a running daemon, at its own site".to_owned())
+            }
+            What::Steer { of, word, even_if: _ } => {
+                let why = self.view().pass(
+                    &order.what,
+                    self.view().against(&order.what, now),
+                    &order.reason,
+                    now,
+                )?;
+                let by = By { who: order.owner, why };
+                self.engine.order(of, word, by).map(OrderResult::Later).map_err(|refusal| refusal.to_string())
+            }
+        }
+    }
+
+    /// Starts an execution that an operator wants. `given`: values of parameters, for people.
+    fn run(&mut self, plan: Plan, order: Order, given: &str, now: Now) -> Result<OrderResult, String> {
+        let objections = self.view().admit(&plan, Initiator::Order, now);
+        let mut why = self.view().pass(&order.what, objections, &order.reason, now)?;
+        if !given.is_empty() {
+            why.push_str(&format!(" (with {given})"));
+        }
+        let by = By { who: order.owner, why };
+        let receipt = self.engine.start(plan, Cause::Person(by), &self.view().gate(), &mut self.rng);
+        receipt.map(OrderResult::Later).map_err(|refusal| refusal.to_string())
+    }
+
+    /// Workflows with a trigger that is held or blocked.
+    fn pending(&self) -> BTreeSet<String> {
+        let waiting = self.triggers.all().iter().filter(|watch| watch.state.waits());
+        waiting.map(|watch| self.setup.workflows[watch.workflow].name.clone()).collect()
+    }
+
+    fn switched_by(&self, service: &str) -> Result<SwitchedBy, String> {
+        let services = &self.setup.config.services;
+        let found = services.get(service).ok_or_else(|| format!("there is no service `{service}`"))?;
+        Ok(found.switched_by)
+    }
+
+    /// The plan of a workflow that moves between two regions.
+    pub(super) fn plan(
+        &self,
+        name: &str,
+        activate: Option<&str>,
+        deactivate: &str,
+        parameters: &BTreeMap<String, String>,
+    ) -> Result<Plan, String> {
+        let setup = &self.setup;
+        let mut uses = setup.workflows.iter().zip(&setup.config.workflows);
+        let (workflow, use_) = uses.find(|(workflow, _)| workflow.name == name).ok_or_else(|| {
+            let names: Vec<_> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
+            format!("there is no workflow `{name}`; there are {}", listed(&names))
+        })?;
+        let wish = Wish {
+            activate: activate.map(|name| self.view().region(name)).transpose()?,
+            deactivate: Some(self.view().region(deactivate)?),
+        };
+        let workflow = workflow.with(parameters, use_, &setup.config)?;
+        let ends = self.view().ends(&workflow, wish, &|_| true)?;
+        let plan = workflow.plan(&setup.config, ends).map_err(|why| why.to_string())?;
+        Ok(self.informed(plan))
+    }
+
+    /// Sets the shares of services if no rule that guards them forbids it for any.
+    pub(super) fn dial(&mut self, op: &DialOp, dial: Dial, now: Now) -> Result<(), DialRefused> {
+        let config = Arc::clone(&self.setup.config);
+        // All are checked before the first one is changed.
+        let services: Vec<ServiceId> = op
+            .services()
+            .map(|service| self.may_dial(service, &op.shares, &dial))
+            .collect::<Result<_, _>>()?;
+        for id in services {
+            let set = self.traffic.set_dial(&config, id, dial.clone(), now.wall);
+            set.map_err(|newer| DialRefused::overtaken(&newer))?;
+            self.keep_service(id);
+            self.events.push(Event::Dialled {
+                service: config.services.name(id).to_string(),
+                shares: op.shares.clone(),
+                by: dial.by.clone(),
+                reason: dial.reason.clone(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Whether a service can get these shares.
+    fn may_dial(
+        &self,
+        service: &str,
+        shares: &BTreeMap<String, u32>,
+        dial: &Dial,
+    ) -> Result<ServiceId, DialRefused> {
+        let (config, unfit) = (&self.setup.config, DialRefused::Unfit);
+        let id = config.services.id(service);
+        let id = id.ok_or_else(|| unfit(format!("there is no service `{service}`")))?;
+        let regions = &config.services[id].regions;
+        for (name, share) in shares {
+            let region = config.regions.id(name).filter(|region| regions.contains(region));
+            let stranger = || unfit(format!("region `{name}` is not in the policy of `{service}`"));
+            let region = region.ok_or_else(stranger)?;
+            if *share > 0 && self.outside.quarantined.contains(&region) {
+                let why = format!("{name} is quarantined: it owes an obligation and must not serve");
+                return Err(unfit(why));
+            }
+        }
+        if shares.values().all(|share| *share == 0) {
+            return Err(unfit(format!("`{service}` would be left without any share: never empty")));
+        }
+        match self.traffic.newer_dial(id, dial.token) {
+            Some(newer) => Err(DialRefused::overtaken(newer)),
+            None => Ok(id),
+        }
+    }
+}
+
+/// Why the shares of a service were not changed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DialRefused {
+    /// A newer stage or order, by its fencing token, has changed them meanwhile.
+    #[error("{0}")]
+    Stale(String),
+    /// The new shares break a rule that guards the service.
+    #[error("{0}")]
+    Unfit(String),
+}
+
+impl DialRefused {
+    fn overtaken(newer: &Dial) -> Self {
+        Self::Stale(format!("stale: dialled meanwhile by {} with token {}", newer.by, newer.token))
+    }
+}
+
+fn stays_dialled(service: &str) -> String {
+    format!(
+        "`{service}` is switched by workflows: its clients go where it is dialled, and by itself to no other region. Dial it to where they belong"
+    )
+}
+
+fn expiry(expires: Timestamp, now: Now) -> Result<(), String> {
+    let span = Duration::try_from(expires.duration_since(now.wall)).unwrap_or(Duration::ZERO);
+    if span.is_zero() {
+        return Err("it would be over before it began".to_owned());
+    }
+    if span > OVERRIDE_SPAN_MAX {
+        return Err(format!(
+            "at most {} at a time: what nobody remembers must not bind for ever",
+            show_span(OVERRIDE_SPAN_MAX)
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,272 @@
+//! The orders that operators can give. Each has an owner and a reason; drains, forces and holds also end at some
+//! time.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::Timestamp;
+use pointsman_region::OverrideKind;
+use pointsman_sign::SharedKeys;
+use pointsman_workflow::{ExecutionId, ObligationId, Subject, Word};
+use serde::{Deserialize, Serialize};
+
+/// An order, with the operator who gives it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Order {
+    /// Operator who gives the order.
+    pub owner: String,
+    /// Reason given for the order.
+    pub reason: String,
+    /// What must be done.
+    pub what: What,
+}
+
+/// What an order does.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum What {
+    /// Drains, forces or holds a region.
+    Override {
+        /// Name of the region.
+        region: String,
+        /// Drain, force or hold.
+        kind: OverrideKind,
+        /// When it ends.
+        expires: Timestamp,
+        /// Accept that this leaves a service without a fit region.
+        #[serde(default)]
+        even_if_empty: bool,
+    },
+    /// Ends the order on a region, and lets the region return to services that wait for failback.
+    Release {
+        /// Name of the region.
+        region: String,
+    },
+    /// Sets the shares of a service.
+    Dial {
+        /// Name of the service.
+        service: String,
+        /// Regions and their shares.
+        shares: BTreeMap<String, u32>,
+        /// When the dial ends and the policy decides again; `None`: once an operator releases it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        expires: Option<Timestamp>,
+        /// Guards that the order overrides.
+        #[serde(flatten)]
+        even_if: EvenIf,
+    },
+    /// Lets the policy of a service decide again.
+    ReleaseDial {
+        /// Name of the service.
+        service: String,
+    },
+    /// Stops workflows from starting and going on; answers still follow health.
+    AutomationOff {
+        /// When it ends.
+        expires: Timestamp,
+    },
+    /// Lets workflows start and go on again.
+    AutomationOn,
+    /// Starts a workflow.
+    Run {
+        /// Name of the workflow.
+        workflow: String,
+        /// The region to move to; `None`: the workflow chooses one.
+        #[serde(default)]
+        activate: Option<String>,
+        /// The region to leave.
+        deactivate: String,
+        /// Values of the workflow's parameters, where they are not the usual ones.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        parameters: BTreeMap<String, String>,
+        /// Guards that the order overrides.
+        #[serde(flatten)]
+        even_if: EvenIf,
+    },
+    /// Sends a share of the clients where a workflow would send all of them, for a while.
+    Drill {
+        /// Name of the workflow.
+        workflow: String,
+        /// The region to try; `None`: the workflow chooses one.
+        #[serde(default)]
+        activate: Option<String>,
+        /// The region that serves.
+        deactivate: String,
+        /// The share, in percent.
+        percent: u32,
+        /// Run the workflow itself instead, and then run it back.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        whole: bool,
+        /// When it ends.
+        expires: Timestamp,
+    },
+    /// Moves back what a whole drill has moved. The daemon gives this order by itself.
+    EndDrill {
+        /// The execution that has moved it.
+        execution: ExecutionId,
+        /// The workflow's name.
+        workflow: String,
+        /// The region to move back to.
+        activate: String,
+        /// The region that was tried.
+        deactivate: String,
+    },
+    /// Takes over what the databases remember, after the state directory was lost or restored.
+    Adopt,
+    /// Writes a site's copy of the shared state back to a store that has lost content.
+    AdoptCopy {
+        /// Name of the site.
+        site: String,
+    },
+    /// Changes records of a zone. Servers of other programs ask for it by DNS (RFC 2136).
+    Update {
+        /// Name of the zone.
+        zone: String,
+        /// The message in base 64, without its signature. The order's owner is the key that signed it.
+        message: String,
+        /// The client's address, if a signature or a connection proves it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        client: Option<std::net::IpAddr>,
+        /// No key has signed it, and the order's owner is no key.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        unsigned: bool,
+    },
+    /// Gives records that updates have set back to the zone's file.
+    ResetUpdates {
+        /// Name of the zone.
+        zone: String,
+        /// Owner of the records; `None`: all names.
+        #[serde(default)]
+        name: Option<String>,
+        /// Type of the records; `None`: all types.
+        #[serde(default)]
+        rtype: Option<String>,
+    },
+    /// Gives the keys of a signed zone to all sites. Sites do that by themselves.
+    ShareKeys {
+        /// Name of the zone.
+        zone: String,
+        /// The digest of the keys that these replace; `None`: the sites have none yet.
+        before: Option<String>,
+        /// The keys, encrypted.
+        keys: SharedKeys,
+    },
+    /// Steers an execution, a stage of it, or an obligation.
+    Steer {
+        /// What is steered.
+        of: Subject,
+        /// Approve, decline, skip and so on.
+        word: Word,
+        /// Guards that the order overrides.
+        #[serde(flatten)]
+        even_if: EvenIf,
+    },
+}
+
+/// The guards that an order overrides, with one flag for each. Without the flag the order is refused, and the refusal
+/// names it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EvenIf {
+    /// Accept a region that is not fit.
+    #[serde(rename = "even_if_unfit", skip_serializing_if = "std::ops::Not::not")]
+    pub unfit: bool,
+    /// Accept a region whose database is a standby.
+    #[serde(rename = "even_if_standby", skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
+    /// Accept that names which are fixed in the workflow's file contradict the direction of the move.
+    #[serde(rename = "even_if_contradictory", skip_serializing_if = "std::ops::Not::not")]
+    pub contradictory: bool,
+}
+
+/// A guard that an order can override.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Guard {
+    /// Every service keeps a fit region.
+    Empty,
+    /// Clients are sent only to fit regions.
+    Unfit,
+    /// Clients that write are not sent to a standby.
+    Standby,
+    /// The stages of a workflow agree with its direction.
+    Contradictory,
+}
+
+impl Guard {
+    /// All guards.
+    pub const ALL: [Self; 4] = [Self::Empty, Self::Unfit, Self::Standby, Self::Contradictory];
+
+    /// The command-line flag that overrides it.
+    pub fn flag(self) -> &'static str {
+        match self {
+            Self::Empty => "--even-if-empty",
+            Self::Unfit => "--even-if-unfit",
+            Self::Standby => "--even-if-standby",
+            Self::Contradictory => "--even-if-contradictory",
+        }
+    }
+}
+
+impl What {
+    /// The order that declares an obligation fulfilled.
+    pub(super) fn resolve(obligation: ObligationId) -> Self {
+        Self::Steer { of: Subject::Obligation(obligation), word: Word::Applied, even_if: EvenIf::default() }
+    }
+
+    /// Whether the order overrides a guard.
+    pub fn overrides(&self, guard: Guard) -> bool {
+        self.clone().flag(guard).is_some_and(|flag| *flag)
+    }
+
+    /// The same order, overriding this guard too.
+    #[must_use]
+    pub fn overriding(mut self, guard: Guard) -> Self {
+        if let Some(flag) = self.flag(guard) {
+            *flag = true;
+        }
+        self
+    }
+
+    /// The order's flag for a guard; `None` if the guard never applies to it.
+    fn flag(&mut self, guard: Guard) -> Option<&mut bool> {
+        match (self, guard) {
+            (Self::Override { even_if_empty, .. }, Guard::Empty) => Some(even_if_empty),
+            (Self::Dial { even_if, .. } | Self::Run { even_if, .. } | Self::Steer { even_if, .. }, guard) => {
+                match guard {
+                    Guard::Empty => None,
+                    Guard::Unfit => Some(&mut even_if.unfit),
+                    Guard::Standby => Some(&mut even_if.standby),
+                    Guard::Contradictory => Some(&mut even_if.contradictory),
+                }
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The longest time for which an operator can drain, force or hold a region, or switch automation off: an order that
+/// has been forgotten must not bind for ever (AWS ARC's zonal shifts end after three days).
+pub const OVERRIDE_SPAN_MAX: std::time::Duration = std::time::Duration::from_secs(72 * 3600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The control socket still accepts what it accepted in the first release, and an older daemon accepts an order
+    /// that overrides nothing.
+    #[test]
+    fn orders_without_guards_are_written_as_they_always_were() {
+        for json in [
+            r#"{"dial":{"service":"shop","shares":{"eu":1}}}"#,
+            r#"{"run":{"workflow":"failover","activate":null,"deactivate":"eu"}}"#,
+            r#"{"steer":{"of":{"stage":{"execution":"failover-7-abcd","stage":"promote"}},"word":"approve"}}"#,
+        ] {
+            let what: What = serde_json::from_str(json).unwrap();
+            assert_eq!(serde_json::to_string(&what).unwrap(), json);
+            assert!(Guard::ALL.into_iter().all(|guard| !what.overrides(guard)), "{json}");
+            let overriding = what.overriding(Guard::Unfit);
+            let json = serde_json::to_string(&overriding).unwrap();
+            assert!(json.contains(r#""even_if_unfit":true"#), "{json}");
+            assert_eq!(serde_json::from_str::<What>(&json).unwrap(), overriding);
+        }
+    }
+}

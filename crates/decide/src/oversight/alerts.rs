@@ -1,0 +1,194 @@
+//! Turns the problems of one cluster into alerts: a problem must last before it is reported, and must stay away before
+//! it counts as resolved.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::Problem;
+use crate::What;
+
+/// How long a problem must be absent before its alert ends.
+const RESOLVED_AFTER: Duration = Duration::from_secs(3);
+
+/// The kind of a [`Problem`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AlertKind {
+    /// No server that answers accepts writes.
+    NoWriter,
+    /// More than one server accepts writes.
+    SeveralWriters,
+    /// A server that a promotion has replaced is the only one that is seen to accept writes.
+    ReplacedWriter,
+    /// DNS points to a region that cannot write.
+    MisdirectedClients,
+    /// A server in the writer's region is unreachable and not fenced.
+    UnfencedServers,
+    /// A kind that a later release has introduced.
+    #[serde(other)]
+    Other,
+}
+
+impl AlertKind {
+    /// All kinds that this release raises.
+    pub const ALL: [Self; 5] = [
+        Self::NoWriter,
+        Self::SeveralWriters,
+        Self::ReplacedWriter,
+        Self::MisdirectedClients,
+        Self::UnfencedServers,
+    ];
+
+    /// Its name in metrics, logs and JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::NoWriter => "no_writer",
+            Self::SeveralWriters => "several_writers",
+            Self::ReplacedWriter => "replaced_writer",
+            Self::MisdirectedClients => "misdirected_clients",
+            Self::UnfencedServers => "unfenced_servers",
+            Self::Other => "other",
+        }
+    }
+
+    fn of(problem: &Problem) -> Self {
+        match problem {
+            Problem::NoWriter => Self::NoWriter,
+            Problem::SeveralWriters(_) => Self::SeveralWriters,
+            Problem::ReplacedWriter(_) => Self::ReplacedWriter,
+            Problem::MisdirectedClients(_) => Self::MisdirectedClients,
+            Problem::UnfencedServers(_) => Self::UnfencedServers,
+        }
+    }
+}
+
+/// An alert about a database, as shown.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct AlertView {
+    /// Name of the cluster.
+    pub cluster: String,
+    /// The kind of problem.
+    pub kind: AlertKind,
+    /// When the problem was first seen.
+    pub since: Timestamp,
+    /// The impact, the cause, and what to do. It leads up to the command.
+    pub what: String,
+    /// The command that fixes it, or the first of several; `None` if no command of Pointsman can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The order that this command gives.
+    #[serde(skip)]
+    pub order: Option<What>,
+}
+
+impl AlertView {
+    /// The text, with the command on a line of its own so that it can be copied.
+    pub fn message(&self) -> String {
+        match &self.command {
+            Some(command) => format!("{}\n{command}", self.what),
+            None => self.what.clone(),
+        }
+    }
+}
+
+/// The problems of one cluster over time.
+#[derive(Debug, Default)]
+pub(super) struct Alerts {
+    tracked: BTreeMap<AlertKind, Tracked>,
+    /// When this process first assessed the cluster.
+    first_update: Option<Mono>,
+}
+
+#[derive(Debug)]
+struct Tracked {
+    problem: Problem,
+    since: Now,
+    raised: bool,
+    absent_since: Option<Mono>,
+}
+
+/// An alert has begun or ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum AlertChange {
+    Raised(AlertKind),
+    Resolved(AlertKind),
+}
+
+impl Alerts {
+    /// Takes in the problems of one round of probes. `grace`: how long each kind may last without an alert.
+    pub(super) fn update(
+        &mut self,
+        problems: &[Problem],
+        grace: impl Fn(AlertKind) -> Duration,
+        now: Now,
+    ) -> Vec<AlertChange> {
+        self.first_update.get_or_insert(now.mono);
+        let mut changes = Vec::new();
+        self.tracked.retain(|kind, tracked| {
+            if problems.iter().any(|problem| AlertKind::of(problem) == *kind) {
+                return true;
+            }
+            let is_over = now.mono.since(*tracked.absent_since.get_or_insert(now.mono)) >= RESOLVED_AFTER;
+            changes.extend((tracked.raised && is_over).then_some(AlertChange::Resolved(*kind)));
+            tracked.raised && !is_over
+        });
+        for problem in problems {
+            let kind = AlertKind::of(problem);
+            let new = || Tracked { problem: problem.clone(), since: now, raised: false, absent_since: None };
+            let tracked = self.tracked.entry(kind).or_insert_with(new);
+            (tracked.problem, tracked.absent_since) = (problem.clone(), None);
+            if !tracked.raised && now.mono.since(tracked.since.mono) >= grace(kind) {
+                tracked.raised = true;
+                changes.push(AlertChange::Raised(kind));
+            }
+        }
+        changes
+    }
+
+    /// The problem behind an alert that is raised, and when it was first seen.
+    pub(super) fn raised(&self, kind: AlertKind) -> Option<(&Problem, Timestamp)> {
+        let tracked = self.tracked.get(&kind).filter(|tracked| tracked.raised)?;
+        Some((&tracked.problem, tracked.since.wall))
+    }
+
+    /// Whether the newest round has shown this problem.
+    pub(super) fn is_present(&self, kind: AlertKind) -> bool {
+        self.tracked.get(&kind).is_some_and(|tracked| tracked.absent_since.is_none())
+    }
+
+    /// Whether this problem has been absent long enough to resolve an alert, also one of an earlier process.
+    pub(super) fn is_resolved(&self, kind: AlertKind, now: Mono) -> bool {
+        !self.tracked.contains_key(&kind)
+            && self.first_update.is_some_and(|at| now.since(at) >= RESOLVED_AFTER)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One round a second, with `!` where no server writes. Returns `+` where the alert begins and `-` where it ends.
+    fn changes(rounds: &str) -> String {
+        let start = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
+        let mut alerts = Alerts::default();
+        let each = rounds.chars().zip(0..).map(|(round, second)| {
+            let problems = Vec::from_iter((round == '!').then_some(Problem::NoWriter));
+            let now = start.after(Duration::from_secs(second));
+            match alerts.update(&problems, |_| Duration::from_secs(2), now)[..] {
+                [AlertChange::Raised(_)] => '+',
+                [AlertChange::Resolved(_)] => '-',
+                _ => '.',
+            }
+        });
+        each.collect()
+    }
+
+    #[test]
+    fn a_blip_neither_raises_nor_resolves_an_alert() {
+        assert_eq!(changes("!!.!!.!!"), "........");
+        assert_eq!(changes("!!!!...!....!!!"), "..+........-..+");
+    }
+}

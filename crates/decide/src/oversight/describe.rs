@@ -1,0 +1,85 @@
+//! The texts of alerts and events about databases. Each starts with the impact on clients.
+
+use pointsman_workflow::{NodeRole, Promotion};
+
+use super::database::Database;
+use super::{AlertKind, Problem};
+
+/// The impact and the cause of a problem, as full sentences.
+pub(super) fn problem(database: &Database, problem: &Problem, last: Option<&Promotion>) -> String {
+    let cluster = &database.scope.op.cluster;
+    match problem {
+        Problem::NoWriter => {
+            format!(
+                "Applications cannot write to `{cluster}`: {}.",
+                roles(database, 0..database.probed().len())
+            )
+        }
+        Problem::SeveralWriters(servers) => format!(
+            "Writes to `{cluster}` can be lost: it has more than one writer, in {}.",
+            names(database, servers.iter().copied())
+        ),
+        Problem::ReplacedWriter(server) => {
+            let promoted = last.map(|last| database.successor(last).servers).unwrap_or_default();
+            format!(
+                "Writes to `{cluster}` can be lost: {} accepts writes, but the last promotion replaced it, and {}.",
+                database.name_of(*server),
+                roles(database, promoted)
+            )
+        }
+        Problem::MisdirectedClients(routes) => {
+            let each = routes.iter().map(|route| format!("`{}` to {}", route.service, route.region));
+            format!(
+                "Clients cannot write to `{cluster}`: DNS points {}, but the writer is in {}.",
+                each.collect::<Vec<_>>().join(", "),
+                names(database, database.having(NodeRole::Writer))
+            )
+        }
+        Problem::UnfencedServers(servers) => format!(
+            "`{cluster}` may have a second writer: Pointsman cannot reach {} to fence it, and keeps trying.",
+            names(database, servers.iter().copied())
+        ),
+    }
+}
+
+/// The end of an alert. `database` is `None` if the configuration no longer has it.
+pub(super) fn resolved(database: Option<&Database>, cluster: &str, kind: AlertKind) -> String {
+    let state = match database {
+        None => "no workflow moves this database any more".to_owned(),
+        Some(database) => roles(database, 0..database.probed().len()),
+    };
+    format!("The alert {} for `{cluster}` is resolved: {state}.", kind.word())
+}
+
+pub(super) fn undone(database: &Database, server: usize, last: &Promotion) -> String {
+    let (cluster, server) = (&database.scope.op.cluster, database.name_of(server));
+    format!("{server} accepts writes to `{cluster}` although {} was promoted; fencing it again", last.region)
+}
+
+pub(super) fn superseded(database: &Database, last: &Promotion) -> String {
+    format!(
+        "the writer of `{}` was moved without a workflow ({}); the promotion of {} is no longer enforced",
+        database.scope.op.cluster,
+        roles(database, 0..database.probed().len()),
+        last.region
+    )
+}
+
+fn names(database: &Database, servers: impl Iterator<Item = usize>) -> String {
+    servers.map(|server| database.name_of(server)).collect::<Vec<_>>().join(" and ")
+}
+
+fn roles(database: &Database, servers: impl IntoIterator<Item = usize>) -> String {
+    let each = servers.into_iter().map(|server| {
+        let role = match database.probed()[server].role {
+            NodeRole::Writer => "accepts writes",
+            NodeRole::Stuck => "is a primary that does not commit",
+            NodeRole::Fenced => "is fenced",
+            NodeRole::Standby => "is a standby",
+            NodeRole::Refuses => "refuses connections",
+            NodeRole::Silent => "does not answer",
+        };
+        format!("{} {role}", database.name_of(server))
+    });
+    each.collect::<Vec<_>>().join(", ")
+}

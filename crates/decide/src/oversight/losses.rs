@@ -1,0 +1,169 @@
+//! Keeps the lost transactions that agents have counted, and reports them.
+//!
+//! A count often comes from an obligation, long after its execution has ended. The journal does not read settled
+//! obligations back, so the counts have state keys of their own.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{Now, Timestamp};
+use pointsman_workflow::{
+    Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_AT_LEAST,
+    LOST_TRANSACTIONS, Outcome,
+};
+use serde_json::Value;
+
+use super::DatabaseEvent;
+use super::stored::{StateChange, Stored};
+use crate::{Daemon, Event};
+
+/// Prefix of the state keys; the execution's id follows.
+pub(crate) const KEY: &str = "loss/";
+/// Most counts that are kept for one execution, and most executions with counts. The oldest are dropped.
+const COUNTS_MAX: usize = 32;
+const EXECUTIONS_MAX: usize = 1000;
+/// Most characters that are kept of an agent's text.
+const DETAIL_MAX: usize = 2048;
+/// The outputs with which a promotion estimates its loss, and their units.
+const ESTIMATES: [(&str, &str); 3] = [
+    ("lost_transactions_at_least", "transactions"),
+    ("lost_bytes_at_least", "bytes of log"),
+    ("lost_seconds_at_least", "s of writes"),
+];
+
+#[derive(Debug)]
+pub(super) struct Losses {
+    counted: Stored<Vec<CountedLoss>>,
+    /// Outcomes with a count or an estimate that have not been reported yet.
+    heard: Vec<Heard>,
+}
+
+#[derive(Debug)]
+struct Heard {
+    call: Call,
+    detail: String,
+    outputs: BTreeMap<String, String>,
+}
+
+/// A loss to be logged and sent to the channels.
+#[derive(Debug)]
+struct Notice {
+    incident: String,
+    message: String,
+    /// Nothing is known to be lost.
+    harmless: bool,
+}
+
+impl Losses {
+    pub(super) fn read(state: &BTreeMap<String, Value>) -> Self {
+        Self { counted: Stored::read(KEY, state), heard: Vec::new() }
+    }
+
+    pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
+        self.counted.follow(key, text);
+    }
+
+    pub(super) fn take_changes(&mut self) -> Vec<StateChange> {
+        self.counted.take_changes()
+    }
+
+    fn add_to(&self, views: &mut [ExecutionView]) {
+        for view in views {
+            view.losses = self.counted.get(&view.id.0).cloned().unwrap_or_default();
+        }
+    }
+
+    /// Keeps a count; returns `false` if it repeats an earlier one.
+    fn keep(&mut self, execution: &ExecutionId, loss: CountedLoss) -> bool {
+        let mut counts = self.counted.get(&execution.0).cloned().unwrap_or_default();
+        if counts.iter().any(|earlier| loss.repeats(earlier)) {
+            return false;
+        }
+        counts.push(loss);
+        counts.drain(..counts.len().saturating_sub(COUNTS_MAX));
+        self.counted.set(&execution.0, Some(counts));
+        if self.counted.iter().count() > EXECUTIONS_MAX {
+            let oldest = self.counted.iter().min_by_key(|(_, counts)| counts.last().map(|loss| loss.at));
+            let oldest = oldest.map(|(id, _)| id.to_owned()).unwrap_or_default();
+            self.counted.set(&oldest, None);
+        }
+        true
+    }
+
+    /// Takes in one outcome, and says what to report about it.
+    fn take(&mut self, heard: &Heard, op: &DatabaseOp, at: Timestamp) -> Vec<Notice> {
+        let Heard { call, detail, outputs } = heard;
+        let (cluster, execution) = (&op.cluster, &call.execution);
+        let incident = |kind: &str| format!("{execution}-{kind}-{}", call.token.index);
+        let mut notices = Vec::new();
+        let estimates = ESTIMATES.iter().filter_map(|(key, unit)| Some((outputs.get(*key)?, *unit)));
+        let estimates: Vec<_> = estimates.collect();
+        // An operator who has approved the promotion has seen the estimate in the question.
+        if !estimates.is_empty() && op.role == DatabaseRole::Writer && !call.approved {
+            let amounts = estimates.iter().map(|(amount, unit)| format!("{amount} {unit}"));
+            let message = format!(
+                "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an operator, and it lacks at \
+                 least {}. The exact loss is counted when the old writer can be reached.\n{detail}",
+                op.region,
+                amounts.collect::<Vec<_>>().join(" and ")
+            );
+            let harmless = estimates.iter().all(|(amount, _)| amount.parse() == Ok(0.0));
+            notices.push(Notice { incident: incident("estimate"), message, harmless });
+        }
+        let Some(transactions) = outputs.get(LOST_TRANSACTIONS).and_then(|count| count.parse().ok()) else {
+            return notices;
+        };
+        let fence = op.owed.as_deref();
+        let region = fence.and_then(|fence| fence.within.clone()).unwrap_or_else(|| op.region.clone());
+        let loss = CountedLoss {
+            cluster: cluster.clone(),
+            region: (op.role == DatabaseRole::Reader).then_some(region),
+            server: fence.and_then(|fence| fence.server.clone()),
+            transactions,
+            at_least: outputs.contains_key(LOST_AT_LEAST),
+            detail: detail.clone(),
+            at,
+        };
+        let message = format!("{} ({execution}).\n{detail}", loss.summary());
+        // A planned move loses nothing, which is no news. After an estimate it is.
+        let harmless = transactions == 0 && !loss.at_least;
+        let is_news = !harmless || fence.is_some_and(|fence| !fence.undone);
+        if self.keep(execution, loss) && is_news {
+            notices.push(Notice { incident: incident("loss"), message, harmless });
+        }
+        notices
+    }
+}
+
+/// Adds the counted losses in a stored state to the executions that they belong to.
+pub fn add_stored_losses(state: &BTreeMap<String, Value>, views: &mut [ExecutionView]) {
+    Losses::read(state).add_to(views);
+}
+
+impl Daemon {
+    /// Takes in how a call has ended, if it went to a database.
+    pub(crate) fn oversee_outcome(&mut self, call: &Call, outcome: &Outcome) {
+        let Some(op) = call.op.database() else { return };
+        let Outcome::Applied { detail, outputs, .. } = outcome else { return };
+        self.oversight.called.insert(op.cluster.clone());
+        if self.decides() {
+            let (detail, outputs) = (detail.chars().take(DETAIL_MAX).collect(), outputs.clone());
+            self.oversight.losses.heard.push(Heard { call: call.clone(), detail, outputs });
+        }
+    }
+
+    pub(super) fn report_losses(&mut self, now: Now) {
+        for heard in std::mem::take(&mut self.oversight.losses.heard) {
+            let Some(op) = heard.call.op.database() else { continue };
+            for Notice { incident, message, harmless } in self.oversight.losses.take(&heard, op, now.wall) {
+                self.announce(&incident, "loss", &message, harmless);
+                let (cluster, what) = (op.cluster.clone(), DatabaseEvent::Loss);
+                self.events.push(Event::Database { cluster, what, words: message });
+            }
+        }
+    }
+
+    /// Adds the counted losses to the executions that they belong to.
+    pub(crate) fn show_losses(&self, views: &mut [ExecutionView]) {
+        self.oversight.losses.add_to(views);
+    }
+}

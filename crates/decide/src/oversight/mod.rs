@@ -1,0 +1,142 @@
+//! Keeps watching every database that a workflow moves, also after the execution has ended.
+//!
+//! ```text
+//!  round of probes ─► Snapshot ─► assess ─┬─► problems ─► alerts ─► status, metrics, log, channels
+//!  journal ─► last promotion ───┘         └─► obligations that restore a fence
+//!  agents' outcomes ─► losses ─► reports, channels
+//! ```
+//! Every site assesses what it sees. Only the leading site notifies, opens obligations and writes the state.
+
+mod alerts;
+mod bars;
+mod database;
+mod describe;
+mod history;
+mod losses;
+mod remedy;
+mod rules;
+mod stored;
+mod watch;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub use alerts::{AlertKind, AlertView};
+pub use bars::{BarPlan, ObservedServer, OpenPromotion, WriterHistory};
+pub(super) use history::KEY as PROMOTION_KEY;
+pub(super) use losses::KEY as LOSS_KEY;
+pub use losses::add_stored_losses;
+pub use rules::{Assessment, Problem, Route, Server, Snapshot, Successor, assess};
+
+use pointsman_base::Timestamp;
+
+use self::database::Database;
+use self::history::History;
+use self::losses::Losses;
+use self::stored::{StateChange, Stored};
+use super::Setup;
+
+/// Prefix of the state keys of alerts that the channels were notified of; `CLUSTER/KIND` follows.
+const NOTIFIED: &str = "alert/";
+
+/// What an [`Event::Database`](super::Event::Database) reports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DatabaseEvent {
+    /// An alert has begun.
+    Alert(AlertKind),
+    /// An alert has ended.
+    Resolved(AlertKind),
+    /// An obligation was opened to restore a fence.
+    FenceUndone,
+    /// The recorded promotion was dropped, because another server is the only writer.
+    Superseded,
+    /// An agent has counted or estimated lost transactions.
+    Loss,
+}
+
+impl DatabaseEvent {
+    /// Name of the event in logs.
+    pub fn kind(self) -> &'static str {
+        match self {
+            Self::Alert(_) => "database.alert",
+            Self::Resolved(_) => "database.alert_resolved",
+            Self::FenceUndone => "database.fence_undone",
+            Self::Superseded => "database.promotion_superseded",
+            Self::Loss => "database.loss",
+        }
+    }
+}
+
+/// The state of the watch over all databases.
+#[derive(Debug)]
+pub(super) struct Oversight {
+    databases: BTreeMap<String, Database>,
+    /// Clusters with a round that has not been assessed.
+    probed: BTreeSet<String>,
+    /// Clusters to which a call has ended since the last conclusion.
+    called: BTreeSet<String>,
+    /// Counts the rounds that have shown a change of roles or replication.
+    role_changes: u64,
+    history: History,
+    losses: Losses,
+    notified: Stored<Notified>,
+}
+
+/// An alert that the channels were notified of, and that has not been resolved there.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Notified {
+    cluster: String,
+    kind: AlertKind,
+    since: Timestamp,
+}
+
+impl Oversight {
+    /// Starts from the stored state.
+    pub(super) fn new(setup: &Setup, state: &BTreeMap<String, Value>) -> Self {
+        Self {
+            databases: Database::all(setup),
+            probed: BTreeSet::new(),
+            called: BTreeSet::new(),
+            role_changes: 0,
+            history: History::read(state),
+            losses: Losses::read(state),
+            notified: Stored::read(NOTIFIED, state),
+        }
+    }
+
+    /// Reads the shared state again, when this site begins to lead.
+    pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
+        self.history = History::read(state);
+        self.losses = Losses::read(state);
+        self.notified = Stored::read(NOTIFIED, state);
+    }
+
+    /// Applies a change of the shared state that the leading site has written.
+    pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
+        self.history.follow(key, text);
+        self.losses.follow(key, text);
+        self.notified.follow(key, text);
+    }
+
+    pub(super) fn reconfigure(&mut self, setup: &Setup) {
+        let mut before = std::mem::take(&mut self.databases);
+        let resumed = Database::all(setup).into_iter().map(|(name, database)| {
+            let database = database.resume(before.remove(&name));
+            (name, database)
+        });
+        self.databases = resumed.collect();
+        self.probed.clear();
+    }
+
+    /// A number that changes whenever a server's role or replication does.
+    pub(super) fn role_changes(&self) -> u64 {
+        self.role_changes
+    }
+
+    fn take_changes(&mut self) -> Vec<StateChange> {
+        [self.history.take_changes(), self.losses.take_changes(), self.notified.take_changes()].concat()
+    }
+}

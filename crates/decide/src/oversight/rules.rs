@@ -1,0 +1,290 @@
+//! Decides what is wrong with a database's writers, and which fences may be restored.
+//!
+//! [`assess`] looks at one moment. How long a problem must last before it is reported is decided in `alerts`.
+
+use pointsman_workflow::NodeRole;
+
+/// What the daemon knows about one database cluster at one moment.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Snapshot {
+    /// All configured servers. Everything else refers to them by their position.
+    pub servers: Vec<Server>,
+    /// The writer that the last recorded promotion has made.
+    pub successor: Option<Successor>,
+    /// Where DNS sends the clients of the services that move together with this cluster.
+    pub routes: Vec<Route>,
+    /// A standby streams from a server that does not answer our probes, so that server may still accept writes.
+    pub hidden_writer: bool,
+    /// One Patroni cluster spans the regions, and moves the writer without Pointsman.
+    pub spanning_patroni: bool,
+    /// An execution is changing roles in this cluster right now.
+    pub changing_roles: bool,
+    /// Role changes are armed.
+    pub armed: bool,
+    /// Automation is on.
+    pub automation: bool,
+}
+
+/// One server, as last probed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Server {
+    /// Name of its region.
+    pub region: String,
+    /// What it is to applications.
+    pub role: NodeRole,
+    /// An open obligation covers it.
+    pub fence_owed: bool,
+}
+
+/// The writer that a promotion has made.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Successor {
+    /// The promoted server; or all servers of its region, if the record does not name one or Patroni runs them.
+    pub servers: Vec<usize>,
+    /// The promotion's token is known. Without it an agent cannot tell which servers the promotion has replaced.
+    pub has_token: bool,
+}
+
+/// A region to which DNS sends clients of a service.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Route {
+    /// Name of the service.
+    pub service: String,
+    /// Name of the region.
+    pub region: String,
+}
+
+/// A state that an operator must know about.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Problem {
+    /// No server that answers accepts writes.
+    NoWriter,
+    /// These servers all accept writes.
+    SeveralWriters(Vec<usize>),
+    /// This server accepts writes in place of the recorded successor, which is down, fenced or unreachable.
+    ReplacedWriter(usize),
+    /// Clients are sent to regions that cannot write, while another region can.
+    MisdirectedClients(Vec<Route>),
+    /// These servers in the successor's region do not answer, may be writers, and are not fenced yet.
+    UnfencedServers(Vec<usize>),
+}
+
+/// The result of [`assess`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Assessment {
+    /// At least one server answers or refuses connections. Otherwise nothing is known, and no alert starts or ends.
+    pub conclusive: bool,
+    /// What is wrong.
+    pub problems: Vec<Problem>,
+    /// Obligations that restore a fence may be attempted.
+    pub may_restore: bool,
+    /// The servers that need a new obligation to restore their fence.
+    pub restore: Vec<usize>,
+    /// All servers answer, and the only writer is not the successor. If that lasts, an operator has moved the writer,
+    /// and the record of the promotion is dropped.
+    pub superseded: bool,
+}
+
+/// Decides what is wrong with a cluster, and what the daemon may do about it.
+pub fn assess(snapshot: &Snapshot) -> Assessment {
+    let Snapshot { servers, .. } = snapshot;
+    let role = |at: &usize| servers[*at].role;
+    let having = |is: fn(NodeRole) -> bool| (0..servers.len()).filter(|at| is(role(at))).collect::<Vec<_>>();
+    let writers = having(|role| role == NodeRole::Writer);
+    // A primary whose commits hang, or that is read-only by default, lets applications in and may commit at any time.
+    let unfenced = having(|role| matches!(role, NodeRole::Writer | NodeRole::Stuck));
+    let absent = having(|role| matches!(role, NodeRole::Silent | NodeRole::Refuses));
+    if servers.iter().all(|server| server.role == NodeRole::Silent) {
+        return Assessment::default();
+    }
+
+    let successor = snapshot.successor.as_ref().filter(|_| !snapshot.spanning_patroni);
+    let promoted = successor.map_or(&[][..], |successor| &successor.servers);
+    let replaced = unfenced.iter().copied().filter(|at| successor.is_some() && !promoted.contains(at));
+    let replaced: Vec<usize> = replaced.collect();
+    let only_replaced = replaced.first().copied().filter(|_| unfenced.len() == 1);
+    // A successor that has become a standby has handed the role over.
+    let usurper = only_replaced.filter(|_| promoted.iter().any(|at| role(at) != NodeRole::Standby));
+
+    let mut problems = Vec::new();
+    if writers.is_empty() && !(snapshot.hidden_writer && unfenced.is_empty()) {
+        problems.push(Problem::NoWriter);
+    }
+    if unfenced.len() > 1 {
+        problems.push(Problem::SeveralWriters(unfenced));
+    }
+    problems.extend(usurper.map(Problem::ReplacedWriter));
+    let may_write = |at: &usize| match role(at) {
+        NodeRole::Writer => true,
+        NodeRole::Silent => usurper.is_some() && promoted.contains(at),
+        _ => false,
+    };
+    let misdirected = snapshot.routes.iter().filter(|route| {
+        let own: Vec<usize> = (0..servers.len()).filter(|at| servers[*at].region == route.region).collect();
+        // Applications in a region without a server connect to another region.
+        !writers.is_empty() && !own.is_empty() && !own.iter().any(may_write)
+    });
+    let misdirected: Vec<Route> = misdirected.cloned().collect();
+    if !misdirected.is_empty() {
+        problems.push(Problem::MisdirectedClients(misdirected));
+    }
+    let beside = |at: &usize| promoted.iter().any(|own| servers[*own].region == servers[*at].region);
+    let owed: Vec<usize> =
+        absent.iter().copied().filter(|at| servers[*at].fence_owed && beside(at)).collect();
+    if !owed.is_empty() {
+        problems.push(Problem::UnfencedServers(owed));
+    }
+
+    let may_restore = successor.is_some_and(|successor| successor.has_token)
+        && promoted.iter().any(|at| role(at) == NodeRole::Writer)
+        && snapshot.armed
+        && snapshot.automation;
+    let needs_obligation = |at: &usize| may_restore && !snapshot.changing_roles && !servers[*at].fence_owed;
+    Assessment {
+        conclusive: true,
+        problems,
+        may_restore,
+        restore: replaced.iter().copied().filter(needs_obligation).collect(),
+        superseded: only_replaced.is_some() && absent.is_empty() && !snapshot.changing_roles,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Problem::*;
+    use super::*;
+
+    /// One word for each of the regions `a`, `b`, `c`, and one letter for each server: `w` writes, `h` hangs,
+    /// `f` is fenced, `s` is a standby, `x` refuses, `-` is silent. A capital letter, or `=` for a silent server,
+    /// marks the successor.
+    fn cluster(letters: &str) -> Snapshot {
+        let regions = letters.split(' ').zip(["a", "b", "c"]);
+        let each: Vec<_> =
+            regions.flat_map(|(word, region)| word.chars().map(move |it| (it, region))).collect();
+        let servers = each.iter().map(|(letter, region)| {
+            let role = match letter.to_ascii_lowercase() {
+                'w' => NodeRole::Writer,
+                'h' => NodeRole::Stuck,
+                'f' => NodeRole::Fenced,
+                's' => NodeRole::Standby,
+                'x' => NodeRole::Refuses,
+                _ => NodeRole::Silent,
+            };
+            Server { region: (*region).to_owned(), role, fence_owed: false }
+        });
+        let promoted = (0..each.len()).filter(|at| each[*at].0.is_uppercase() || each[*at].0 == '=');
+        let promoted: Vec<usize> = promoted.collect();
+        Snapshot {
+            servers: servers.collect(),
+            successor: (!promoted.is_empty()).then_some(Successor { servers: promoted, has_token: true }),
+            armed: true,
+            automation: true,
+            ..Snapshot::default()
+        }
+    }
+
+    #[test]
+    fn writers_are_counted_by_server() {
+        for (letters, problems) in [
+            ("w s", vec![]),
+            ("f W -", vec![]),
+            ("f s", vec![NoWriter]),
+            ("x s", vec![NoWriter]),
+            ("- s", vec![NoWriter]),
+            ("h s", vec![NoWriter]),
+            ("w w", vec![SeveralWriters(vec![0, 1])]),
+            ("s ww", vec![SeveralWriters(vec![1, 2])]),
+            ("h W", vec![SeveralWriters(vec![0, 1])]),
+            ("w =", vec![ReplacedWriter(0)]),
+            ("w X", vec![ReplacedWriter(0)]),
+            ("w F", vec![ReplacedWriter(0)]),
+            ("w S -", vec![]),
+        ] {
+            assert_eq!(assess(&cluster(letters)).problems, problems, "{letters}");
+        }
+    }
+
+    #[test]
+    fn a_writer_that_only_the_probes_cannot_reach_is_no_problem() {
+        assert_eq!(assess(&Snapshot { hidden_writer: true, ..cluster("- s") }).problems, []);
+        assert!(!assess(&cluster("- -")).conclusive);
+        assert!(assess(&cluster("x -")).conclusive);
+    }
+
+    #[test]
+    fn clients_are_misdirected_if_another_region_has_the_writer() {
+        let route = Route { service: "shop".to_owned(), region: "b".to_owned() };
+        for (letters, misdirected) in [
+            ("w s", true),
+            ("w f", true),
+            ("w -", true),
+            ("w X", true),
+            ("w =", false),
+            ("s sw", false),
+            ("f s", false),
+            ("w", false),
+        ] {
+            let found = assess(&Snapshot { routes: vec![route.clone()], ..cluster(letters) }).problems;
+            assert_eq!(found.contains(&MisdirectedClients(vec![route.clone()])), misdirected, "{letters}");
+        }
+    }
+
+    #[test]
+    fn a_fence_is_restored_only_while_the_successor_accepts_writes() {
+        for (letters, restore) in [
+            ("w W", vec![0]),
+            ("h W w", vec![0, 2]),
+            ("f wW", vec![1]),
+            ("f WW", vec![]),
+            ("w w", vec![]),
+            ("w H", vec![]),
+            ("w =", vec![]),
+            ("w F", vec![]),
+            ("w S w", vec![]),
+        ] {
+            assert_eq!(assess(&cluster(letters)).restore, restore, "{letters}");
+        }
+    }
+
+    #[test]
+    fn each_guard_turns_a_restored_fence_into_an_alert() {
+        type Change = fn(&mut Snapshot);
+        let guards: [(Change, bool); 6] = [
+            (|it| it.armed = false, false),
+            (|it| it.automation = false, false),
+            (|it| it.spanning_patroni = true, false),
+            (|it| it.successor = Some(Successor { servers: vec![1], has_token: false }), false),
+            (|it| it.changing_roles = true, true),
+            (|it| it.servers[0].fence_owed = true, true),
+        ];
+        for (change, may_restore) in guards {
+            let mut snapshot = cluster("w W");
+            change(&mut snapshot);
+            let problems = vec![SeveralWriters(vec![0, 1])];
+            let expected = Assessment { conclusive: true, problems, may_restore, ..Assessment::default() };
+            assert_eq!(assess(&snapshot), expected, "{snapshot:?}");
+        }
+    }
+
+    #[test]
+    fn an_owed_fence_is_a_problem_only_beside_the_successor() {
+        let mut snapshot = cluster("- W-x");
+        snapshot.servers[0].fence_owed = true;
+        snapshot.servers[2].fence_owed = true;
+        assert_eq!(assess(&snapshot).problems, [UnfencedServers(vec![2])]);
+    }
+
+    #[test]
+    fn the_record_is_superseded_only_if_all_servers_answer() {
+        for (letters, superseded) in
+            [("w S", true), ("w F", true), ("w S -", false), ("w X", false), ("w W", false), ("s W", false)]
+        {
+            assert_eq!(assess(&cluster(letters)).superseded, superseded, "{letters}");
+        }
+    }
+
+    #[test]
+    fn patroni_may_replace_the_successor() {
+        assert_eq!(assess(&Snapshot { spanning_patroni: true, ..cluster("w X") }).problems, []);
+    }
+}

@@ -1,0 +1,301 @@
+//! Compiles the table that is served from what each service answers.
+//!
+//! A table is immutable. Each conclusion in which an answer, a signature or the image of the zones has changed
+//! compiles one new table, which shares with the one before it all that is the same.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pointsman_base::{Generation, Index, Now, ServiceId};
+use pointsman_region::{Choice, Pick};
+use pointsman_sign::ZoneKeys;
+use pointsman_table::{Answers, Compiler, Image, Part, Signed, Table, Unions};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::aliases::{Aliases, Given};
+use super::journal::Outbox;
+use super::traffic::Moved;
+use super::updates::{Compiled, conflicts};
+use super::zones::ZoneKeeper;
+use super::{Event, Setup, Traffic};
+
+/// Table generations are reserved in the store this many at a time: one write for many tables.
+const GENERATIONS_RESERVED: u64 = 1000;
+/// The key of the state value that holds the [`Ceiling`].
+pub(super) const CEILING: &str = "table/ceiling";
+
+/// The highest table generation that a process has reserved in the store. A later process assumes that each process
+/// between them has reserved as many again, because that one may have been killed before the store had it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+struct Ceiling {
+    epoch: u64,
+    number: u64,
+}
+
+impl Ceiling {
+    /// A generation that no earlier process has published, and below all that this process will publish. A process
+    /// without a store leaves no ceiling, so a later one may repeat its generations.
+    fn seen_by(self, epoch: u64) -> u64 {
+        self.number + GENERATIONS_RESERVED * epoch.saturating_sub(self.epoch + 1)
+    }
+}
+
+/// Everything that a table follows from.
+#[derive(Clone, Copy)]
+pub(super) struct Decided<'a> {
+    pub setup: &'a Setup,
+    pub traffic: &'a Traffic,
+    pub aliases: &'a Aliases,
+    /// The services that have changed since the last table.
+    pub moved: &'a Moved,
+}
+
+impl<'a> Decided<'a> {
+    fn given(&self, id: ServiceId) -> Given<'a> {
+        self.aliases.given(self.setup, self.traffic, id)
+    }
+}
+
+/// Compiles tables, and keeps what the next one shares with the last.
+#[derive(Debug)]
+pub(super) struct Publisher {
+    epoch: u64,
+    /// The generation of the newest table.
+    pub generation: Generation,
+    /// The highest generation that is reserved in the store.
+    ceiling: u64,
+    /// The newest table; `None` before the first conclusion.
+    pub table: Option<Arc<Table>>,
+    /// The zones with their updates.
+    pub image: Arc<Image>,
+    /// The compiled answers of each service. Empty: everything must be compiled anew.
+    answers: Vec<Answers>,
+    compiler: Compiler,
+    /// The versions of the zones as secondary servers see them.
+    pub zones: ZoneKeeper,
+    /// The signatures of the zones, made ahead for `image`.
+    signed: Option<Arc<Signed>>,
+    /// The signatures have changed and are not in the table yet.
+    signed_anew: bool,
+    /// By service: signatures over records of several regions that serve together.
+    united: Vec<Option<Arc<Part>>>,
+    unions: Unions,
+}
+
+impl Publisher {
+    /// Goes on from the state that an earlier process stored.
+    pub fn new(
+        state: &BTreeMap<String, Value>,
+        epoch: u64,
+        setup: &Setup,
+        image: Arc<Image>,
+        storeless: bool,
+        events: &mut Vec<Event>,
+    ) -> Self {
+        let stored = state.get(CEILING).and_then(|value| Ceiling::deserialize(value).ok());
+        let ceiling = stored.unwrap_or_default().seen_by(epoch);
+        let mut zones = ZoneKeeper::new(state);
+        zones.take_over(setup, &image, &image, storeless);
+        events.extend(zone_numbers(&image).filter_map(|zone| conflict_event(&image, zone)));
+        Self {
+            image,
+            epoch,
+            generation: Generation(ceiling),
+            ceiling,
+            table: None,
+            answers: Vec::new(),
+            compiler: Compiler::default(),
+            zones,
+            signed: None,
+            signed_anew: false,
+            united: Vec::new(),
+            unions: Unions::default(),
+        }
+    }
+
+    /// Takes over another configuration. Every answer is compiled anew, because addresses may have changed under the
+    /// same choice, and the signatures were made for another image.
+    pub fn reconfigured(
+        &mut self,
+        setup: &Setup,
+        image: Arc<Image>,
+        storeless: bool,
+        events: &mut Vec<Event>,
+    ) {
+        self.zones.take_over(setup, &image, &self.image, storeless);
+        events.extend(zone_numbers(&image).filter_map(|zone| conflict_event(&image, zone)));
+        (self.image, self.signed) = (image, None);
+        self.answers.clear();
+    }
+
+    /// Takes over the same files with newer updates.
+    pub fn amended(
+        &mut self,
+        setup: &Setup,
+        Compiled { image, signed }: Compiled,
+        storeless: bool,
+        events: &mut Vec<Event>,
+    ) {
+        let changed = image.updates().changed_names(self.image.updates(), usize::MAX).into_iter();
+        for zone in changed.filter_map(|apex| image.zone(apex)) {
+            self.zones.amended(setup, zone, &image, &self.image, storeless);
+            let is_news = image.conflicts_digest(zone) != self.image.conflicts_digest(zone);
+            events.extend(is_news.then(|| conflict_event(&image, zone)).flatten());
+        }
+        (self.image, self.signed) = (image, signed);
+    }
+
+    /// Has every answer compiled anew.
+    pub fn forget_answers(&mut self) {
+        self.answers.clear();
+    }
+
+    /// Takes over signatures that were made for the image of the present setup; the next table has them.
+    pub fn sign(&mut self, signed: Option<Arc<Signed>>) {
+        self.signed = signed;
+        self.signed_anew = true;
+    }
+
+    /// The signatures that are in the table, or will be in the next one.
+    pub fn signed(&self) -> Option<&Arc<Signed>> {
+        self.signed.as_ref()
+    }
+
+    /// The keys of the signatures in the table.
+    pub fn keys_in_force(&self) -> Vec<Arc<ZoneKeys>> {
+        let signed = self.signed.as_ref().filter(|_| !self.signed_anew);
+        signed.into_iter().flat_map(|signed| signed.keys()).cloned().collect()
+    }
+
+    /// Compiles one table for everything that has changed; `None` if nothing has.
+    pub fn compile(
+        &mut self,
+        decided: &Decided<'_>,
+        now: Now,
+        outbox: &mut Outbox,
+        events: &mut Vec<Event>,
+    ) -> Option<Arc<Table>> {
+        let Decided { setup, traffic, aliases, moved } = *decided;
+        let changed = &moved.answers;
+        let services = setup.config.services.len();
+        // The services after those of the configuration answer for ALIAS records.
+        let image = Arc::clone(&self.image);
+        let all = services + image.aliases().len();
+        let viewers =
+            |table: &Arc<Table>| table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr);
+        let anew = self.answers.len() != all || !self.table.as_ref().is_some_and(viewers);
+        let is_served = self.table.as_ref().is_some_and(|table| Arc::ptr_eq(table.image(), &image));
+        let signed_anew = std::mem::take(&mut self.signed_anew);
+        let is_same = changed.is_empty() && moved.notes.is_empty() && !anew && !signed_anew && is_served;
+        if is_same && !self.zones.has_news() {
+            return None;
+        }
+        let mut compiled = |id: ServiceId| {
+            let Given { service, audience, choice } = decided.given(id);
+            self.compiler.answers(service, audience, &choice)
+        };
+        let next = self.generation.next();
+        if anew {
+            self.answers = (0..all).map(ServiceId::from_position).map(compiled).collect();
+        } else {
+            for id in changed.iter() {
+                self.answers[id.position()] = compiled(id);
+            }
+        }
+        self.unite(decided, anew || signed_anew);
+        if next.0 > self.ceiling {
+            self.ceiling = self.generation.0 + GENERATIONS_RESERVED;
+            let ceiling = Ceiling { epoch: self.epoch, number: self.ceiling };
+            outbox.put(CEILING.to_owned(), &ceiling);
+        }
+        self.generation = next;
+        let mut table = Table::new(next, Arc::clone(&image), self.answers.clone())
+            .with_dns_runtime(Arc::clone(&setup.dns_runtime))
+            .with_viewers(setup.viewers.clone())
+            .with_notes(traffic.notes());
+        let answers = &self.answers;
+        // Secondary servers know nothing of health. If a name vanished there because all its regions are unfit, it
+        // would stay away long after they are back. Nor does a TTL that changes with each probe make a new version of
+        // the zone.
+        let given = |id: ServiceId| {
+            let Given { service, audience, .. } = decided.given(id);
+            let last_resort = if id.position() < services { traffic.last_resort(id) } else { &[] };
+            let answers = match last_resort {
+                [] => answers.get(id.position())?.clone(),
+                regions => {
+                    let all = Choice::of(Pick::All(regions.to_vec()), 0);
+                    Answers::compile(service, audience, &all)
+                }
+            };
+            Some((answers, aliases.secondary_ttl(id, service)))
+        };
+        let zones = self.zones.settle(&image, &given, now, outbox, events);
+        if let Some(signed) = &mut self.signed {
+            signed.renumber(&image, |zone| zones.moved_serial(zone));
+            table = table.with_signatures(Arc::clone(signed), self.united.clone());
+        }
+        table = table.with_zones(zones);
+        let table = Arc::new(table);
+        self.table = Some(Arc::clone(&table));
+        Some(table)
+    }
+
+    /// Signs records for which no signature was made with the zone: those of regions that serve together, and those
+    /// of services with alias targets.
+    fn unite(&mut self, decided: &Decided<'_>, anew: bool) {
+        let Some(signed) = self.signed.as_ref() else {
+            self.united = Vec::new();
+            return;
+        };
+        let image = &self.image;
+        let (answers, unions) = (&self.answers, &mut self.unions);
+        let mut united = |id: ServiceId| {
+            let Given { service, audience, .. } = decided.given(id);
+            // Also the records of regions that are not answered now, so that a flip signs nothing.
+            for region in service.regions.iter().filter(|_| !service.aliases.is_empty()) {
+                let alone = Answers::compile(service, audience, &Choice::of(Pick::certain(*region), 0));
+                unions.compile(image, signed, service, &alone);
+            }
+            unions.compile(image, signed, service, &answers[id.position()])
+        };
+        if anew || self.united.len() != answers.len() {
+            self.united = (0..answers.len()).map(ServiceId::from_position).map(united).collect();
+        } else {
+            for id in decided.moved.answers.iter() {
+                self.united[id.position()] = united(id);
+            }
+        }
+    }
+}
+
+fn zone_numbers(image: &Image) -> impl Iterator<Item = u16> + use<> {
+    0..image.apexes().len() as u16
+}
+
+fn conflict_event(image: &Image, zone: u16) -> Option<Event> {
+    (image.names_in_conflict(zone) > 0).then(|| Event::UpdateConflicts { conflicts: conflicts(image, zone) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each process publishes as many tables as it has reserved, and may be killed before the store has the
+    /// reservation.
+    #[test]
+    fn table_numbers_never_go_back() {
+        let mut rng = fastrand::Rng::with_seed(3);
+        for _ in 0..200 {
+            let (mut kept, mut published) = (Ceiling::default(), 0);
+            for epoch in 1..20 {
+                let base = kept.seen_by(epoch);
+                assert!(base >= published, "epoch {epoch}: {base} after {published}");
+                published = base + GENERATIONS_RESERVED;
+                if rng.bool() {
+                    kept = Ceiling { epoch, number: published };
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Plans what each workflow would do if it started now, so that it can be tried whether that is possible, and keeps
+//! the results.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pointsman_base::Now;
+use pointsman_config::WorkflowUse;
+use pointsman_workflow::{DatabaseRole, Finding, Plan, Readiness, Wish, Workflow};
+
+use super::admit::{Initiator, Obstacle};
+use super::{Daemon, Guard};
+
+/// What a workflow would do if it started now.
+#[derive(Clone, Debug)]
+pub struct Prospect {
+    /// The workflow's name.
+    pub workflow: String,
+    /// A plan for each direction that it can take, or why there is none.
+    pub plans: Result<Vec<Plan>, String>,
+    /// The regions that it can move a database to.
+    pub targets: BTreeSet<String>,
+    /// The guards that would refuse one of its triggers now.
+    pub findings: Vec<Finding>,
+}
+
+/// The state that the result of a readiness test depends on. When it changes, the test is repeated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReadinessBasis {
+    newest_ended: Option<u64>,
+    open: usize,
+    moving: usize,
+    role_changes: u64,
+}
+
+impl Daemon {
+    /// What the workflows that are `wanted` would do if they started now. Those whose database is being moved are left
+    /// out: a test would disturb the move, and show only its intermediate state.
+    pub fn prospects(&self, wanted: impl Fn(&str) -> bool, now: Now) -> Vec<Prospect> {
+        let uses = self.setup.workflows.iter().zip(&self.setup.config.workflows);
+        let uses = uses.filter(|(workflow, _)| wanted(&workflow.name) && self.postponed(workflow).is_none());
+        let each = uses.map(|(workflow, use_)| {
+            let plans = self.plans(workflow, use_);
+            let targets = self.targets(workflow, use_, plans.as_deref().unwrap_or_default());
+            let triggered = plans.iter().flatten().filter(|_| !use_.when.is_empty());
+            let objections = triggered.flat_map(|plan| self.view().admit(plan, Initiator::Inquiry, now));
+            // Region health and open executions are shown elsewhere, and change too often for a test.
+            let lasting = objections
+                .filter(|it| matches!(it.kind, Obstacle::Guard(Guard::Standby | Guard::Contradictory)));
+            let findings =
+                lasting.map(|it| of_trigger(Finding::advice(format!("it would not start now: {}", it.why))));
+            let findings = findings.collect();
+            Prospect { workflow: workflow.name.clone(), plans, targets, findings }
+        });
+        each.collect()
+    }
+
+    /// The present basis of readiness tests.
+    pub fn readiness_basis(&self) -> ReadinessBasis {
+        let moving = self.watched_databases().filter_map(|cluster| self.engine.holder(cluster));
+        ReadinessBasis {
+            newest_ended: self.engine.settled().next_back().and_then(|view| view.id.number()),
+            open: self.engine.len(),
+            moving: moving.filter(|holder| holder.changes_roles).count(),
+            role_changes: self.oversight.role_changes(),
+        }
+    }
+
+    /// Why a workflow cannot be tested now.
+    fn postponed(&self, workflow: &Workflow) -> Option<String> {
+        workflow.clusters().into_iter().find_map(|cluster| {
+            let cluster = self.setup.config.clusters.name(cluster);
+            let holder = self.engine.holder(cluster).filter(|holder| holder.changes_roles)?;
+            Some(format!("{} is changing roles in `{cluster}`", holder.id))
+        })
+    }
+
+    /// The directions of the workflow's triggers; one that only operators start may leave any region.
+    fn wishes(&self, use_: &WorkflowUse) -> Vec<Wish> {
+        if !use_.when.is_empty() {
+            return use_.when.iter().map(Wish::of).collect();
+        }
+        let regions =
+            self.setup.config.regions.ids().filter(|region| use_.deactivate.is_none_or(|of| of == *region));
+        regions.map(|region| Wish { activate: use_.activate, deactivate: Some(region) }).collect()
+    }
+
+    /// The regions that these plans promote, and those that the workflow would choose if they alone were fit.
+    fn targets(&self, workflow: &Workflow, use_: &WorkflowUse, plans: &[Plan]) -> BTreeSet<String> {
+        let config = &self.setup.config;
+        let ops = plans.iter().flat_map(|plan| &plan.stages).filter_map(|stage| stage.op.database());
+        let mut targets: BTreeSet<String> =
+            ops.filter(|op| op.role == DatabaseRole::Writer).map(|op| op.region.clone()).collect();
+        for wish in self.wishes(use_).into_iter().filter(|_| !workflow.clusters().is_empty()) {
+            let ends =
+                config.regions.ids().filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
+            targets.extend(ends.map(|ends| config.regions.name(ends.activate).to_string()));
+        }
+        targets
+    }
+
+    /// A plan for each direction of the workflow.
+    fn plans(&self, workflow: &Workflow, use_: &WorkflowUse) -> Result<Vec<Plan>, String> {
+        let config = &self.setup.config;
+        let plans = self.wishes(use_).into_iter().map(|wish| {
+            // Fitness is not checked here, because region health shows it already.
+            let ends = workflow.ends(config, wish, &|_| true)?;
+            workflow.plan(config, ends).map(|plan| self.informed(plan))
+        });
+        let (plans, why): (Vec<_>, Vec<_>) = plans.partition(Result::is_ok);
+        match why.into_iter().find_map(Result::err) {
+            Some(why) if plans.is_empty() => Err(why.to_string()),
+            _ => Ok(plans.into_iter().flatten().collect()),
+        }
+    }
+
+    /// What would keep an operator from running a workflow now, or stop it halfway. Changes nothing.
+    ///
+    /// # Errors
+    /// The workflow has no plan for this move.
+    pub fn obstacles(
+        &self,
+        workflow: &str,
+        (from, to): (&str, Option<&str>),
+        parameters: &BTreeMap<String, String>,
+        now: Now,
+    ) -> Result<Vec<String>, String> {
+        let plan = self.plan(workflow, to, from, parameters)?;
+        let objections =
+            self.view().admit(&plan, Initiator::Inquiry, now).into_iter().map(|objection| objection.why);
+        let tested = self.bulletin.tested(workflow);
+        let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
+        let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
+        let found = found.filter(|finding| finding.stops);
+        let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
+        Ok(objections.chain(untested).chain(found).collect())
+    }
+
+    /// The newest results for the workflows of the present configuration.
+    pub fn readiness(&self) -> impl Iterator<Item = Readiness> {
+        self.setup.workflows.iter().zip(&self.setup.config.workflows).filter_map(|(workflow, use_)| {
+            let tested = self.bulletin.tested(&workflow.name)?.clone();
+            let findings = self.findings_about_sites(use_).into_iter().chain(tested.findings).collect();
+            Some(Readiness { postponed: self.postponed(workflow), findings, ..tested })
+        })
+    }
+
+    /// What the present state of the sites means for a workflow's triggers.
+    fn findings_about_sites(&self, use_: &WorkflowUse) -> Vec<Finding> {
+        let Some(sites) = &self.sites else { return Vec::new() };
+        let cut_off =
+            sites.trouble().map(|why| Finding::stops(format!("the shared store cannot be used: {why}")));
+        let regions: BTreeSet<_> = use_.when.iter().map(|trigger| trigger.region).collect();
+        let voters = regions.into_iter().filter_map(|region| {
+            let never = self
+                .view()
+                .lacks_judges(region)
+                .map(|why| Finding::advice(format!("an operator must start it: {why}")));
+            never.or_else(|| sites.lacks_voters(&self.setup.config, region).map(Finding::stops))
+        });
+        cut_off.into_iter().chain(voters).map(of_trigger).collect()
+    }
+}
+
+/// Marks a finding as one about the start, which no stage has.
+fn of_trigger(finding: Finding) -> Finding {
+    Finding { stage: "(start)".to_owned(), ..finding }
+}

@@ -1,0 +1,121 @@
+//! Which workflows are due by a schedule, at the end of a drill or because the writer has moved, and who is told if
+//! one is refused.
+
+use std::time::Duration;
+
+use pointsman_base::Timestamp;
+use pointsman_config::{Mode, Scheduled, WorkflowUse};
+
+use super::daemon::Daemon;
+use super::show::moment;
+use super::switchover::PATRONI;
+use super::{EvenIf, Order, What};
+
+/// How late something may still begin, for example because the machine was suspended.
+const LATE_MAX: Duration = Duration::from_secs(300);
+
+/// The owner of the orders that schedules give.
+const SCHEDULE: &str = "schedule";
+
+impl Daemon {
+    /// The orders that schedules, the ends of drills and moved writers give between two moments, each with the name of
+    /// its workflow.
+    pub fn due_by_schedule(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
+        let config = &self.setup.config;
+        if config.mode != Mode::Act || !self.decides() {
+            return Vec::new();
+        }
+        let mut due = Vec::new();
+        for (workflow, use_) in self.setup.workflows.iter().zip(&config.workflows) {
+            for scheduled in &use_.schedules {
+                let Some(at) = scheduled.when.next(after).filter(|at| *at <= now) else { continue };
+                if Duration::try_from(now.duration_since(at)).is_ok_and(|late| late <= LATE_MAX) {
+                    let what = self.scheduled(&workflow.name, scheduled, now);
+                    let (owner, reason) =
+                        (SCHEDULE.to_owned(), format!("its schedule says {}", scheduled.when));
+                    due.push((workflow.name.clone(), Order { owner, reason, what }));
+                }
+            }
+        }
+        due.extend(self.drills_to_end(after, now));
+        due.extend(self.writers_to_follow(after, now));
+        due
+    }
+
+    /// Tells the channels why an order of the clock was refused: nobody waits for its answer. An order that is given
+    /// again and again is told of once.
+    pub(super) fn tell_refusal(&mut self, order: &Order, why: Option<&String>) {
+        let Some(why) = why else { return };
+        let (workflow, what, once) = match (&order.what, order.owner.as_str()) {
+            (What::EndDrill { execution, workflow, .. }, _) => {
+                (workflow, "does not run back after its drill, and is tried again", Some(&execution.0))
+            }
+            (What::Run { workflow, .. }, PATRONI) => (
+                workflow,
+                "does not send clients after their writer, and is tried again",
+                Some(&order.reason),
+            ),
+            (What::Run { workflow, .. } | What::Drill { workflow, .. }, SCHEDULE) => {
+                (workflow, "was due by its schedule, and did not start", None)
+            }
+            _ => return,
+        };
+        if once.is_none_or(|about| self.triggers.is_new_refusal(workflow, about)) {
+            self.notices.tell(
+                &format!("{workflow}-schedule"),
+                "refused",
+                &format!("{workflow} {what}: {why}"),
+                false,
+            );
+        }
+    }
+
+    /// What starts a workflow beside flips and operators, for people.
+    pub(super) fn other_starts(use_: &WorkflowUse, now: Timestamp) -> impl Iterator<Item = String> {
+        let schedules = use_.schedules.iter().map(move |scheduled| {
+            let what = if scheduled.drill.is_some() { "a drill " } else { "" };
+            let next = scheduled.when.next(now).map(|next| format!(" (next: {})", moment(next)));
+            format!("{what}{}{}", scheduled.when, next.unwrap_or_default())
+        });
+        schedules.chain(use_.token.as_ref().map(|_| "a webhook".to_owned()))
+    }
+
+    fn scheduled(&self, workflow: &str, scheduled: &Scheduled, now: Timestamp) -> What {
+        let name = |region| self.setup.config.regions.name(region).to_string();
+        let (workflow, deactivate) = (workflow.to_owned(), name(scheduled.from));
+        let activate = scheduled.to.map(name);
+        match scheduled.drill {
+            Some(drill) => {
+                let (percent, whole, expires) = (drill.percent, drill.whole, now + drill.lasts);
+                What::Drill { workflow, activate, deactivate, percent, whole, expires }
+            }
+            None => {
+                let (parameters, even_if) = (Default::default(), EvenIf::default());
+                What::Run { workflow, activate, deactivate, parameters, even_if }
+            }
+        }
+    }
+}
+
+/// Whether one of the moments that follow each other from a first one on lies between two others.
+pub(super) fn is_due(first: Timestamp, every: Duration, after: Timestamp, now: Timestamp) -> bool {
+    let passed = |at: Timestamp| {
+        let span = Duration::try_from(at.duration_since(first)).ok()?;
+        Some(span.as_millis() / every.as_millis())
+    };
+    passed(now).is_some() && passed(now) != passed(after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_way_back_that_was_refused_is_due_again_after_a_while() {
+        let at = |seconds: i64| Timestamp::from_second(seconds).unwrap();
+        let due = |after, now| is_due(at(100), Duration::from_secs(60), at(after), at(now));
+        let seconds: Vec<i64> = (0..300).filter(|second| due(second - 1, *second)).collect();
+        assert_eq!(seconds, [100, 160, 220, 280]);
+        assert!(due(90, 170) && !due(101, 159));
+    }
+}

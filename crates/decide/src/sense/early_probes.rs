@@ -1,0 +1,88 @@
+//! Which targets are probed before their next turn: those whose newest results contradict their known state, and
+//! those whose answers decide whether a silence is the target's own.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{CheckId, Mono};
+use pointsman_cluster::{Judgement, Round, Standing};
+use pointsman_config::{CheckKind, Config, Schedule};
+use pointsman_health::{Look, Target};
+use pointsman_region::{Doubt, Source};
+
+use super::HealthTracker;
+
+/// Targets to probe early, and when. Emptied by [`HealthTracker::looks`].
+#[derive(Clone, Default, Debug)]
+pub(super) struct EarlyProbes(BTreeMap<Target, Mono>);
+
+impl EarlyProbes {
+    /// Has a target probed at this time or sooner.
+    pub(super) fn want(&mut self, target: Target, at: Mono) {
+        self.0.entry(target).and_modify(|known| *known = at.min(*known)).or_insert(at);
+    }
+
+    /// Has these targets probed now: their answers decide what a doubtful result of another one means.
+    pub(super) fn ask(&mut self, sources: Vec<Source>, now: Mono) {
+        for source in sources {
+            let target = match source {
+                Source::Check(check) => Target::Check(check),
+                Source::Voters(group, _) => Target::Group(group),
+            };
+            self.want(target, now);
+        }
+    }
+}
+
+impl HealthTracker {
+    /// The early probes that were asked for since the last call. Targets whose schedule is not eager are left to
+    /// their turns.
+    pub fn looks(&mut self, config: &Config) -> Vec<Look> {
+        let wanted = std::mem::take(&mut self.again.0).into_iter();
+        let eager = wanted.filter(|(target, _)| schedule(config, *target).is_eager());
+        eager.map(|(target, at)| Look { target, at }).collect()
+    }
+
+    /// Takes in that a check's failure is pending: the check is probed again soon, and so are the targets whose
+    /// answers decide whether it counts.
+    pub(super) fn doubted(&mut self, check: CheckId, doubt: Doubt, now: Mono) {
+        self.again.ask(doubt.ask, now);
+        if let Some(gap) = self.checks[check].window().doubted_in(doubt.pending) {
+            self.again.want(Target::Check(check), now + gap);
+        }
+    }
+
+    /// Has a group asked again after a round: soon if it has changed or a few more rounds would settle its verdict,
+    /// and right when its time to truth is over.
+    pub(super) fn unsettled(&mut self, config: &Config, round: &Round, judgement: &Judgement, now: Mono) {
+        let (state, group) = (&self.groups[round.group], &config.groups[round.group]);
+        let of_group = |kind: &CheckKind| matches!(kind, CheckKind::Cluster(of) if *of == group.cluster);
+        let checks = config.checks.iter().filter(|(_, check)| {
+            of_group(&check.kind) && group.inside.is_none_or(|inside| check.region == Some(inside))
+        });
+        let counted = checks.filter_map(|(check, _)| self.checks[check].again_in()).min();
+        let turned = state.judgement.as_ref().is_some_and(|(before, _)| {
+            let facts = |judgement: &Judgement| {
+                let evidence = &judgement.evidence;
+                (judgement.verdict, evidence.leader.clone(), evidence.reached)
+            };
+            facts(before) != facts(judgement) && judgement.verdict != Standing::Unreachable
+        });
+        let gap = config.clusters[group.cluster].schedule.falling();
+        let soon = counted.or(turned.then_some(gap)).map(|gap| now + gap);
+        // Planned so that the round ends when the time is up, however long its members take.
+        let then = state.memory.decides_at().map(|at| (at - round.took).max(now + gap) + JUST_AFTER);
+        if let Some(at) = soon.into_iter().chain(then).min() {
+            self.again.want(Target::Group(round.group), at);
+        }
+    }
+}
+
+/// A round at the end of a time span is judged this much later, so that the span is surely over.
+const JUST_AFTER: std::time::Duration = std::time::Duration::from_millis(10);
+
+fn schedule(config: &Config, target: Target) -> Schedule {
+    match target {
+        Target::Check(check) => config.checks[check].schedule,
+        Target::Group(group) => config.clusters[config.groups[group].cluster].schedule,
+    }
+}

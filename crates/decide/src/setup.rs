@@ -1,0 +1,298 @@
+//! A configuration with all its files read: everything that the daemon is set up to do.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Index as _, Mistakes, SecretRef, ServiceId, show_span};
+use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
+use pointsman_geo::World;
+use pointsman_region::{Audience, Guarantee, Waits, guarantee};
+use pointsman_sign::ZoneKeys;
+use pointsman_table::{Change, DnsRuntime, Image, Viewers};
+use pointsman_transfer::{self as transfer, TsigKeys};
+use pointsman_update::Evaluate;
+use pointsman_wire::Name;
+use pointsman_workflow::Workflow;
+
+use super::zones::digest;
+
+/// A configuration with its zones and workflows. Immutable; a reload makes another.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The configuration.
+    pub config: Arc<Config>,
+    /// Its zones as their files have them, without dynamic updates.
+    pub image: Arc<Image>,
+    /// For each service, which clients its policy treats alike.
+    pub audiences: Vec<Arc<Audience>>,
+    /// How DNS clients are served: the DNS options, cookie secrets, and how long idle connections stay open.
+    pub dns_runtime: Arc<DnsRuntime>,
+    /// Its workflows, in the order of `config.workflows`.
+    pub workflows: Vec<Workflow>,
+    /// TSIG keys for messages about zones; empty before [`Setup::armed`].
+    pub tsig: Arc<TsigKeys>,
+    /// How each zone's records have changed since the setup before, in the order of the configuration;
+    /// [`Change::Whole`] for a zone that was not there.
+    pub changes: Vec<Change>,
+    /// See [`Setup::digest`].
+    digests: Vec<u64>,
+    /// Data on where clients are.
+    pub world: Arc<World>,
+    /// Which clients see views of zones; `None`: none do.
+    pub viewers: Option<Arc<Viewers>>,
+    /// The keys of signed zones at the time when this setup was made; they are rolled while it is in use.
+    pub keys: Vec<Arc<ZoneKeys>>,
+    /// Zones whose files or keys have mistakes. They are served as before, or are vacant.
+    pub refused: BTreeMap<Name, Mistakes>,
+    pub(super) evaluate_update: Evaluate,
+    names: HashMap<Name, ServiceId>,
+}
+
+/// What is served in place of a refused zone, as text that is followed by its mistakes.
+pub fn in_place_of_refused(vacant: bool) -> &'static str {
+    match vacant {
+        true => "cannot be loaded, and whoever asks gets SERVFAIL",
+        false => "is served as it was before, its file has mistakes",
+    }
+}
+
+impl Setup {
+    /// Where the token is kept with which other programs start a workflow; `None` if they may not.
+    pub fn token_to_start(&self, workflow: &str) -> Option<SecretRef> {
+        let mut uses = self.workflows.iter().zip(&self.config.workflows);
+        uses.find(|(known, _)| known.name == workflow)?.1.token.clone()
+    }
+
+    /// Checks the values that another program gives to the parameters of a workflow.
+    ///
+    /// # Errors
+    /// Why one of them is refused.
+    pub fn admit(
+        &self,
+        workflow: &str,
+        given: &std::collections::BTreeMap<String, String>,
+    ) -> Result<(), String> {
+        let mut uses = self.workflows.iter().zip(&self.config.workflows);
+        let (workflow, use_) =
+            uses.find(|(known, _)| known.name == workflow).ok_or("there is no such workflow")?;
+        workflow.admit(given, use_, &self.config)
+    }
+
+    /// Puts the parts together, with one workflow for each that the configuration names, and without data on where
+    /// clients are.
+    pub fn new(
+        config: Arc<Config>,
+        image: Arc<Image>,
+        workflows: Vec<Workflow>,
+        keys: Vec<Arc<ZoneKeys>>,
+        evaluate_update: Evaluate,
+    ) -> Arc<Self> {
+        debug_assert_eq!(config.workflows.len(), workflows.len());
+        let audiences = config.services.values().map(Audience::unlocated).collect();
+        let names = config
+            .services
+            .iter()
+            .flat_map(|(id, service)| service.names.iter().map(move |(name, _)| (name.clone(), id)))
+            .collect();
+        Arc::new(Self {
+            config,
+            image,
+            dns_runtime: Arc::default(),
+            workflows,
+            keys,
+            refused: BTreeMap::new(),
+            world: Arc::default(),
+            viewers: None,
+            audiences,
+            evaluate_update,
+            names,
+            tsig: Arc::default(),
+            changes: Vec::new(),
+            digests: Vec::new(),
+        })
+    }
+
+    /// The same setup with TSIG keys, and with each zone's changes since `before`. This reads every record, so it may
+    /// take long.
+    #[must_use]
+    pub fn armed(&self, tsig: Arc<TsigKeys>, before: Option<&Setup>) -> Arc<Self> {
+        let compared = |zone: &ZoneFile| {
+            let Some(number) = self.image.zone(zone.name.as_wire()) else { return (Change::Whole, 0) };
+            let old = before.and_then(|before| Some((before, before.image.zone(zone.name.as_wire())?)));
+            let change = old
+                .map_or(Change::Whole, |(before, old)| self.image.changed_since(number, &before.image, old));
+            if zone.serial == SerialPolicy::Keep && zone.transfer.allow.is_empty() && zone.updates.is_empty()
+            {
+                return (change, 0);
+            }
+            let old = old.map(|(before, old)| before.digest(old.into())).filter(|digest| *digest != 0);
+            let digest = match (&change, old) {
+                (Change::None, Some(old)) => old,
+                (Change::Records { deleted, added }, Some(old)) => {
+                    old.wrapping_add(transfer::digest(added)).wrapping_sub(transfer::digest(deleted))
+                }
+                _ => digest(&self.image, number),
+            };
+            (change, digest)
+        };
+        let (changes, digests) = self.config.zones.iter().map(compared).unzip();
+        Arc::new(Self { tsig, changes, digests, ..self.clone() })
+    }
+
+    /// The digest of the records in a zone's file, by the zone's position in the configuration: equal records have
+    /// equal digests. 0 if the zone has no use for one.
+    pub(super) fn digest(&self, zone: usize) -> u64 {
+        self.digests.get(zone).copied().unwrap_or_default()
+    }
+
+    /// The zones that have changed since the setup before.
+    pub fn changed_zones(&self, before: &Setup) -> Vec<String> {
+        let soa = |setup: &Setup, zone: &Name| {
+            setup.image.zone(zone.as_wire()).map(|number| setup.image.soa(number))
+        };
+        let aliases = |setup: &Setup, zone: &Name| {
+            setup.image.zone(zone.as_wire()).map(|number| setup.image.alias_records(number))
+        };
+        let views = |setup: &Setup, zone: &Name| -> Vec<(Arc<str>, String)> {
+            let views = setup.image.zone(zone.as_wire()).map(|number| setup.image.views(number));
+            let views = views.into_iter().flatten();
+            views.map(|view| (Arc::clone(&view.label), view.records.text())).collect()
+        };
+        let same = |zone: &Name| {
+            soa(self, zone) == soa(before, zone)
+                && aliases(self, zone) == aliases(before, zone)
+                && views(self, zone) == views(before, zone)
+        };
+        let zones = self.config.zones.iter().zip(&self.changes);
+        let changed = zones.filter(|(zone, change)| **change != Change::None || !same(&zone.name));
+        changed.map(|(zone, _)| zone.name.to_string()).collect()
+    }
+
+    /// The same setup with another image of its zones.
+    #[must_use]
+    pub fn with_image(&self, image: Arc<Image>) -> Self {
+        Self { image, ..self.clone() }
+    }
+
+    /// The same setup with these signing keys.
+    #[must_use]
+    pub fn with_keys(&self, keys: Vec<Arc<ZoneKeys>>) -> Arc<Self> {
+        Arc::new(Self { keys, ..self.clone() })
+    }
+
+    /// The same setup, with these zones marked as refused.
+    #[must_use]
+    pub fn with_refused(&self, refused: BTreeMap<Name, Mistakes>) -> Arc<Self> {
+        Arc::new(Self { refused, ..self.clone() })
+    }
+
+    /// The same setup with these DNS options.
+    #[must_use]
+    pub fn with_dns_runtime(&self, dns_runtime: DnsRuntime) -> Arc<Self> {
+        Arc::new(Self { dns_runtime: Arc::new(dns_runtime), ..self.clone() })
+    }
+
+    /// The same setup with these data on where clients are.
+    ///
+    /// # Errors
+    /// A service or a view has too many classes of clients.
+    pub fn with_world(&self, world: Arc<World>) -> Result<Arc<Self>, Mistakes> {
+        let audiences = Audience::of_all(&self.config.services, &world).map_err(|(service, why)| {
+            let mut mistakes = Mistakes::default();
+            mistakes.error(&self.config.services[service].place, why.to_string());
+            mistakes
+        })?;
+        let views = || self.config.zones.iter().flat_map(|zone| &zone.views);
+        let labels = views().map(|view| view.label.as_str()).collect();
+        let viewers = Viewers::new(&labels, &world).map_err(|why| {
+            let mut mistakes = Mistakes::default();
+            if let Some(view) = views().next() {
+                mistakes.error(&view.place, why.to_string());
+            }
+            mistakes
+        })?;
+        // The zones stay the same.
+        let changes = vec![Change::None; self.config.zones.len()];
+        Ok(Arc::new(Self { world, viewers, audiences, changes, ..self.clone() }))
+    }
+
+    /// The service that a dynamic name belongs to, also if the name is matched by a wildcard.
+    pub fn service_of(&self, name: &Name) -> Option<ServiceId> {
+        let matched = || self.image.service(name).filter(|id| id.position() < self.config.services.len());
+        self.names.get(name).copied().or_else(matched)
+    }
+
+    /// The service that has exactly this name.
+    pub(super) fn service_named(&self, name: &Name) -> Option<ServiceId> {
+        self.names.get(name).copied()
+    }
+
+    /// The alias targets that a resolver has to be asked for: those in our own zones have their addresses there.
+    pub fn alias_targets(&self) -> BTreeSet<Name> {
+        let given = self.config.services.values().flat_map(|service| service.aliases.values());
+        let targets = given.map(|(target, _)| target);
+        let targets = targets.chain(self.image.aliases().iter().map(|alias| &alias.target));
+        targets.filter(|target| !self.image.is_authoritative(target)).cloned().collect()
+    }
+
+    /// See [`in_place_of_refused`].
+    pub fn in_place_of(&self, refused: &Name) -> &'static str {
+        in_place_of_refused(self.image.is_vacant(refused.as_wire()))
+    }
+
+    /// The time bounds of each service.
+    pub fn guarantees(&self) -> Vec<Guarantee> {
+        self.guarantees_of(|_| true).map(|(_, guarantee)| guarantee).collect()
+    }
+
+    fn guarantees_of(
+        &self,
+        wanted: impl Fn(&Service) -> bool,
+    ) -> impl Iterator<Item = (&Service, Guarantee)> {
+        let config = &self.config;
+        let waits = Waits::of(config);
+        // The longest hold-down of the workflows that move each service.
+        let mut holds: BTreeMap<ServiceId, Duration> = BTreeMap::new();
+        for (workflow, use_) in self.workflows.iter().zip(&config.workflows) {
+            let Some(hold) = use_.when.iter().map(|trigger| trigger.hold).max() else { continue };
+            for service in workflow.services() {
+                let longest = holds.entry(service).or_default();
+                *longest = hold.max(*longest);
+            }
+        }
+        config.services.iter().filter(move |(_, service)| wanted(service)).map(move |(id, service)| {
+            let hold = holds.get(&id).copied();
+            (service, guarantee(config, &waits, config.services.name(id), service, hold))
+        })
+    }
+
+    /// Errors for objectives that the configuration cannot meet.
+    pub fn broken_objectives(&self) -> Mistakes {
+        let mut mistakes = Mistakes::default();
+        for (service, guarantee) in self.guarantees_of(|service| service.objectives.rto.is_some()) {
+            let Some(rto) = service.objectives.rto else { continue };
+            if guarantee.staleness_max > rto {
+                let slowest = guarantee.detection.iter().max_by_key(|(_, detection)| detection.within);
+                let slowest = slowest.map_or(String::new(), |(_, detection)| detection.check.clone());
+                mistakes
+                    .error(
+                        &service.place,
+                        format!(
+                            "`{}` promises an rto of {}, and a client may stay in a broken region for {}",
+                            guarantee.service,
+                            show_span(rto),
+                            show_span(guarantee.staleness_max)
+                        ),
+                    )
+                    .help(format!(
+                        "{} to detect (slowest: {slowest}), {} hold-down, {} TTL: shorten one of them, or promise less",
+                        show_span(guarantee.detection_max),
+                        show_span(guarantee.hold.unwrap_or_default()),
+                        show_span(guarantee.ttl)
+                    ));
+            }
+        }
+        mistakes
+    }
+}

@@ -1,0 +1,199 @@
+//! The keys of the shared store, and the part of its content that sites keep a copy of.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{Now, Timestamp};
+use pointsman_workflow::{Engine, Implausible, Mark, Replayed};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::journal::{Journal, is_journal, replay};
+use super::lineage::Version;
+use super::{Changes, Head, STATE};
+use crate::arming::Ahead;
+use crate::keys::StateKey;
+use crate::oversight::{LOSS_KEY, PROMOTION_KEY};
+
+/// A key of the shared store. The table in [`super`] describes them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Key<'a> {
+    Head,
+    State(StateKey<'a>),
+    Journal,
+    Leader,
+    Report(&'a str),
+    Applied(&'a str),
+    Clock(&'a str),
+    Offers(&'a str),
+    /// An order of the named site.
+    Order(&'a str),
+    /// An answer to the named site.
+    Answer(&'a str),
+    /// A key of the connection itself, of guards, or of a later release.
+    Other,
+}
+
+impl<'a> Key<'a> {
+    pub(super) const HEAD: &'static str = "head";
+
+    pub(super) fn parse(key: &'a str) -> Self {
+        let site = |rest: &'a str| rest.split_once('/').map_or(rest, |(site, _)| site);
+        match key.split_once('/') {
+            Some(("state", key)) => Self::State(StateKey::parse(key)),
+            Some(("sites", site)) => Self::Report(site),
+            Some(("applied", site)) => Self::Applied(site),
+            Some(("clocks", site)) => Self::Clock(site),
+            Some(("offers", site)) => Self::Offers(site),
+            Some(("orders", rest)) => Self::Order(site(rest)),
+            Some(("answers", rest)) => Self::Answer(site(rest)),
+            Some(_) if is_journal(key) => Self::Journal,
+            None if key == Self::HEAD => Self::Head,
+            None if key == "leader" => Self::Leader,
+            _ => Self::Other,
+        }
+    }
+
+    /// The key that reserves a site's name for one process.
+    pub(super) fn name_of(site: &str) -> String {
+        format!("names/{site}")
+    }
+
+    /// Whether the key belongs to [`Content`].
+    pub(super) fn is_durable(self) -> bool {
+        matches!(self, Self::Head | Self::State(_) | Self::Journal)
+    }
+}
+
+/// The value of the key `head`.
+#[derive(Serialize, Deserialize)]
+struct StoredHead {
+    #[serde(flatten)]
+    head: Head,
+    /// When it was written, for operators who compare copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    at: Option<Timestamp>,
+}
+
+/// The change of `head` that belongs to each write of a leader.
+pub(super) fn head_change(head: Head, at: Timestamp) -> (String, Option<String>) {
+    (Key::HEAD.to_owned(), Some(text(&StoredHead { head, at: Some(at) })))
+}
+
+/// What leaders have written: the head, the state and the journal.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(super) struct Content(BTreeMap<String, String>);
+
+impl Content {
+    /// The durable ones of these keys.
+    pub(super) fn of(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
+        Self(pairs.into_iter().filter(|(key, _)| Key::parse(key).is_durable()).collect())
+    }
+
+    /// What the embedded store of a site that has never shared one becomes in a shared store. It has no head.
+    pub(super) fn from_embedded(state: &BTreeMap<String, Value>, replayed: &[Replayed], head: Head) -> Self {
+        let mut content = Self::default();
+        for (key, value) in state {
+            let key = match StateKey::parse(key) {
+                StateKey::Region(region) => StateKey::Health(region),
+                StateKey::Service(service) if value.get("dial").is_some() => StateKey::Dial(service),
+                key @ (StateKey::Override(_)
+                | StateKey::Automation
+                | StateKey::Update(_)
+                | StateKey::Records(_)) => key,
+                StateKey::Other(key)
+                    if [Mark::PREFIX, PROMOTION_KEY, LOSS_KEY]
+                        .iter()
+                        .any(|prefix| key.starts_with(prefix)) =>
+                {
+                    StateKey::Other(key)
+                }
+                _ => continue,
+            };
+            content.0.insert(key.shared(), value.to_string());
+        }
+        content.set(StateKey::Ahead, &Ahead::past(head.epoch));
+        content.apply(&Journal::import(replayed, head.next));
+        content
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter()
+    }
+
+    /// The keys of the state with their values, apart from updated record sets: there can be very many of those.
+    pub(super) fn states(&self) -> impl Iterator<Item = (StateKey<'_>, &str)> {
+        let sets = StateKey::Records("").shared();
+        let after = format!("{sets}{}", char::MAX);
+        let states = self.0.range(STATE.to_owned()..sets).chain(self.0.range(after..));
+        states.map_while(|(key, text)| Some((StateKey::parse(key.strip_prefix(STATE)?), text.as_str())))
+    }
+
+    /// The state, with its keys as in the embedded store.
+    pub(super) fn state(&self) -> BTreeMap<String, Value> {
+        self.states().filter_map(|(key, text)| Some((key.to_string(), read(text)?))).collect()
+    }
+
+    pub(super) fn text(&self, key: StateKey<'_>) -> Option<&str> {
+        self.0.get(&key.shared()).map(String::as_str)
+    }
+
+    pub(super) fn get<T: DeserializeOwned>(&self, key: StateKey<'_>) -> Option<T> {
+        read(self.text(key)?)
+    }
+
+    pub(super) fn set(&mut self, key: StateKey<'_>, value: &impl Serialize) {
+        self.0.insert(key.shared(), text(value));
+    }
+
+    pub(super) fn apply(&mut self, changes: &[(String, Option<String>)]) {
+        for (key, text) in changes {
+            match text {
+                Some(text) => drop(self.0.insert(key.clone(), text.clone())),
+                None if key.ends_with('/') => self.0.retain(|known, _| !known.starts_with(key)),
+                None => drop(self.0.remove(key)),
+            }
+        }
+    }
+
+    /// The changes that turn this content into `other`.
+    pub(super) fn changes_to(&self, other: &Self) -> Changes {
+        let gone = self.0.keys().filter(|key| !other.0.contains_key(*key)).map(|key| (key.clone(), None));
+        let new = other.0.iter().filter(|(key, text)| self.0.get(*key) != Some(text));
+        gone.chain(new.map(|(key, text)| (key.clone(), Some(text.clone())))).collect()
+    }
+
+    /// The newest write; `None` if no leader has written this.
+    pub(super) fn head(&self) -> Option<Head> {
+        read(self.0.get(Key::HEAD)?)
+    }
+
+    /// When the newest write was made; `None` if its leader did not record that.
+    pub(super) fn written_at(&self) -> Option<Timestamp> {
+        read::<StoredHead>(self.0.get(Key::HEAD)?)?.at
+    }
+
+    /// Identifies the content; `None` if it is empty or incomplete.
+    pub(super) fn version(&self) -> Option<Version> {
+        let head = self.head().filter(|_| self.text(StateKey::Filling).is_none())?;
+        Some(Version { head, lineage: self.get(StateKey::Lineage) })
+    }
+
+    /// The workflow engine that the journal describes.
+    pub(super) fn engine(&self, epoch: u64, now: Now) -> Result<Engine, String> {
+        let marks = self.states().filter_map(|(key, text)| match key {
+            StateKey::Other(key) => Mark::read(key, text.parse().ok()?),
+            _ => None,
+        });
+        Engine::restore(epoch, marks, replay(&self.0)?, now.mono).map_err(|why: Implausible| why.to_string())
+    }
+}
+
+/// Parses a value. Callers that would lose state with an unreadable one use [`StateKey::check`] first.
+pub(super) fn read<T: DeserializeOwned>(text: &str) -> Option<T> {
+    serde_json::from_str(text).ok()
+}
+
+pub(super) fn text(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("keys are texts and numbers are finite")
+}

@@ -1,0 +1,79 @@
+//! How sites judge a region together: one site's broken path to it starts nothing.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{Health, RegionId, Timestamp, listed};
+use pointsman_config::Config;
+use pointsman_region::{Assessment, Why};
+use serde::{Deserialize, Serialize};
+
+use super::SiteReport;
+
+/// How one site sees a region.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Sighting {
+    /// The region's last known health.
+    pub health: Health,
+    /// Since when it is so.
+    pub since: Timestamp,
+    /// Reason for it.
+    pub why: Why,
+    /// The site measures it at present, and its newest results do not contradict it.
+    pub sure: bool,
+}
+
+/// How many sites have a say on a region, and how many of them must agree.
+pub(super) fn needed(config: &Config, region: RegionId) -> (usize, usize) {
+    let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region)).count();
+    (outside, config.evidence)
+}
+
+/// How many of the sites outside a region can be lost before its loss no longer starts a workflow; `None` if they are
+/// too few already.
+pub fn spare_sites(config: &Config, region: RegionId) -> Option<usize> {
+    let (outside, needed) = needed(config, region);
+    outside.checked_sub(needed)
+}
+
+/// The health of a region that enough sites agree on; unknown if there are not enough.
+pub(super) fn assess(
+    config: &Config,
+    region: RegionId,
+    reports: &BTreeMap<String, SiteReport>,
+) -> Assessment {
+    let name = &**config.regions.name(region);
+    let (outside, needed) = needed(config, region);
+    let needed = needed.min(outside).max(1);
+    let says = |site: &String| {
+        let report = reports.get(site).filter(|report| report.blind.is_none())?;
+        report.regions.get(name).filter(|sighting| sighting.sure)
+    };
+    let voters = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region));
+    let voters: Vec<(&String, Option<&Sighting>)> = voters.map(|site| (site, says(site))).collect();
+    let those = |is: fn(Health) -> bool| -> Vec<(&String, &Sighting)> {
+        let each = voters.iter().filter_map(|(site, sighting)| Some((*site, (*sighting)?)));
+        each.filter(|(_, sighting)| is(sighting.health)).collect()
+    };
+    let (lost, well) = (those(Health::is_bad), those(Health::serves));
+    for agreed in [&lost, &well] {
+        if agreed.len() < needed {
+            continue;
+        }
+        let count = |health: Health| agreed.iter().filter(|(_, sighting)| sighting.health == health).count();
+        let most = agreed.iter().max_by_key(|(_, sighting)| (count(sighting.health), sighting.health));
+        let Some((_, sighting)) = most else { continue };
+        let sites: Vec<&str> = agreed.iter().map(|(site, _)| site.as_str()).collect();
+        let words = match config.sites.len() {
+            1 => sighting.why.words.clone(),
+            _ => format!("{} (seen by {})", sighting.why.words, listed(&sites)),
+        };
+        return Assessment { health: sighting.health, why: Why { words, ..sighting.why.clone() } };
+    }
+    let silent = voters.iter().filter(|(_, sighting)| sighting.is_none());
+    let silent: Vec<&str> = silent.map(|(site, _)| site.as_str()).collect();
+    let mut words = format!("{} of {needed} sites that are needed see it lost", lost.len());
+    if !silent.is_empty() {
+        words.push_str(&format!("; no report from {}", listed(&silent)));
+    }
+    Assessment { health: Health::Unknown, why: Why { words, ..Why::default() } }
+}

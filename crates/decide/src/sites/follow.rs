@@ -1,0 +1,365 @@
+//! Applies what the leader and the other sites have written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use pointsman_base::{Now, ServiceId, Timestamp};
+use pointsman_region::Override;
+use pointsman_wire::Name;
+
+use super::content::{Content, Key, read};
+use super::{COPY, Changes, Leader, Link, SharedEvent, SiteReport, Sites, region_in};
+use crate::Event;
+use crate::daemon::{Daemon, Off};
+use crate::dial_book::{StoredDial, is_unusable, missing_regions};
+use crate::keys::StateKey;
+
+impl Daemon {
+    /// Takes in news from the store that the sites share.
+    pub fn shared(&mut self, event: SharedEvent, now: Now) {
+        self.watch_clock(now);
+        let Some(sites) = &mut self.sites else { return };
+        match event {
+            SharedEvent::Joined(content) => self.joined(content, now),
+            SharedEvent::Changed(changes) => self.shared_changed(changes, now),
+            SharedEvent::Elected { epoch, resumed } => {
+                sites.term = Some(epoch);
+                self.begin_to_lead(resumed, now);
+            }
+            SharedEvent::Deposed(why) => self.deposed(&why, now),
+            SharedEvent::Trouble(why) => sites.outbox.trouble(why),
+            SharedEvent::Usage(usage) => sites.usage = Some(usage),
+            SharedEvent::Away(why) => {
+                self.deposed(&why, now);
+                if let Some(sites) = &mut self.sites {
+                    // Old reports would be shown as the present state of the other sites.
+                    sites.peers.reports.clear();
+                    (sites.link, sites.usage) = (Link::Alone { why }, None);
+                }
+                self.withdraw_orders(|_, _| true, now);
+            }
+        }
+    }
+
+    /// Whether this site carries out orders itself.
+    pub fn decides(&self) -> bool {
+        self.sites.as_ref().is_none_or(Sites::leads)
+    }
+
+    /// Whether the store that the sites share has been read; also if there is none.
+    pub fn has_joined(&self) -> bool {
+        self.sites.as_ref().is_none_or(|sites| sites.alone().is_none() && !sites.awaits_first_copy())
+    }
+
+    /// Whether this site is cut off from the store, so that it promotes nobody.
+    pub fn is_alone(&self) -> bool {
+        self.sites.as_ref().is_some_and(|sites| sites.alone().is_some())
+    }
+
+    fn joined(&mut self, content: BTreeMap<String, String>, now: Now) {
+        self.deposed("it has to read the store again", now);
+        let Some(sites) = &mut self.sites else { return };
+        (sites.link, sites.leader, sites.told) = (Link::Follows, None, None);
+        sites.peers.applied.clear();
+        sites.peers.offers.clear();
+        sites.orders.forget_mail();
+        sites.clocks.measure(now.mono);
+        let known = sites.peers.reports.keys().chain(&self.setup.config.sites);
+        let gone: Vec<String> =
+            known.filter(|site| !content.contains_key(&format!("sites/{site}"))).cloned().collect();
+        gone.iter().for_each(|site| sites.reported(site, None, now.wall));
+        let (durable, rest): (Vec<_>, Vec<_>) =
+            content.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
+        sites.compare_with(Content::of(durable), now.mono);
+        // Readings of clocks that were in the store already are of unknown age.
+        let rest = rest.into_iter().filter(|(key, _)| !matches!(Key::parse(key), Key::Clock(_)));
+        self.hear_sites(rest.map(|(key, text)| (key, Some(text))).collect(), now);
+        self.review_store(true, now);
+    }
+
+    fn shared_changed(&mut self, changes: Changes, now: Now) {
+        let Some(sites) = &mut self.sites else { return };
+        let (durable, rest): (Changes, Changes) =
+            changes.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
+        let is_filling = |(key, _): &(String, _)| Key::parse(key) == Key::State(StateKey::Filling);
+        if sites.recovery.is_none() && durable.iter().any(is_filling) {
+            sites.compare_with(sites.copy.clone(), now.mono);
+        }
+        match &mut sites.recovery {
+            Some(recovery) => recovery.store.apply(&durable),
+            None => self.apply_shared(&durable, now),
+        }
+        let orders = self.hear_sites(rest, now);
+        self.review_store(false, now);
+        if self.sites.as_ref().is_some_and(Sites::leads) {
+            orders.into_iter().for_each(|(key, text)| self.carry_out(key, &text, now));
+        }
+    }
+
+    /// Takes in the keys that are not durable. Returns the new orders among them.
+    fn hear_sites(&mut self, changes: Changes, now: Now) -> Vec<(String, String)> {
+        let mut orders = Vec::new();
+        for (key, text) in changes {
+            let Some(sites) = &mut self.sites else { break };
+            match Key::parse(&key) {
+                Key::Leader => {
+                    sites.leader = text.as_deref().and_then(read).map(|leader: Leader| leader.site)
+                }
+                Key::Report(site) => sites.reported(site, text.as_deref(), now.wall),
+                Key::Applied(site) if site != sites.name => {
+                    update(&mut sites.peers.applied, site, text.as_deref())
+                }
+                Key::Offers(site) => update(&mut sites.peers.offers, site, text.as_deref()),
+                Key::Clock(site) if site != sites.name => self.hear_clock(site, text.as_deref(), now),
+                Key::Answer(site) if site == sites.name => self.hear_answer(&key, text.as_deref(), now),
+                kind @ (Key::Order(_) | Key::Answer(_)) => {
+                    if matches!(kind, Key::Order(_)) {
+                        orders.extend(text.clone().map(|text| (key.clone(), text)));
+                    }
+                    let epoch = sites.head().map_or(0, |head| head.epoch);
+                    sites.orders.note_mail(key, text, epoch);
+                }
+                _ => {}
+            }
+        }
+        orders
+    }
+
+    /// Applies changes of the durable keys to this site's copy, and to what is in force here.
+    pub(super) fn apply_shared(&mut self, changes: &Changes, now: Now) {
+        let Some(sites) = self.sites.as_mut().filter(|_| !changes.is_empty()) else { return };
+        for (key, text) in changes {
+            self.outbox.set(format!("{COPY}{key}"), text.as_ref());
+        }
+        sites.keep(changes);
+        let (leads, head) = (sites.leads(), sites.head());
+        let is_written = leads && sites.writing.take_if(|writing| Some(*writing) == head).is_some();
+        if let Some(head) = head.filter(|_| !leads) {
+            (self.epoch, self.head) = (head.epoch, head.next.saturating_sub(1));
+        }
+        if !leads {
+            sites.follow_updates(&mut self.updates, changes);
+        }
+        for (key, _) in changes {
+            match Key::parse(key) {
+                // The leader too publishes a version only once it is written.
+                Key::State(key @ StateKey::Zone(_)) => self.take_over(key, now),
+                Key::State(key) if !leads => self.take_over(key, now),
+                _ => {}
+            }
+        }
+        if is_written {
+            self.shared_written(now);
+        }
+        let concerns_engine = |(key, _): &(String, _)| Key::parse(key) == Key::Journal;
+        if !leads && changes.iter().any(concerns_engine) {
+            self.follow_engine(now);
+        }
+    }
+
+    /// Replaces what is in force here by what the copy has, apart from the orders that this site still owes.
+    pub(super) fn resync(&mut self, now: Now) {
+        let config = Arc::clone(&self.setup.config);
+        let Some(sites) = self.sites.as_mut().filter(|sites| sites.head().is_some()) else { return };
+        sites.reread_dials();
+        for region in config.regions.names() {
+            self.take_over(StateKey::Override(region), now);
+            self.take_over(StateKey::Health(region), now);
+        }
+        config.services.ids().for_each(|service| self.take_over_dial(service));
+        self.take_over(StateKey::Automation, now);
+    }
+
+    /// Applies the shared state to the regions and services of a new configuration.
+    pub(crate) fn resync_after_reload(&mut self, now: Now) {
+        let config = Arc::clone(&self.setup.config);
+        let Some(sites) = &mut self.sites else { return };
+        if std::mem::take(&mut sites.reloaded) && sites.head().is_some() {
+            let stored = |region: &&str| sites.current().text(StateKey::Override(region)).is_some();
+            let regions: Vec<&str> = config.regions.names().filter(stored).collect();
+            regions.into_iter().for_each(|region| self.take_over(StateKey::Override(region), now));
+            config.services.ids().for_each(|service| self.take_over_dial(service));
+        }
+    }
+
+    /// Shows the executions that another site runs.
+    pub(crate) fn follow_engine(&mut self, now: Now) {
+        let Some(sites) = &self.sites else { return };
+        match sites.copy.engine(u64::MAX, now) {
+            Ok(engine) => self.engine = engine,
+            Err(reason) => self.events.push(Event::Store { healthy: false, reason }),
+        }
+    }
+
+    /// Puts one value of the shared state into force.
+    pub(super) fn take_over(&mut self, key: StateKey<'_>, now: Now) {
+        let config = Arc::clone(&self.setup.config);
+        let Some(sites) = self.sites.as_mut().filter(|sites| !sites.holds_back(key)) else { return };
+        let text = sites.current().text(key).map(str::to_owned);
+        let text = text.as_deref();
+        match key {
+            StateKey::Override(region) => self.take_over_override(region, text.and_then(read)),
+            StateKey::Dial(service) => {
+                let names = sites.dials.get(service).into_iter().flat_map(|stored| &stored.names);
+                let by_name = names.filter_map(|name| self.setup.service_of(&Name::parse(name).ok()?));
+                let services: BTreeSet<ServiceId> = by_name.chain(config.services.id(service)).collect();
+                services.into_iter().for_each(|service| self.take_over_dial(service));
+            }
+            StateKey::Release(region) => {
+                if let Some(region) = config.regions.id(region).filter(|_| text.is_some()) {
+                    self.traffic.release_places(region);
+                    self.forget_leaving(region, now.wall);
+                }
+            }
+            StateKey::Health(name) => {
+                if let Some(region) = config.regions.id(name) {
+                    sites.regions[region] = region_in(&sites.copy, name);
+                }
+            }
+            StateKey::Zone(_) => self.publisher.zones.share(key.to_string(), sites.copy.get(key)),
+            StateKey::Automation => self.take_over_automation(text.and_then(read)),
+            StateKey::Other(key) => self.oversight.follow(key, text),
+            _ => {}
+        }
+    }
+
+    fn take_over_override(&mut self, name: &str, stored: Option<Override>) {
+        let Some(id) = self.setup.config.regions.id(name) else { return };
+        if self.traffic.override_of(id) == stored.as_ref() {
+            return;
+        }
+        self.outbox.set(StateKey::Override(name), stored.as_ref());
+        let region = name.to_owned();
+        match stored {
+            Some(stored) => {
+                let (word, expires) = (stored.kind.word().to_owned(), stored.expires.at);
+                let (owner, reason) = (stored.owner.clone(), stored.reason.clone());
+                self.events.push(Event::Overridden { region, word, owner, reason, expires });
+                self.traffic.set_override(id, stored);
+            }
+            None => {
+                let word = self.traffic.end_override(id).map(|word| word.kind.word().to_owned());
+                let (owner, reason) = released_elsewhere();
+                self.events.push(Event::Released { region, word, owner, reason });
+            }
+        }
+    }
+
+    fn take_over_dial(&mut self, id: ServiceId) {
+        let config = Arc::clone(&self.setup.config);
+        let name = config.services.name(id);
+        let Some(sites) = self.sites.as_mut().filter(|sites| !sites.holds_back(StateKey::Dial(name))) else {
+            return;
+        };
+        let StoredDial { dial, left, .. } = sites.dials.applying_to(&config, id).cloned().unwrap_or_default();
+        match dial
+            .as_ref()
+            .map(|dial| missing_regions(&config, id, dial))
+            .filter(|missing| !missing.is_empty())
+        {
+            Some(missing) => sites.unable.insert(name.to_string(), missing),
+            None => sites.unable.remove(&**name),
+        };
+        // Without any usable share the service would return to the first region of its policy.
+        if dial.as_ref().is_some_and(|dial| is_unusable(&config, id, dial)) {
+            return;
+        }
+        let before = self.traffic.dial(id).cloned();
+        if !self.traffic.take_over(&config, id, dial.clone(), left) {
+            return;
+        }
+        self.keep_service(id);
+        let service = name.to_string();
+        match (before, dial.filter(|dial| !dial.shares.is_empty())) {
+            (before, Some(dial)) if before.as_ref() != Some(&dial) => {
+                self.events.push(Event::Dialled {
+                    service,
+                    shares: dial.shares,
+                    by: dial.by,
+                    reason: dial.reason,
+                });
+            }
+            (Some(_), None) => {
+                let (by, reason) = released_elsewhere();
+                self.events.push(Event::DialReleased { service, by, reason });
+            }
+            _ => {}
+        }
+    }
+
+    fn take_over_automation(&mut self, off: Option<Off>) {
+        if off == self.off {
+            return;
+        }
+        self.outbox.set(StateKey::Automation, off.as_ref());
+        let by = off.as_ref().or(self.off.as_ref());
+        let (owner, reason) = by.map(|off| (Some(off.owner.clone()), off.reason.clone())).unwrap_or_default();
+        self.events.push(Event::Automation { enabled: off.is_none(), owner, reason });
+        self.off = off;
+    }
+}
+
+impl Sites {
+    /// Applies changes to the copy and to what is derived from it.
+    pub(super) fn keep(&mut self, changes: &Changes) {
+        self.copy.apply(changes);
+        for (full, text) in changes {
+            let Key::State(key) = Key::parse(full) else { continue };
+            if let Some(Err(why)) = text.as_deref().map(|text| key.check(text, true)) {
+                let fix = "upgrade this site, or correct or delete that key in etcd";
+                self.unreadable
+                    .insert(full.clone(), format!("the value of `{full}` cannot be read ({why}): {fix}"));
+                continue;
+            }
+            self.unreadable.remove(full);
+            if let (StateKey::Dial(service), false) = (key, self.leads()) {
+                self.dials.set(service, text.as_deref().and_then(read));
+            }
+        }
+    }
+
+    /// The shared state as this site should apply it. The leader is ahead of its own copy.
+    pub(super) fn current(&self) -> &Content {
+        if self.leads() { &self.sent } else { &self.copy }
+    }
+
+    /// Whether a stored value must not replace the one that is in force here.
+    fn holds_back(&self, key: StateKey<'_>) -> bool {
+        self.orders.owes(key) || (!self.unreadable.is_empty() && self.unreadable.contains_key(&key.shared()))
+    }
+
+    /// Drops the dials that this site has set as the leader and not written.
+    fn reread_dials(&mut self) {
+        self.dials = Default::default();
+        for (key, text) in self.copy.states() {
+            if let StateKey::Dial(service) = key {
+                self.dials.set(service, read(text));
+            }
+        }
+    }
+
+    fn reported(&mut self, site: &str, text: Option<&str>, now: Timestamp) {
+        match text.and_then(read::<SiteReport>) {
+            Some(report) => {
+                self.peers.reports.insert(site.to_owned(), report);
+                self.peers.away.remove(site);
+            }
+            None => {
+                self.peers.reports.remove(site);
+                self.peers.away.entry(site.to_owned()).or_insert(now);
+            }
+        }
+    }
+}
+
+fn update<T: serde::de::DeserializeOwned>(values: &mut BTreeMap<String, T>, site: &str, text: Option<&str>) {
+    match text.and_then(read) {
+        Some(value) => values.insert(site.to_owned(), value),
+        None => values.remove(site),
+    };
+}
+
+/// The owner and the reason of an order's end that this site knows only from the store.
+fn released_elsewhere() -> (Option<String>, String) {
+    (Some("another site".to_owned()), "it was released there".to_owned())
+}

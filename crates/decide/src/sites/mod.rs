@@ -1,0 +1,466 @@
+//! Sites that share a configuration and agree through one store.
+//!
+//! ```text
+//!   this site ── report, orders ──► store ──► every site      traffic: each site answers by what it sees itself
+//!   leader ── state, journal ────►   │                        roles: only the leader starts and runs workflows
+//!   next leader ◄── all of it ───────┘
+//! ```
+//! The store has these keys:
+//!
+//! | key | written by | value |
+//! |---|---|---|
+//! | `leader` | the leader, bound to a lease | [`Leader`] |
+//! | `names/SITE` | that site, bound to a lease | the instance of the process that uses the name |
+//! | `sites/SITE` | that site, bound to a lease | [`SiteReport`] |
+//! | `applied/SITE` | that site, bound to a lease | the newest [`Head`] that it has applied |
+//! | `clocks/SITE` | that site, bound to a lease | a reading of its clock (`clocks`) |
+//! | `offers/SITE` | that site, bound to a lease | the workflows that it can run (`election`) |
+//! | `orders/SITE/N` | that site, bound to a lease | an order for the leader (`orders`) |
+//! | `answers/SITE/N` | the leader | its result |
+//! | `state/…` | the leader | what operators and workflows have ordered, and what the sites have seen together |
+//! | `journal/…`, `ended/…` | the leader | the records of the workflow engine (`journal`) |
+//! | `head` | the leader, in each of its writes | [`Head`] |
+//!
+//! Only the leader writes the last three kinds, so nothing has to be merged. Every site keeps a copy of them on its
+//! disk. A site that cannot reach the store continues to answer, changes no role, and applies orders on traffic locally
+//! until it can hand them to the leader. It does the same while the store is behind its copy (`recovery`).
+
+mod clocks;
+mod content;
+mod election;
+mod evidence;
+mod feed;
+mod fill;
+mod export;
+mod follow;
+mod journal;
+mod late;
+mod lead;
+mod lineage;
+mod orders;
+mod recovery;
+mod report;
+mod show;
+mod updates;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use self::clocks::Clocks;
+use self::content::{Content, read};
+use self::election::Offers;
+pub(super) use self::election::trigger_name;
+pub use self::evidence::{Sighting, spare_sites};
+pub use self::export::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
+pub use self::feed::{Attempt, Campaign, Feed, Interruption, KeyChange};
+pub use self::journal::Changes;
+use self::journal::Journal;
+pub(super) use self::late::Stamp;
+pub(super) use self::lineage::Lineage;
+use self::orders::Orders;
+pub use self::orders::Ticket;
+use self::recovery::{CopyReport, Recovery};
+use super::Setup;
+use super::dial_book::DialBook;
+use super::journal::Outbox;
+use super::keys::StateKey;
+use super::zones::SharedVersion;
+use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
+use pointsman_config::Mode;
+use pointsman_region::RegionState;
+use pointsman_sign::SharedKeys;
+use pointsman_wire::Name;
+use pointsman_workflow::Replayed;
+
+/// Prefix of the local state keys that hold a copy of the store's content.
+const COPY: &str = "shared/";
+/// Local state key of the orders that the leader does not have yet.
+const OWED: &str = "shared-owed";
+/// Local state key of the offsets of the other sites' clocks.
+const CLOCKS: &str = "shared-clocks";
+const STATE: &str = "state/";
+/// Why a site is alone until its first attempt to reach the store has ended.
+const NOT_YET: &str = "it was not reached yet";
+
+/// Something that the connection to the store reports.
+#[derive(Clone, PartialEq, Debug)]
+pub enum SharedEvent {
+    /// The store was reached. This is its whole content.
+    Joined(BTreeMap<String, String>),
+    /// Keys have changed since.
+    Changed(Changes),
+    /// This site leads from now on. Every change before that was reported.
+    Elected {
+        /// Higher than that of any leader before.
+        epoch: u64,
+        /// The leader before was an earlier process of this site, which is surely gone.
+        resumed: bool,
+    },
+    /// This site leads no more, and the store takes nothing from it that only a leader may write.
+    Deposed(String),
+    /// Why the last write takes long; `None`: the trouble is over.
+    Trouble(Option<String>),
+    /// The store cannot be reached.
+    Away(String),
+    /// How much space the store uses.
+    Usage(StoreUsage),
+}
+
+/// How much space etcd uses, for all of its clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StoreUsage {
+    /// Size of its database.
+    pub bytes: u64,
+    /// The size at which it refuses writes. Releases before 3.6 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<u64>,
+    /// Whether its history has ever been compacted.
+    pub compacted: bool,
+}
+
+impl StoreUsage {
+    /// The quota, or etcd's default of 2 GiB if it is not known.
+    pub fn quota_or_default(&self) -> u64 {
+        self.quota.unwrap_or(2 << 30)
+    }
+}
+
+/// A write that only the leader may make. It is applied as a whole or not at all.
+#[derive(Clone, PartialEq, Debug)]
+pub struct LeaderWrite {
+    /// The epoch of [`SharedEvent::Elected`].
+    pub term: u64,
+    /// The changes, among them one of `head`.
+    pub changes: Changes,
+}
+
+/// What the connection to the store must do.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct SharedWork {
+    /// The leader's next write. It ends with [`SharedEvent::Deposed`], or with [`SharedEvent::Changed`] for its head.
+    pub write: Option<LeaderWrite>,
+    /// Keys of this site's own.
+    pub own: Changes,
+    /// Whether this site wants to lead.
+    pub stands: bool,
+    /// Results of orders that were answered with [`OrderResult::Asked`](super::OrderResult::Asked).
+    pub answers: Vec<(String, Result<String, String>)>,
+}
+
+/// The site that leads.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Leader {
+    /// Its name.
+    pub site: String,
+    /// Identifies its state directory, which only one process uses at a time.
+    pub instance: String,
+}
+
+/// How far the leader has written.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub struct Head {
+    /// Epoch of the leader.
+    pub epoch: u64,
+    /// Number of the leader's write.
+    pub write: u64,
+    /// The index of the journal's next record.
+    pub next: u64,
+}
+
+/// What a site says about itself to all others.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct SiteReport {
+    /// The program's version.
+    pub version: String,
+    /// Digest of its configuration, workflows included.
+    pub config: String,
+    /// How much it may do.
+    pub mode: Mode,
+    /// The number of its table.
+    pub table: Generation,
+    /// Whether it serves DNS.
+    pub serving: bool,
+    /// Why it is blind; `None` if it is not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blind: Option<String>,
+    /// How it sees each region.
+    pub regions: BTreeMap<String, Sighting>,
+    /// The regions that it answers for its services, as text.
+    #[serde(default)]
+    pub answers: BTreeMap<String, String>,
+    /// The state of its workflows' triggers, as a word and a text; only the leader says so.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub triggers: BTreeMap<String, (String, String)>,
+    /// Why workflows are held; only the leader says so.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held: Vec<String>,
+    /// Whether its release reads updated record sets from keys of their own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    reads_set_keys: bool,
+    /// Whether it is fit to lead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    eligible: bool,
+    /// Its triggers that wait to start and that another site lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    due: Vec<String>,
+    /// Its triggers whose failover has stalled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stalled: Vec<String>,
+    /// Services whose dial it cannot follow, each with the regions that its configuration lacks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unable: BTreeMap<String, Vec<String>>,
+    /// Its copy of the shared state, while the store is behind some site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    copy: Option<CopyReport>,
+}
+
+/// The connection of this site to the others.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Link {
+    /// The store cannot be reached.
+    Alone { why: String },
+    /// Another site leads, or none does.
+    Follows,
+    /// This site leads.
+    Leads,
+}
+
+/// What this site knows of the others, and what it shares with them.
+#[derive(Debug)]
+pub(super) struct Sites {
+    name: String,
+    link: Link,
+    /// This site's copy of the shared state. Before it has shared any, what its embedded store would become.
+    copy: Content,
+    /// Where the embedded journal has ended, for a site that fills an empty store.
+    embedded: Head,
+    /// Keys of the copy whose values cannot be read, each with the error.
+    unreadable: BTreeMap<String, String>,
+    /// The dials of the copy; at the leader, with those that are not written yet.
+    dials: DialBook,
+    /// See [`SiteReport::unable`].
+    unable: BTreeMap<String, Vec<String>>,
+    /// The regions' health as enough sites agree on it.
+    regions: Named<RegionId, RegionState>,
+    /// Set while the store's content is not this site's copy.
+    recovery: Option<Recovery>,
+    /// The revision at which this process took the key `leader`; `None` if it does not hold the key.
+    term: Option<u64>,
+    /// The site that holds the key `leader`.
+    leader: Option<String>,
+    journal: Journal,
+    /// What the leader has to write.
+    pub(super) outbox: Outbox,
+    /// At the leader: the state that it compares new values with, including what is not written yet.
+    sent: Content,
+    /// The head of the leader's write that is under way.
+    writing: Option<Head>,
+    orders: Orders,
+    /// At the leader: the writes with updates that a connected site does not serve yet.
+    spread: VecDeque<updates::Spreading>,
+    /// The number of commits that all connected sites have served.
+    spread_done: u64,
+    clocks: Clocks,
+    peers: Peers,
+    /// What this site can run.
+    offers: Offers,
+    /// Digest of this site's configuration, workflows included.
+    digest: String,
+    /// The configuration has changed since the shared state was applied.
+    reloaded: bool,
+    /// The last report of this site, and when it was sent.
+    told: Option<(SiteReport, Mono)>,
+    /// Keys of this site's own that are to be written.
+    own: Changes,
+    usage: Option<StoreUsage>,
+    pub(super) serving: bool,
+}
+
+/// What the sites have published about themselves.
+#[derive(Debug, Default)]
+struct Peers {
+    reports: BTreeMap<String, SiteReport>,
+    /// Separate from the reports, which are large, because every order changes this at every site.
+    applied: BTreeMap<String, Head>,
+    offers: BTreeMap<String, Offers>,
+    /// Sites without a report, and since when.
+    away: BTreeMap<String, Timestamp>,
+}
+
+impl Sites {
+    /// Starts from this site's copy. `replayed`, `head`, `epoch`: the embedded journal, which is used if there is no
+    /// copy.
+    pub(super) fn new(
+        setup: &Setup,
+        state: &BTreeMap<String, Value>,
+        replayed: &[Replayed],
+        head: u64,
+        epoch: u64,
+    ) -> Self {
+        let copy = state.iter().filter_map(|(key, value)| {
+            Some((key.strip_prefix(COPY)?.to_owned(), value.as_str()?.to_owned()))
+        });
+        let (mut copy, embedded) = (Content::of(copy), Head { epoch, write: 0, next: head + 1 });
+        if copy.head().is_none() {
+            copy = Content::from_embedded(state, replayed, embedded);
+        }
+        let local = |key: &str| state.get(key).map(Value::to_string).unwrap_or_default();
+        let mut sites = Self {
+            name: setup.config.site.name.clone(),
+            link: Link::Alone { why: NOT_YET.to_owned() },
+            copy: Content::default(),
+            embedded,
+            unreadable: BTreeMap::new(),
+            dials: DialBook::default(),
+            unable: BTreeMap::new(),
+            regions: Named::default(),
+            recovery: None,
+            term: None,
+            leader: None,
+            journal: Journal::default(),
+            outbox: Outbox::default(),
+            sent: Content::default(),
+            writing: None,
+            orders: Orders::new(read(&local(OWED)).unwrap_or_default()),
+            spread: VecDeque::new(),
+            spread_done: 0,
+            clocks: Clocks::new(read(&local(CLOCKS)).unwrap_or_default()),
+            peers: Peers::default(),
+            offers: Offers::default(),
+            digest: String::new(),
+            reloaded: false,
+            told: None,
+            own: Changes::new(),
+            usage: None,
+            serving: false,
+        };
+        sites.keep(&Content::default().changes_to(&copy));
+        sites.reconfigured(setup);
+        sites
+    }
+
+    /// Whether a local state key belongs to the copy of the shared state.
+    pub(super) fn is_copy_key(key: &str) -> bool {
+        key.starts_with(COPY)
+    }
+
+    /// The key of the shared state that a local key of the copy stands for.
+    pub(super) fn state_key_of_copy(key: &str) -> Option<&str> {
+        key.strip_prefix(COPY)?.strip_prefix(STATE)
+    }
+
+    /// Whether this site leads.
+    pub(super) fn leads(&self) -> bool {
+        self.link == Link::Leads
+    }
+
+    /// The site that leads; `None` if none does, or if this site cannot use the store.
+    pub(super) fn leader(&self) -> Option<String> {
+        self.leader.clone().filter(|_| self.cut_off().is_none())
+    }
+
+    /// Why this site runs no workflows; `None` if it does.
+    pub(super) fn passive(&self) -> Option<String> {
+        match (&self.link, self.cut_off(), &self.leader) {
+            (Link::Leads, ..) => None,
+            (Link::Alone { why }, ..) => {
+                Some(format!("the store that the sites share cannot be reached: {why}"))
+            }
+            (Link::Follows, Some(why), _) => Some(why.to_owned()),
+            (Link::Follows, None, Some(leader)) => Some(format!("{leader} leads")),
+            (Link::Follows, None, None) => Some("no site leads yet".to_owned()),
+        }
+    }
+
+    /// Why the store cannot be reached; `None` if it can.
+    fn alone(&self) -> Option<&str> {
+        match &self.link {
+            Link::Alone { why } => Some(why),
+            Link::Follows | Link::Leads => None,
+        }
+    }
+
+    /// Why this site cannot use the store: it cannot be reached, has lost content, or has a value that cannot be read.
+    pub(super) fn cut_off(&self) -> Option<&str> {
+        let unreadable = || self.unreadable.values().next().map(String::as_str);
+        self.alone().or_else(|| self.recovery.as_ref()?.alarm()).or_else(unreadable)
+    }
+
+    /// Why nothing can be written to the store, for operators.
+    pub(super) fn trouble(&self) -> Option<&str> {
+        self.cut_off().filter(|why| *why != NOT_YET).or(self.outbox.failing())
+    }
+
+    /// Whether this site ends orders that have expired. A leader first waits for the other sites' clocks: its own may
+    /// be wrong after a reboot.
+    pub(super) fn may_expire(&self, now: Mono) -> bool {
+        let is_measuring = self.clocks.is_measuring(now) && self.peers.reports.len() > 1;
+        self.cut_off().is_some() || (self.leads() && !is_measuring)
+    }
+
+    /// A region's health as enough sites agree on it.
+    pub(super) fn seen_together(&self, region: RegionId) -> &RegionState {
+        &self.regions[region]
+    }
+
+    /// The newest write in this site's copy; `None` if the site has never shared a store.
+    pub(super) fn head(&self) -> Option<Head> {
+        self.copy.head()
+    }
+
+    /// The versions that secondary servers get of zones, by their state key.
+    pub(super) fn versions(&self) -> impl Iterator<Item = (String, Option<SharedVersion>)> {
+        let versions = self.copy.states().filter(|(key, _)| matches!(key, StateKey::Zone(_)));
+        versions.map(|(key, text)| (key.to_string(), read(text)))
+    }
+
+    /// The keys with which the sites sign a zone, encrypted.
+    pub(super) fn keys_of(&self, zone: &Name) -> Option<SharedKeys> {
+        self.copy.get(StateKey::Keys(&zone.to_string()))
+    }
+
+    /// Hands the keys of a zone to all sites.
+    ///
+    /// # Errors
+    /// They were changed at another site meanwhile.
+    pub(super) fn share_keys(
+        &mut self,
+        zone: &str,
+        before: Option<&str>,
+        keys: &SharedKeys,
+    ) -> Result<(), String> {
+        let known: Option<SharedKeys> = self.sent.get(StateKey::Keys(zone));
+        if known.as_ref().map(|known| known.mark.digest.as_str()) != before {
+            return Err(format!("the keys of {zone} were changed at another site meanwhile"));
+        }
+        self.share(StateKey::Keys(zone), Some(keys));
+        Ok(())
+    }
+
+    /// The shared state with its keys as in the embedded store.
+    pub(super) fn state(&self) -> BTreeMap<String, Value> {
+        self.copy.state()
+    }
+
+    /// Applies a new configuration.
+    pub(super) fn reconfigured(&mut self, setup: &Setup) {
+        let config = &setup.config;
+        let hashes: String = setup.workflows.iter().map(|workflow| workflow.hash.as_str()).collect();
+        let digest = stable_hash(format!("{:016x}{hashes}", config.digest).as_bytes());
+        self.digest = format!("{:08x}", digest >> 32);
+        let state = if self.leads() { &self.sent } else { &self.copy };
+        self.regions = config.regions.map(|id, _| region_in(state, config.regions.name(id)));
+        self.peers.away.retain(|site, _| config.sites.contains(site));
+        self.peers.reports.retain(|site, _| config.sites.contains(site));
+        self.clocks.retain(&config.sites);
+        self.unable.clear();
+        (self.offers, self.reloaded, self.told) = (Offers::of(setup), true, None);
+    }
+}
+
+/// What the shared state says of a region's health.
+fn region_in(state: &Content, region: &str) -> RegionState {
+    state.get(StateKey::Health(region)).map_or_else(RegionState::default, RegionState::restored)
+}

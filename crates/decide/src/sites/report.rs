@@ -1,0 +1,194 @@
+//! What this site publishes about itself, and whether it wants to lead.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Generation, Mono, Now};
+use pointsman_config::Mode;
+use pointsman_region::UNKNOWN;
+use pointsman_workflow::State;
+
+use super::content::{read, text};
+use super::election::Candidate;
+use super::evidence::Sighting;
+use super::{CLOCKS, Changes, Head, SiteReport, Sites};
+use crate::event::SitesEvent;
+use crate::trigger::TriggerState;
+use crate::{Daemon, Event, view};
+
+/// Most services, and most triggers, that a report lists.
+const LISTED_MAX: usize = 100;
+/// How often a report is sent that differs only in the number of the table or in the text of a reason.
+const DETAILS_EVERY: Duration = Duration::from_secs(10);
+
+impl Daemon {
+    /// What this site says about itself.
+    pub(super) fn report(&self) -> SiteReport {
+        let config = &self.setup.config;
+        let regions = config.regions.ids().filter_map(|region| {
+            let state = &self.senses.regions[region];
+            let known = state.known()?;
+            let wavers = self.senses.mends(config, region) || self.senses.may_be_deaf(region);
+            let sure = state.measured() && state.unknown_since().is_none() && !wavers;
+            let why = known.why.clone();
+            Some((
+                config.regions.name(region).to_string(),
+                Sighting { health: known.health, since: known.since, why, sure },
+            ))
+        });
+        let answers = config.services.ids().take(LISTED_MAX).map(|service| {
+            let answers = view::answers(config, self.traffic.choice(service), UNKNOWN);
+            let regions: Vec<&str> = answers.iter().map(|(region, _)| region.as_str()).collect();
+            (config.services.name(service).to_string(), regions.join("+"))
+        });
+        let sites = self.sites.as_ref();
+        let leads = sites.is_some_and(Sites::leads);
+        let unable = sites.into_iter().flat_map(|sites| &sites.unable).take(LISTED_MAX);
+        SiteReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            config: sites.map(|sites| sites.digest.clone()).unwrap_or_default(),
+            mode: config.mode,
+            table: self.publisher.generation,
+            serving: sites.is_some_and(|sites| sites.serving),
+            blind: self.senses.self_check.blind().map(|blind| blind.words.clone()),
+            regions: regions.collect(),
+            answers: answers.collect(),
+            triggers: if leads { self.trigger_report() } else { BTreeMap::new() },
+            held: if leads { self.automation().because } else { Vec::new() },
+            reads_set_keys: true,
+            eligible: self.is_eligible(),
+            due: self.contested_triggers(),
+            stalled: self.stalled_triggers().take(LISTED_MAX).collect(),
+            unable: unable.map(|(service, regions)| (service.clone(), regions.clone())).collect(),
+            copy: sites.and_then(|sites| sites.recovery.as_ref()?.report().cloned()),
+        }
+    }
+
+    /// The workflows that wait, with what they wait for, or that have run.
+    fn trigger_report(&self) -> BTreeMap<String, (String, String)> {
+        let workflows = self.setup.workflows.iter().enumerate();
+        let busy = workflows.filter(|(position, _)| {
+            self.watches_of(*position).iter().any(|watch| watch.state != TriggerState::Idle)
+        });
+        let each = busy.take(LISTED_MAX);
+        each.map(|(position, workflow)| {
+            let (state, words) = self.own_trigger_words(position, Mono::default());
+            // The time that is left would make each report a new one.
+            let words =
+                if state == "holding" { "it starts when its hold-down is over".to_owned() } else { words };
+            (workflow.name.clone(), (state, words))
+        })
+        .collect()
+    }
+
+    /// This site's triggers that wait to start and that another site lacks.
+    fn contested_triggers(&self) -> Vec<String> {
+        let Some(sites) = &self.sites else { return Vec::new() };
+        let is_lacked = |name: &String| sites.peers.offers.values().any(|offers| !offers.has(name));
+        let waiting = self.waiting_triggers().filter(|name| sites.offers.has(name));
+        waiting.filter(is_lacked).take(LISTED_MAX).collect()
+    }
+
+    /// Whether this site is fit to lead.
+    pub(super) fn is_eligible(&self) -> bool {
+        let (config, Some(sites)) = (&self.setup.config, &self.sites) else { return false };
+        let home = config.site_regions.get(&config.site.name);
+        let is_lost = home.is_some_and(|region| self.view().turned(*region).health().is_bad());
+        let is_blind = self.senses.self_check.blind().is_some();
+        let has_others = sites.peers.reports.keys().any(|site| *site != sites.name);
+        // A process that takes over from another one may still have to give everything back.
+        config.mode != Mode::Observe
+            && !self.outbox.is_held()
+            && sites.unreadable.is_empty()
+            && !(has_others && (is_blind || is_lost))
+    }
+
+    /// Whether this site should hold the key `leader`.
+    pub(super) fn wants_to_lead(&self, own: &SiteReport, now: Now) -> bool {
+        let Some(sites) = &self.sites else { return false };
+        if let Some(recovery) = &sites.recovery {
+            // Any site must be able to write its copy back, but only one that may lead seeds a new store.
+            let may = own.eligible || (recovery.alarm().is_some() && !self.outbox.is_held());
+            return recovery.fill.is_some() || (may && sites.should_fill(&self.setup.config));
+        }
+        let here = Candidate { offers: &sites.offers, due: &own.due };
+        let others =
+            sites.peers.reports.iter().filter(|(site, report)| report.eligible && **site != sites.name);
+        let mut others =
+            others.filter(|(_, report)| report.config != own.config).filter_map(|(site, report)| {
+                Some(Candidate { offers: sites.peers.offers.get(site)?, due: &report.due })
+            });
+        // A change of leader would leave a running stage in doubt.
+        let is_busy = || {
+            sites.leads()
+                && own.mode == Mode::Act
+                && self.engine.executions(now).any(|view| view.state != State::Paused)
+        };
+        own.eligible && (!others.any(|other| here.yields_to(other)) || is_busy())
+    }
+
+    /// Notices a step of this site's clock, and stores new measurements.
+    pub(super) fn watch_clock(&mut self, now: Now) {
+        let Some(sites) = &mut self.sites else { return };
+        let step = sites.clocks.step(now);
+        if let Some(offsets) = sites.clocks.take_changed() {
+            self.outbox.put(CLOCKS, offsets);
+        }
+        if step.is_some_and(|step| sites.orders.shift(step)) {
+            self.keep_owed();
+        }
+    }
+
+    pub(super) fn hear_clock(&mut self, site: &str, reading: Option<&str>, now: Now) {
+        let Some((sites, reading)) = self.sites.as_mut().zip(reading.and_then(read)) else { return };
+        if sites.clocks.hear(site, reading, now)
+            && let Some(skew) = sites.skew_text(site)
+        {
+            let words = format!("{site}: {skew}; check the time synchronisation of both sites");
+            self.events.push(Event::Sites { what: SitesEvent::ClockSkew, words });
+        }
+    }
+}
+
+impl Sites {
+    /// The keys of this site's own that must be written now. `served`: the newest write whose updates are served.
+    pub(super) fn take_own(&mut self, report: SiteReport, served: Option<Head>, now: Now) -> Changes {
+        if self.alone().is_some() {
+            return Changes::new();
+        }
+        let mut own = std::mem::take(&mut self.own);
+        let mut put = |kind: &str, value: String| own.push((format!("{kind}/{}", self.name), Some(value)));
+        if self.told.is_none() {
+            put("offers", text(&self.offers));
+        }
+        if let Some(reading) = self.clocks.publish(now) {
+            put("clocks", text(&reading));
+        }
+        let is_news = self.told.as_ref().is_none_or(|(told, at)| {
+            told.facts() != report.facts() || (*told != report && now.mono.since(*at) >= DETAILS_EVERY)
+        });
+        if is_news {
+            put("sites", text(&report));
+            self.told = Some((report, now.mono));
+        }
+        let head = served.unwrap_or_default();
+        if !self.leads()
+            && self.recovery.is_none()
+            && self.peers.applied.insert(self.name.clone(), head) != Some(head)
+        {
+            put("applied", text(&head));
+        }
+        own
+    }
+}
+
+impl SiteReport {
+    /// The report without details that change with each probe.
+    fn facts(&self) -> Self {
+        let mut facts = Self { table: Generation(0), ..self.clone() };
+        for sighting in facts.regions.values_mut() {
+            sighting.why.words.clear();
+        }
+        facts
+    }
+}

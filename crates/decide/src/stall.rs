@@ -1,0 +1,282 @@
+//! Notices a failover that does not start.
+//!
+//! Each site watches the outcome, whatever the cause: it sees a trigger's region lost, the hold-down is over, and no
+//! execution runs. It needs neither a leader nor a store for that. The cause is looked for only to explain it.
+
+use std::time::Duration;
+
+use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
+use pointsman_config::{Mode, SwitchedBy};
+use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
+use serde::{Deserialize, Serialize};
+
+use super::admit::{Initiator, Obstacle, overriding_all};
+use super::event::SitesEvent;
+use super::sites::trigger_name;
+use super::trigger::TriggerState;
+use super::watch::{TOLD_AFTER, Watch};
+use super::{Daemon, EvenIf, Event, What, command};
+
+/// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within 10 s.
+const STALLED_AFTER: Duration = Duration::from_secs(8);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How long a stall lasts before the channels are notified. A change of leader takes less.
+const NOTIFY_AFTER: Duration = Duration::from_secs(15);
+
+/// The loss of a trigger's region, as this site sees it.
+#[derive(Clone, Debug)]
+pub(super) struct Outage {
+    /// When it is next checked for a stall.
+    due: Mono,
+    stalled: Option<Now>,
+    /// The epoch of a leader that has been reporting the cause itself ever since the stall began.
+    reporter: Option<u64>,
+    notified: bool,
+}
+
+/// A failover that should have started and has not.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StallView {
+    /// The workflow.
+    pub workflow: String,
+    /// The region that this site sees lost.
+    pub region: String,
+    /// Since when it counts as stalled.
+    pub since: Timestamp,
+    /// Why it has not started.
+    pub why: String,
+    /// The command that overrides the cause.
+    pub command: String,
+}
+
+impl Daemon {
+    /// Updates the outages of all triggers, and reports those that begin or cease to stall.
+    pub(super) fn watch_for_stalls(&mut self, now: Now) {
+        for position in 0..self.triggers.all().len() {
+            let watch = &self.triggers.all()[position];
+            let trigger = watch.trigger(&self.setup);
+            let health = self.senses.regions[trigger.region].known_health();
+            let is_lost = health.is_some_and(|health| health.is_bad() && trigger.turns.contains(&health))
+                && trigger.leaves()
+                && self.setup.config.mode != Mode::Observe;
+            let before = watch.outage.clone();
+            let mut outage = match &before {
+                None if !is_lost => continue,
+                None => Outage {
+                    due: now.mono + trigger.hold + STALLED_AFTER,
+                    stalled: None,
+                    reporter: None,
+                    notified: false,
+                },
+                Some(outage) if is_lost && now.mono < outage.due => continue,
+                Some(outage) => {
+                    let stalled = (is_lost && self.is_stalled(watch)).then(|| outage.stalled.unwrap_or(now));
+                    Outage { due: now.mono + CHECK_EVERY, stalled, ..*outage }
+                }
+            };
+            self.report_stall(
+                position,
+                before.is_some_and(|before| before.stalled.is_some()),
+                &mut outage,
+                now,
+            );
+            self.triggers.get_mut(position).outage = Some(outage).filter(|_| is_lost);
+        }
+    }
+
+    fn is_stalled(&self, watch: &Watch) -> bool {
+        let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup).region);
+        if self.engine.has_open(&workflow.name) {
+            // An open execution reports its own problems, but only while some site runs it.
+            return !self.view().has_leader() || self.store_trouble().is_some();
+        }
+        let from = watch.trigger(&self.setup).deactivate.unwrap_or(region);
+        let has_nothing_to_move = self.view().still_in(workflow, from).is_some_and(|still| still.is_empty());
+        let is_done =
+            |view: &ExecutionView| matches!(view.state, State::Succeeded | State::SucceededWithExceptions);
+        // The journal keeps a limited number of ended executions.
+        let has_run = || match self.run_for_outage(workflow, region) {
+            Some(view) => is_done(view),
+            None => self.has_run_for_outage(workflow, region),
+        };
+        !has_nothing_to_move && !has_run()
+    }
+
+    /// Whether the trigger has started the workflow for the loss of the region that the sites agree on.
+    fn has_run_for_outage(&self, workflow: &Workflow, region: RegionId) -> bool {
+        let episode = self.view().turned(region).known().and_then(|known| known.episode);
+        episode.is_some()
+            && self.engine.ran(&workflow.name, self.setup.config.regions.name(region)) >= episode
+    }
+
+    /// The newest ended execution of a workflow, if it belongs to the present loss of a region.
+    fn run_for_outage(&self, workflow: &Workflow, region: RegionId) -> Option<&ExecutionView> {
+        let newest = self.engine.settled().rev().find(|view| view.workflow == workflow.name)?;
+        let is_since = self.senses.regions[region].known().is_some_and(|known| newest.started >= known.since);
+        let is_from_there = newest.deactivate == **self.setup.config.regions.name(region);
+        (is_from_there && (is_since || self.has_run_for_outage(workflow, region))).then_some(newest)
+    }
+
+    fn report_stall(&mut self, position: usize, was_stalled: bool, outage: &mut Outage, now: Now) {
+        if outage.stalled.is_none() && !was_stalled {
+            return;
+        }
+        let watch = self.triggers.all()[position].clone();
+        let (workflow, region) = watch.names(&self.setup);
+        let (name, incident) =
+            (trigger_name(workflow, region), format!("{workflow}-stalled-{}", region.replace('-', "_")));
+        let Some(since) = outage.stalled else {
+            if std::mem::take(&mut outage.notified) {
+                let message = format!("{workflow} is no longer stalled for {region}.");
+                self.notices.tell(&incident, "resolved", &message, true);
+            }
+            return;
+        };
+        let reporter = Some(self.epoch).filter(|_| self.is_reported_by_leader(&watch));
+        let age = now.mono.since(since.mono);
+        // The leader has sent its notification once the trigger has been blocked for long enough.
+        if !was_stalled || (reporter != outage.reporter && age < TOLD_AFTER) {
+            outage.reporter = reporter.filter(|_| !was_stalled);
+        }
+        // A trigger that ceases to be blocked is about to start.
+        let is_starting = watch.starting.is_some() && age < TOLD_AFTER;
+        let is_due = !outage.notified
+            && age >= NOTIFY_AFTER
+            && !is_starting
+            && outage.reporter.is_none()
+            && self.sites.as_ref().is_none_or(|sites| sites.is_first_to_report_stall(&name));
+        if was_stalled && !is_due {
+            return;
+        }
+        let StallView { workflow, region, why, command, .. } = self.stall_view(&watch, since.wall, now);
+        let site = &self.setup.config.site.name;
+        let words = format!(
+            "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n{command}"
+        );
+        match is_due {
+            true => self.notices.tell(
+                &incident,
+                "stalled",
+                &format!("Clients may be sent to a lost region: {words}"),
+                false,
+            ),
+            false => self.events.push(Event::Sites { what: SitesEvent::Stalled, words }),
+        }
+        outage.notified |= is_due;
+    }
+
+    /// Whether the leader notifies the channels itself: of a blocked trigger, or of an execution that has failed.
+    fn is_reported_by_leader(&self, watch: &Watch) -> bool {
+        let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup).region);
+        let is_blocked = match self.decides() {
+            true => matches!(watch.state, TriggerState::Blocked { .. }),
+            false => self.leaders_trigger_words(watch.workflow, Mono::default()).0 == "blocked",
+        };
+        let has_failed =
+            self.run_for_outage(workflow, region).is_some_and(|view| view.state == State::Failed);
+        has_failed
+            || (is_blocked && watch.state.turn().is_some_and(|turn| turn > 0) && self.view().has_leader())
+    }
+
+    /// The names of the stalled triggers that this site would notify the channels of.
+    pub(super) fn stalled_triggers(&self) -> impl Iterator<Item = String> {
+        let is_own = |outage: &Outage| outage.stalled.is_some() && outage.reporter.is_none();
+        let stalled =
+            self.triggers.all().iter().filter(move |watch| watch.outage.as_ref().is_some_and(is_own));
+        stalled.map(|watch| watch.names(&self.setup)).map(|(workflow, region)| trigger_name(workflow, region))
+    }
+
+    /// For the workflow and the region of each trigger, whether its failover is stalled.
+    pub fn stall_states(&self) -> impl Iterator<Item = ((&str, &str), bool)> {
+        self.triggers.all().iter().map(|watch| (watch.names(&self.setup), watch.stalled_since().is_some()))
+    }
+
+    /// The failovers that should have started and have not.
+    pub fn stalls(&self, now: Now) -> Vec<StallView> {
+        let watches = self.triggers.all().iter();
+        watches.filter_map(|watch| Some(self.stall_view(watch, watch.stalled_since()?, now))).collect()
+    }
+
+    fn stall_view(&self, watch: &Watch, since: Timestamp, now: Now) -> StallView {
+        let (workflow, region) = watch.names(&self.setup);
+        let (order, is_possible) = self.stall_override(watch, now);
+        let command = command(&order, &format!("{region} is lost"), now.wall);
+        let remark = match order {
+            _ if !is_possible => "; the command is refused until that is repaired",
+            What::Dial { .. } if self.sites.as_ref().is_some_and(|sites| sites.cut_off().is_some()) => {
+                "; give the command at every site, because it holds only where it is given"
+            }
+            _ => "",
+        };
+        let why = self.stall_cause(watch, now.mono) + remark;
+        StallView { workflow: workflow.to_owned(), region: region.to_owned(), since, why, command }
+    }
+
+    /// Why a trigger has not started its workflow.
+    pub(super) fn stall_cause(&self, watch: &Watch, now: Mono) -> String {
+        let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup));
+        if let Some(why) = self.sites.as_ref().and_then(|sites| sites.obstacle(&self.setup, watch)) {
+            return why;
+        }
+        if let Some(why) = self.store_trouble().filter(|_| self.engine.has_open(&workflow.name)) {
+            return format!("its execution is paused, because the store fails: {why}");
+        }
+        if let Some(view) = self.run_for_outage(workflow, trigger.region) {
+            return format!(
+                "{} has ended ({}), and a trigger starts once per outage",
+                view.id,
+                view.state.words()
+            );
+        }
+        let words = match self.decides() {
+            true => self.watch_words(watch, now).1,
+            false => self.leaders_trigger_words(watch.workflow, now).1,
+        };
+        let health = self.view().turned(trigger.region).known_health().unwrap_or(Health::Unknown);
+        if words.is_empty() { format!("the region counts as {health}, which starts nothing") } else { words }
+    }
+
+    /// The order that comes first in getting clients out of the region, and whether it would be accepted now.
+    fn stall_override(&self, watch: &Watch, now: Now) -> (What, bool) {
+        let config = &self.setup.config;
+        let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup));
+        let ends = self.view().ends(workflow, Wish::of(trigger), &|_| true);
+        let ends = ends.or_else(|_| workflow.ends(config, Wish::of(trigger), &|_| true)).ok();
+        let from = ends.map_or(trigger.region, |ends| ends.deactivate);
+        let plan = ends.and_then(|ends| workflow.plan(config, ends).ok());
+        let objections =
+            plan.as_ref().map(|plan| self.view().admit(plan, Initiator::Inquiry, now)).unwrap_or_default();
+        let is_closed = objections.iter().any(|objection| objection.kind == Obstacle::Closed)
+            || self.sites.as_ref().is_some_and(|sites| sites.leader_lacks(&workflow.name));
+        // A dial needs no store, but it is refused where the database would have to move first.
+        let switched = workflow.services().into_iter().filter(|service| {
+            config.services[*service].switched_by == SwitchedBy::Workflow
+                && self.traffic.is_dialled_to(config, *service, from)
+        });
+        let dial =
+            || switched.into_iter().find_map(|service| self.view().way_by_dial(service, from, now).ok());
+        let first = match () {
+            () if self.is_recovering() => Some(What::AdoptCopy { site: "SITE".to_owned() }),
+            () if self.off.is_some() && self.view().has_leader() => Some(What::AutomationOn),
+            () if is_closed && self.disarmed().is_some() => Some(What::Adopt),
+            () if is_closed => dial(),
+            () => None,
+        };
+        let run = What::Run {
+            workflow: workflow.name.clone(),
+            activate: plan.map(|plan| plan.activate),
+            deactivate: config.regions.name(from).to_string(),
+            parameters: Default::default(),
+            even_if: EvenIf::default(),
+        };
+        let is_possible = first.is_some() || !is_closed;
+        (first.unwrap_or_else(|| overriding_all(run, objections).unwrap_or_else(What::resolve)), is_possible)
+    }
+}
+
+impl Watch {
+    /// Since when this trigger's failover has been stalled; `None` if it is not.
+    pub(super) fn stalled_since(&self) -> Option<Timestamp> {
+        Some(self.outage.as_ref()?.stalled?.wall)
+    }
+}

@@ -1,0 +1,670 @@
+//! Decides which regions each service answers, from health, dials and operators' orders.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
+use pointsman_config::{Config, Service, SwitchedBy};
+use pointsman_region::{
+    Audience, Choice, Dial, Duty, Eligibility, Membership, Note, Override, OverrideKind, Reason, Scene,
+    Serving, choose, last_resort, reasons, rule_words,
+};
+use serde::{Deserialize, Serialize};
+
+use super::HealthTracker;
+use super::dial_book::names_of;
+
+/// Everything that decides what services answer.
+#[derive(Debug)]
+pub struct Traffic {
+    services: Named<ServiceId, ServiceState>,
+    overrides: BTreeMap<RegionId, Override>,
+    eligibility: Named<RegionId, Eligibility>,
+    /// The same for each service that has layers of its own.
+    own_eligibility: BTreeMap<ServiceId, Named<RegionId, Eligibility>>,
+    /// At least one dial has an expiry.
+    dials_end: bool,
+    /// Something other than `eligibility` has changed since the last step, such as a dial.
+    touched: bool,
+    /// Dials or operators' orders may have changed since [`Self::take_ordered`].
+    ordered: bool,
+}
+
+/// The state of one service.
+#[derive(Debug, Default, Clone)]
+struct ServiceState {
+    members: BTreeMap<RegionId, Membership>,
+    dial: Option<Dial>,
+    chosen: Option<Choice>,
+    /// The regions that were answered under the previous configuration, or before clients were classed anew.
+    before: Vec<RegionId>,
+    /// Names of regions that lost their place in the service and are not in its policy now.
+    elsewhere: BTreeSet<String>,
+    /// See [`ServiceMemory::left`].
+    left: BTreeMap<String, Timestamp>,
+    /// A workflow that will dial the service is running, or about to start.
+    change_ahead: bool,
+    /// What is unusual about its answers.
+    note: Note,
+    /// See [`Traffic::last_resort`].
+    last_resort: Vec<RegionId>,
+}
+
+/// Services that have changed in a step.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Moved {
+    /// Their answers have changed, even if only in the TTL.
+    pub answers: IdSet<ServiceId>,
+    /// The regions that they answer, or the rule behind them, have changed.
+    pub picks: IdSet<ServiceId>,
+    /// What is unusual about them has changed, though their answers may be the same.
+    pub notes: IdSet<ServiceId>,
+    /// A region has lost its place in them, or got it back.
+    pub places: IdSet<ServiceId>,
+}
+
+impl Moved {
+    /// Adds the changes of a later step.
+    pub fn extend(&mut self, later: &Moved) {
+        self.answers.extend(&later.answers);
+        self.picks.extend(&later.picks);
+        self.notes.extend(&later.notes);
+        self.places.extend(&later.places);
+    }
+}
+
+/// The part of a service's state that is kept in the store.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ServiceMemory {
+    /// The dial; kept without shares after its release, for its token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dial: Option<Dial>,
+    /// Names of regions that lost their place and are not back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub out: Vec<String>,
+    /// Regions that the service was dialled away from, and when. Only for services that a workflow switches.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub left: BTreeMap<String, Timestamp>,
+    /// The service's DNS names, which its dial follows if the service is renamed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
+}
+
+/// What traffic depends on besides health and orders: what the workflow engine decides, and alias targets.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Outside {
+    /// Regions that owe an obligation, and must not serve.
+    pub quarantined: BTreeSet<RegionId>,
+    /// Services that will be dialled by a workflow which is running or about to start.
+    pub dialling: BTreeSet<ServiceId>,
+    /// Regions in which a service has no address any more, because its alias target is gone.
+    pub nameless: BTreeSet<(ServiceId, RegionId)>,
+}
+
+impl Traffic {
+    /// Goes on from the state that an earlier process has stored.
+    pub fn new(
+        config: &Config,
+        overrides: BTreeMap<RegionId, Override>,
+        mut memory: impl FnMut(&str) -> Option<ServiceMemory>,
+    ) -> Self {
+        let services = config.services.map(|id, _| {
+            ServiceState::restored(config, id, memory(config.services.name(id)).unwrap_or_default())
+        });
+        let dials_end = services.values().any(ServiceState::dial_ends);
+        Self {
+            services,
+            overrides,
+            eligibility: Named::default(),
+            own_eligibility: BTreeMap::new(),
+            dials_end,
+            touched: true,
+            ordered: true,
+        }
+    }
+
+    /// Goes on under a new configuration: dials, places and overrides are kept by name. `words` and `memory`: the
+    /// stored overrides of regions, and the stored state of services, that the old configuration did not have.
+    pub fn reconfigured(
+        &self,
+        old: &Config,
+        new: &Config,
+        mut words: impl FnMut(&str) -> Option<Override>,
+        mut memory: impl FnMut(&str) -> Option<ServiceMemory>,
+    ) -> Self {
+        let services = new.services.map(|id, service| {
+            let name = new.services.name(id);
+            let Some(before) = old.services.id(name) else {
+                return ServiceState::restored(new, id, memory(name).unwrap_or_default());
+            };
+            let state = &self.services[before];
+            let mut next = ServiceState::restored(new, id, self.memory(old, before));
+            let region = |before: RegionId| new.regions.id(old.regions.name(before));
+            for (id, member) in &state.members {
+                if let Some(id) = region(*id).filter(|id| service.regions.contains(id)) {
+                    next.members.insert(id, member.clone());
+                }
+            }
+            let before = state.chosen.as_ref().map_or_else(|| state.before.clone(), Choice::regions);
+            next.before = before.into_iter().filter_map(region).collect();
+            next
+        });
+        let overrides = new.regions.ids().filter_map(|id| {
+            let name = new.regions.name(id);
+            let word = match old.regions.id(name) {
+                Some(before) => self.overrides.get(&before).cloned(),
+                None => words(name),
+            };
+            Some((id, word?))
+        });
+        let dials_end = services.values().any(ServiceState::dial_ends);
+        Self {
+            services,
+            overrides: overrides.collect(),
+            eligibility: Named::default(),
+            own_eligibility: BTreeMap::new(),
+            dials_end,
+            touched: true,
+            ordered: true,
+        }
+    }
+
+    /// Takes in that clients are sorted into other classes now.
+    pub fn relocated(&mut self, config: &Config) {
+        for (id, state) in self.services.iter_mut() {
+            if config.services[id].policy.asks_where()
+                && let Some(choice) = state.chosen.take()
+            {
+                state.before = choice.regions();
+            }
+        }
+        self.touched = true;
+    }
+
+    /// Decides anew, and returns what has changed. `audiences`: the classes of each service's clients.
+    pub fn step(
+        &mut self,
+        config: &Config,
+        audiences: &[Arc<Audience>],
+        senses: &HealthTracker,
+        outside: &Outside,
+        now: Now,
+    ) -> Moved {
+        let eligibility = config.regions.map(|region, _| self.eligibility(senses, outside, region));
+        let own = own_eligibility(config, senses, outside, &eligibility);
+        let same = |old: &Named<RegionId, Eligibility>, new: &Named<RegionId, Eligibility>| {
+            old.len() == new.len() && old.values().eq(new.values())
+        };
+        let unchanged = same(&self.eligibility, &eligibility)
+            && self.own_eligibility.len() == own.len()
+            && self.own_eligibility.iter().zip(&own).all(|(old, new)| old.0 == new.0 && same(old.1, new.1));
+        (self.eligibility, self.own_eligibility) = (eligibility, own);
+        // If nothing but time has passed, only regions that wait for failback can change anything.
+        let only_time = unchanged && !self.touched;
+        self.touched = false;
+        let mut moved = Moved::default();
+        for (id, service) in config.services.iter() {
+            let state = &mut self.services[id];
+            let ahead = outside.dialling.contains(&id);
+            let waits = state.members.values().any(Membership::is_held);
+            if only_time && !waits && state.change_ahead == ahead {
+                continue;
+            }
+            state.change_ahead = ahead;
+            let eligibility = self.own_eligibility.get(&id).unwrap_or(&self.eligibility);
+            if state.step(service, eligibility, now.mono) {
+                moved.places.insert(id);
+            }
+            let scene = state.scene(config, eligibility, now.mono);
+            let chosen = choose(service, audiences[id.position()].trees(), &scene);
+            let before = state.chosen.as_ref();
+            if !before.is_some_and(|before| before.answers_like(&chosen)) {
+                moved.answers.insert(id);
+            }
+            let same =
+                |before: &Choice| (&before.outcomes, &before.classes) == (&chosen.outcomes, &chosen.classes);
+            if !before.is_some_and(same) {
+                moved.picks.insert(id);
+            }
+            let note = Note::on(&chosen, eligibility);
+            let last_resort = match note == Note::Unfit && chosen.regions().is_empty() {
+                true => last_resort(service.regions.clone(), eligibility),
+                false => Vec::new(),
+            };
+            if note != state.note || last_resort != state.last_resort {
+                moved.notes.insert(id);
+            }
+            (state.note, state.last_resort) = (note, last_resort);
+            state.chosen = Some(chosen);
+        }
+        moved
+    }
+
+    fn eligibility(&self, senses: &HealthTracker, outside: &Outside, region: RegionId) -> Eligibility {
+        let state = &senses.regions[region];
+        let word = self.overrides.get(&region).map(|word| word.kind);
+        Eligibility {
+            known: state.known_health(),
+            unmeasured: state.unknown_since().is_some() || !state.measured(),
+            drained: word == Some(OverrideKind::Drain),
+            forced: word == Some(OverrideKind::Force),
+            held: word == Some(OverrideKind::Hold),
+            quarantined: outside.quarantined.contains(&region),
+            could_change_in: senses.could_change_in(region),
+        }
+    }
+
+    /// What decides whether a region may serve; `None` before the first step.
+    pub fn eligibility_of(&self, region: RegionId) -> Option<&Eligibility> {
+        (region.0 as usize).lt(&self.eligibility.len()).then(|| &self.eligibility[region])
+    }
+
+    /// The same for one service, with the service's own layers.
+    pub fn place_of(&self, service: ServiceId, region: RegionId) -> Option<&Eligibility> {
+        let eligibility = self.eligibility_in(service);
+        (region.0 as usize).lt(&eligibility.len()).then(|| &eligibility[region])
+    }
+
+    /// What decides for each region whether it may serve this service.
+    fn eligibility_in(&self, service: ServiceId) -> &Named<RegionId, Eligibility> {
+        self.own_eligibility.get(&service).unwrap_or(&self.eligibility)
+    }
+
+    /// What is unusual about each service's answers, in the order of their ids.
+    pub fn notes(&self) -> Vec<Note> {
+        self.services.values().map(|state| state.note).collect()
+    }
+
+    /// The regions that secondary servers get for a service while it answers none, because no region is fit.
+    pub fn last_resort(&self, service: ServiceId) -> &[RegionId] {
+        &self.services[service].last_resort
+    }
+
+    /// What a service answers; `None` before the first step.
+    pub fn choice(&self, service: ServiceId) -> Option<&Choice> {
+        self.services[service].chosen.as_ref()
+    }
+
+    /// The dial of a service; `None` if its policy decides.
+    pub fn dial(&self, service: ServiceId) -> Option<&Dial> {
+        self.services[service].dial()
+    }
+
+    /// The present dial of a service, if its token is higher than this one.
+    pub fn newer_dial(&self, service: ServiceId, token: Token) -> Option<&Dial> {
+        self.services[service].dial.as_ref().filter(|before| before.token > token)
+    }
+
+    /// Sets the shares of a service.
+    ///
+    /// # Errors
+    /// The present dial, if its token is higher than that of the new one.
+    pub fn set_dial(
+        &mut self,
+        config: &Config,
+        service: ServiceId,
+        dial: Dial,
+        now: Timestamp,
+    ) -> Result<(), Dial> {
+        if let Some(before) = self.newer_dial(service, dial.token) {
+            return Err(before.clone());
+        }
+        let state = &mut self.services[service];
+        if config.services[service].switched_by == SwitchedBy::Workflow {
+            let served = state.chosen.as_ref().map_or_else(|| state.before.clone(), Choice::regions);
+            for region in served {
+                state.left.insert(config.regions.name(region).to_string(), now);
+            }
+            state.left.retain(|region, _| dial.share(region) == 0);
+        }
+        self.dials_end |= dial.expires.is_some();
+        state.dial = Some(dial);
+        (self.touched, self.ordered) = (true, true);
+        // Regions that traffic is sent to on purpose need not wait for failback.
+        let dial = state.dial.as_ref().expect("it was just set");
+        for (region, member) in &mut state.members {
+            if dial.share(config.regions.name(*region)) > 0 {
+                member.release();
+            }
+        }
+        Ok(())
+    }
+
+    /// The regions that have lost their place in a service.
+    pub fn out_of(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
+        let out = self.services[service].members.iter().filter(|(_, member)| member.had_place_and_lost_it());
+        out.map(|(region, _)| *region)
+    }
+
+    /// Gives a service back what a dial has changed beside its shares: the regions that had lost their place, and get
+    /// it back by the rules of failback; and when it had left regions.
+    pub fn restore(
+        &mut self,
+        service: ServiceId,
+        out: impl Iterator<Item = RegionId>,
+        left: BTreeMap<String, Timestamp>,
+    ) {
+        self.services[service].left = left;
+        for region in out {
+            if let Some(member) = self.services[service].members.get_mut(&region) {
+                *member = Membership::restored_out();
+            }
+        }
+        self.touched = true;
+    }
+
+    /// Takes over what the leading site says of a service: its dial, and the regions that it was dialled away from.
+    /// Returns whether that is new.
+    pub fn take_over(
+        &mut self,
+        config: &Config,
+        service: ServiceId,
+        dial: Option<Dial>,
+        left: BTreeMap<String, Timestamp>,
+    ) -> bool {
+        let state = &mut self.services[service];
+        if (&state.dial, &state.left) == (&dial, &left) {
+            return false;
+        }
+        for (region, member) in &mut state.members {
+            if dial.as_ref().is_some_and(|dial| dial.share(config.regions.name(*region)) > 0) {
+                member.release();
+            }
+        }
+        (state.dial, state.left) = (dial, left);
+        self.dials_end |= self.services[service].dial_ends();
+        self.touched = true;
+        true
+    }
+
+    /// What was ordered for a service: its dial, and the regions that it was dialled away from.
+    pub fn ordered(&self, service: ServiceId) -> (Option<&Dial>, &BTreeMap<String, Timestamp>) {
+        let state = &self.services[service];
+        (state.dial.as_ref(), &state.left)
+    }
+
+    /// Has [`Self::take_ordered`] report that everything may have changed.
+    pub fn order_anew(&mut self) {
+        self.ordered = true;
+    }
+
+    /// Whether dials or operators' orders may have changed since the last call.
+    pub fn take_ordered(&mut self) -> bool {
+        std::mem::take(&mut self.ordered)
+    }
+
+    /// Whether a service sends clients to a region, as far as its dial decides that.
+    pub fn is_dialled_to(&self, config: &Config, service: ServiceId, region: RegionId) -> bool {
+        let state = &self.services[service];
+        match (config.services[service].switched_by, state.dial()) {
+            (SwitchedBy::Workflow, _) => state.chosen.as_ref().is_none_or(|choice| choice.has(region)),
+            (SwitchedBy::Health, Some(dial)) => dial.share(config.regions.name(region)) > 0,
+            (SwitchedBy::Health, None) => true,
+        }
+    }
+
+    /// When a service was dialled away from a region; `None` if it was not, or is back there.
+    pub fn left(&self, service: ServiceId, region: &str) -> Option<Timestamp> {
+        self.services[service].left.get(region).copied()
+    }
+
+    /// Forgets that services were dialled away from a region. Returns which services, and when that was.
+    pub fn forget_leaving(&mut self, region: &str) -> Vec<(ServiceId, Timestamp)> {
+        self.ordered = true;
+        self.services.iter_mut().filter_map(|(id, state)| Some((id, state.left.remove(region)?))).collect()
+    }
+
+    /// The operator's order for a region; `None` if there is none.
+    pub fn override_of(&self, region: RegionId) -> Option<&Override> {
+        self.overrides.get(&region)
+    }
+
+    /// Sets the operator's order for a region, in place of an older one.
+    pub fn set_override(&mut self, region: RegionId, word: Override) {
+        self.overrides.insert(region, word);
+        (self.touched, self.ordered) = (true, true);
+    }
+
+    /// Removes the operator's order for a region. Services that wait for failback go on waiting.
+    pub fn end_override(&mut self, region: RegionId) -> Option<Override> {
+        (self.touched, self.ordered) = (true, true);
+        self.overrides.remove(&region)
+    }
+
+    /// Removes the operator's order for a region, and lets the region return to services without waiting for
+    /// failback.
+    pub fn release(&mut self, region: RegionId) -> Option<Override> {
+        self.release_places(region);
+        self.end_override(region)
+    }
+
+    /// Lets a region return to services without waiting for failback.
+    pub fn release_places(&mut self, region: RegionId) {
+        for (_, state) in self.services.iter_mut() {
+            if let Some(member) = state.members.get_mut(&region) {
+                member.release();
+            }
+        }
+        self.touched = true;
+    }
+
+    /// Removes the overrides that have expired, and returns them. `now`: the time by the clock of an override's site.
+    pub fn expire(&mut self, now: impl Fn(RegionId) -> Now) -> Vec<(RegionId, Override)> {
+        let words = self.overrides.iter_mut();
+        let over: Vec<RegionId> =
+            words.filter_map(|(id, word)| word.expires.is_over(now(*id)).then_some(*id)).collect();
+        self.touched |= !over.is_empty();
+        self.ordered |= !over.is_empty();
+        over.into_iter().filter_map(|region| Some((region, self.overrides.remove(&region)?))).collect()
+    }
+
+    /// Releases the dials that have expired, and returns them.
+    pub fn end_dials(&mut self, now: impl Fn(ServiceId) -> Now) -> Vec<(ServiceId, Dial)> {
+        if !self.dials_end {
+            return Vec::new();
+        }
+        let mut over = Vec::new();
+        for (id, state) in self.services.iter_mut() {
+            if let Some(dial) = &mut state.dial
+                && dial.expires.as_mut().is_some_and(|expires| expires.is_over(now(id)))
+            {
+                let released = dial.released();
+                over.push((id, std::mem::replace(dial, released)));
+            }
+        }
+        if !over.is_empty() {
+            self.dials_end = self.services.values().any(ServiceState::dial_ends);
+            (self.touched, self.ordered) = (true, true);
+        }
+        over
+    }
+
+    /// The duty of each region.
+    pub fn duties(&self, config: &Config) -> Named<RegionId, Duty> {
+        let members = self.services.values().flat_map(|state| &state.members);
+        let held: IdSet<RegionId> =
+            members.filter(|(_, member)| member.is_held()).map(|(region, _)| *region).collect();
+        config.regions.map(|region, _| {
+            let Some(eligibility) = self.eligibility_of(region) else { return Duty::Active };
+            if eligibility.quarantined {
+                Duty::Quarantined
+            } else if eligibility.drained {
+                Duty::Drained
+            } else if eligibility.forced {
+                Duty::Forced
+            } else if held.contains(region) {
+                Duty::Held
+            } else {
+                Duty::Active
+            }
+        })
+    }
+
+    /// Services in which a region is healthy again and waits for failback.
+    pub fn held_services(&self, region: RegionId) -> impl Iterator<Item = ServiceId> + '_ {
+        self.services
+            .iter()
+            .filter(move |(_, state)| state.members.get(&region).is_some_and(Membership::is_held))
+            .map(|(id, _)| id)
+    }
+
+    /// Services that follow health and would have no fit region left without this one, even if only for some of their
+    /// clients.
+    pub fn would_empty(
+        &self,
+        config: &Config,
+        audiences: &[Arc<Audience>],
+        region: RegionId,
+    ) -> Vec<ServiceId> {
+        // Drains since the last step count too.
+        let drained =
+            |other: RegionId| self.overrides.get(&other).is_some_and(|word| word.kind == OverrideKind::Drain);
+        let stays = |service: ServiceId, other: RegionId| {
+            let eligibility = self.eligibility_in(service);
+            let is_known = (other.0 as usize) < eligibility.len();
+            other != region && !drained(other) && is_known && eligibility[other].fit()
+        };
+        let emptied = config.services.iter().filter(|(id, service)| {
+            service.switched_by == SwitchedBy::Health
+                && service.regions.contains(&region)
+                && audiences[id.position()].trees().iter().any(|tree| {
+                    let regions = tree.regions();
+                    regions.contains(&region) && !regions.into_iter().any(|other| stays(*id, other))
+                })
+        });
+        emptied.map(|(id, _)| id).collect()
+    }
+
+    /// The rule behind the answer for a class of a service's clients, and for each region why it is answered or not.
+    pub fn explain(
+        &self,
+        config: &Config,
+        senses: &HealthTracker,
+        service: ServiceId,
+        audience: &Audience,
+        class: u16,
+        now: Mono,
+    ) -> Option<(String, Vec<Reason>)> {
+        let state = &self.services[service];
+        let outcome = state.chosen.as_ref()?.outcome(class)?;
+        let tree = audience.trees().get(usize::from(class))?;
+        let spec = &config.services[service];
+        let scene = state.scene(config, self.eligibility_in(service), now);
+        let mut reasons = reasons(spec, tree, &scene, outcome);
+        for (region, reason) in spec.regions.iter().zip(&mut reasons) {
+            let Some(place) = senses.places.get(&(service, *region)) else { continue };
+            if place.health() != Health::Healthy {
+                reason.words.push_str(&format!(
+                    "; the service's own checks: {}: {}",
+                    place.health(),
+                    place.why()
+                ));
+            }
+        }
+        Some((rule_words(spec, &scene, outcome.rule), reasons))
+    }
+
+    /// The part of a service's state that is kept in the store.
+    pub fn memory(&self, config: &Config, service: ServiceId) -> ServiceMemory {
+        let state = &self.services[service];
+        let out = state.members.iter().filter(|(_, member)| member.had_place_and_lost_it());
+        let out = out.map(|(region, _)| config.regions.name(*region).to_string());
+        let out = out.chain(state.elsewhere.iter().cloned()).collect();
+        let names = if state.dial.is_some() { names_of(config, service) } else { Vec::new() };
+        ServiceMemory { dial: state.dial.clone(), out, left: state.left.clone(), names }
+    }
+}
+
+/// What decides about regions for services that have layers of their own: the worse of the region's health and of the
+/// health that the service's own layers give it. Where a service has no address any more, the region counts as
+/// unreachable for it.
+fn own_eligibility(
+    config: &Config,
+    senses: &HealthTracker,
+    outside: &Outside,
+    eligibility: &Named<RegionId, Eligibility>,
+) -> BTreeMap<ServiceId, Named<RegionId, Eligibility>> {
+    let mut own: BTreeMap<ServiceId, Named<RegionId, Eligibility>> = BTreeMap::new();
+    for (&(service, region), state) in &senses.places {
+        let eligibility = own.entry(service).or_insert_with(|| eligibility.clone());
+        let eligibility = &mut eligibility[region];
+        // A region without checks of its own is as well as the service's find it.
+        let unchecked = config.regions[region].layers.is_empty();
+        // If only one of the two is known, it counts if it is bad.
+        eligibility.known = match (eligibility.known, state.known_health()) {
+            (None, place) if unchecked => place,
+            (Some(region), Some(place)) => Some(region.max(place)),
+            (one, other) => one.or(other).filter(|health| health.is_bad()),
+        };
+        eligibility.unmeasured =
+            (eligibility.unmeasured && !unchecked) || state.unknown_since().is_some() || !state.measured();
+        let span = senses.place_could_change_in(config, service, region);
+        eligibility.could_change_in = eligibility.could_change_in.min(span.unwrap_or(Duration::MAX));
+    }
+    for &(service, region) in &outside.nameless {
+        let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
+        (eligibility.known, eligibility.unmeasured) = (Some(Health::Unreachable), false);
+    }
+    own
+}
+
+impl ServiceState {
+    fn dial_ends(&self) -> bool {
+        self.dial.as_ref().is_some_and(|dial| dial.expires.is_some())
+    }
+
+    fn dial(&self) -> Option<&Dial> {
+        self.dial.as_ref().filter(|dial| !dial.shares.is_empty())
+    }
+
+    /// Starts from the stored state.
+    fn restored(config: &Config, id: ServiceId, memory: ServiceMemory) -> Self {
+        let policy = &config.services[id].regions;
+        let mut state = Self { dial: memory.dial, left: memory.left, ..Self::default() };
+        for name in memory.out {
+            match config.regions.id(&name).filter(|region| policy.contains(region)) {
+                Some(region) => drop(state.members.insert(region, Membership::restored_out())),
+                None => drop(state.elsewhere.insert(name)),
+            }
+        }
+        state
+    }
+
+    /// Decides which regions have their place in the service; returns whether that has changed.
+    fn step(&mut self, service: &Service, eligibility: &Named<RegionId, Eligibility>, now: Mono) -> bool {
+        let mut fully_fit = 0u32;
+        service.regions.iter().for_each(|region| fully_fit += u32::from(eligibility[*region].fully_fit()));
+        let mut moved = false;
+        let members = &mut self.members;
+        for &region in &service.regions {
+            let eligibility = &eligibility[region];
+            let alone = fully_fit == u32::from(eligibility.fully_fit());
+            let member = members.entry(region).or_insert_with(|| Membership::initial(eligibility));
+            let before = member.is_in();
+            member.step(eligibility, service.failback, alone, now);
+            moved |= before != member.is_in();
+        }
+        moved
+    }
+
+    fn scene<'a>(
+        &'a self,
+        config: &'a Config,
+        eligibility: &'a Named<RegionId, Eligibility>,
+        now: Mono,
+    ) -> Scene<'a> {
+        Scene {
+            regions: &config.regions,
+            eligibility,
+            members: &self.members,
+            dial: self.dial(),
+            serving: match &self.chosen {
+                Some(choice) => Serving::Choice(choice),
+                None => Serving::Regions(&self.before),
+            },
+            change_ahead: self.change_ahead,
+            now,
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Dials that can be undone: a plan keeps what its services had before, and a failed execution gives that back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pointsman_base::{Expiry, Health, Now, ServiceId, listed};
+use pointsman_config::SwitchedBy;
+use pointsman_region::Dial;
+use pointsman_workflow::{Act, Call, DialOp, Dialled, Op, Outcome, Plan, Retry, UndoneDial};
+
+use super::Event;
+use super::conclude::shares_words;
+use super::daemon::Daemon;
+use super::dials::applied;
+use super::trigger::target_objection;
+
+impl Daemon {
+    /// Completes a plan by what is known at present, which it keeps: how far databases have got, the state of the
+    /// region that is left, and how the services are dialled that it dials.
+    pub(super) fn informed(&self, plan: Plan) -> Plan {
+        let mut plan = self.positions.informed(plan);
+        for database in plan.databases_mut() {
+            self.add_last_promotion(database);
+            self.choose_candidate(database);
+        }
+        let region = self.setup.config.regions.id(&plan.deactivate);
+        let known = region.and_then(|region| self.senses.regions[region].known());
+        plan.note_health(known.map_or(Health::Unknown, |known| known.health));
+        // No execution begins against an objection, unless an operator has overridden that.
+        for stage in &mut plan.stages {
+            if let Op::Dial(dial) = &mut stage.op {
+                dial.even_if_unfit = self.worsens(dial).is_some();
+            }
+        }
+        for undo in &mut plan.rollback {
+            let Op::Dial(dial) = &mut undo.stage.op else { continue };
+            let names: Vec<String> = dial.services().map(str::to_owned).collect();
+            let Some(undone) = &mut dial.undoes else { continue };
+            let before =
+                names.into_iter().filter_map(|name| Some((name.clone(), self.dialled_at_present(&name)?)));
+            undone.before = before.collect();
+        }
+        plan
+    }
+
+    /// How a service is dialled at present.
+    fn dialled_at_present(&self, service: &str) -> Option<Dialled> {
+        let config = &self.setup.config;
+        let id = config.services.id(service)?;
+        let out = self.traffic.out_of(id).map(|region| config.regions.name(region).to_string()).collect();
+        let left = self.traffic.memory(config, id).left;
+        if let Some(dial) = self.traffic.dial(id).filter(|dial| !dial.shares.is_empty()) {
+            let expires = dial.expires.map(|expires| expires.at);
+            return Some(Dialled { shares: dial.shares.clone(), expires, out, left });
+        }
+        // Without a dial, a service that only workflows switch is where its policy began.
+        let regions = self.traffic.choice(id).map(|choice| choice.regions()).unwrap_or_default();
+        let shares = match (config.services[id].switched_by, regions.as_slice()) {
+            (SwitchedBy::Workflow, [region]) => {
+                BTreeMap::from([(config.regions.name(*region).to_string(), 100)])
+            }
+            _ => BTreeMap::new(),
+        };
+        Some(Dialled { shares, expires: None, out, left })
+    }
+
+    /// Gives services back what they had before a stage of the same execution dialled them. What somebody else has
+    /// dialled since stays.
+    pub(super) fn undo_dial(&mut self, call: &Call, op: &DialOp, undone: &UndoneDial, now: Now) -> Outcome {
+        let key = call.idempotency_key();
+        let dialled_by = format!("{}/{}", call.execution, undone.stage);
+        let config = Arc::clone(&self.setup.config);
+        let dials = op.services().filter_map(|service| {
+            let id = config.services.id(service)?;
+            let dial = self.traffic.dial(id).filter(|dial| dial.by == dialled_by)?;
+            Some((service, id, dial.clone()))
+        });
+        let ours: Vec<(&str, ServiceId, Dial)> = dials.collect();
+        let services: Vec<&str> = op.services().collect();
+        if ours.is_empty() {
+            return applied(format!("{} as before, or as somebody has dialled since", listed(&services)));
+        }
+        if call.act == Act::Observe {
+            let reason = format!("{} not yet as before", listed(&services));
+            return Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+        }
+        let before = |service: &str| undone.before.get(service).cloned().unwrap_or_default();
+        // All are checked before the first one is changed.
+        let against = ours.iter().find_map(|(service, id, _)| self.against_return(*id, &before(service)));
+        if let Some(why) = against.filter(|_| !call.approved) {
+            let question = format!("{why}. Send the clients of {} back all the same?", listed(&services));
+            return Outcome::Ask { question, hazards: Vec::new(), shut: None };
+        }
+        let mut words = Vec::new();
+        for (service, id, dial) in ours {
+            let Dialled { shares, expires, out, left } = before(service);
+            words.push(match shares.is_empty() {
+                true => format!("the policy of {service} decides again"),
+                false => format!("{service} is dialled as before: {}", shares_words(&shares)),
+            });
+            let (by, reason) = (key.clone(), format!("`{}` was undone", undone.stage));
+            self.events.push(match shares.is_empty() {
+                true => Event::DialReleased { service: service.to_owned(), by: Some(by), reason },
+                false => Event::Dialled { service: service.to_owned(), shares: shares.clone(), by, reason },
+            });
+            let expires = expires.map(Expiry::from);
+            let dial = Dial { shares, expires, token: call.token, by: key.clone(), ..dial };
+            if let Err(newer) = self.traffic.set_dial(&config, id, dial, now.wall) {
+                return Outcome::Stale { reason: format!("{service} was dialled meanwhile by {}", newer.by) };
+            }
+            // Clients that were sent to a region have given it its place back, and their return would begin a cooldown.
+            let out = out.iter().filter_map(|name| config.regions.id(name));
+            self.traffic.restore(id, out, left);
+            self.keep_service(id);
+        }
+        applied(words.join("; "))
+    }
+
+    /// Why clients of a service cannot return to where they were.
+    fn against_return(&self, id: ServiceId, before: &Dialled) -> Option<String> {
+        let config = &self.setup.config;
+        if config.services[id].switched_by == SwitchedBy::Health {
+            return None;
+        }
+        before.shares.iter().filter(|(_, share)| **share > 0).find_map(|(name, _)| {
+            let region = config.regions.id(name)?;
+            target_objection(config, region, self.traffic.place_of(id, region)?)
+        })
+    }
+}

@@ -1,0 +1,578 @@
+//! The daemon's state as shown to operators: what `pointsman status` prints and the API answers.
+//!
+//! Everything here is a copy, made on request; changing it does not change the daemon.
+
+use pointsman_base::{
+    CheckId, Generation, Health, Index, Now, Prefix, RegionId, ServiceId, Timestamp, legible, listed,
+};
+use pointsman_cluster::{Evidence, Linearizable, LinearizableResult, Standing};
+use pointsman_config::{Config, Layers, Location, Mode, SwitchedBy};
+use pointsman_geo::Database;
+use pointsman_health::Verdict;
+use pointsman_region::{Choice, Duty, Outcome, Pick, Reason, UNKNOWN, branch, share};
+use pointsman_sign::ZoneView;
+use pointsman_workflow::Readiness;
+use serde::{Deserialize, Serialize};
+
+use super::oversight::AlertView;
+use super::{AliasView, HealthTracker, Setup, StallView, StoreUsage, Traffic};
+
+/// The daemon's whole state at one moment.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Status {
+    /// Name of this site.
+    pub site: String,
+    /// All sites, if they share a store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<SiteView>,
+    /// The program's version.
+    pub version: String,
+    /// The time of this status.
+    pub at: Timestamp,
+    /// The mode: whether the daemon only observes, answers, or also acts.
+    pub mode: Mode,
+    /// The number of the table that is being served.
+    pub generation: Generation,
+    /// DNS is being served.
+    pub serving: bool,
+    /// Why this site is blind; `None` if it is not. A blind site keeps its answers and starts no workflow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blind: Option<String>,
+    /// The anchors that show whether this site is cut off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub anchors: Vec<CheckView>,
+    /// Whether workflows may start and go on.
+    pub automation: Automation,
+    /// Why the state directory prevents role changes, and which command ends that; `None` if it does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disarmed: Option<String>,
+    /// When this process created the state directory; `None` if it was there already. Dials, drains and workflow runs
+    /// before that time are not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state_new_since: Option<Timestamp>,
+    /// Reloads that were refused; what ran before goes on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_reloads: Vec<RefusedReload>,
+    /// Alerts about the databases that workflows move.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub database_alerts: Vec<AlertView>,
+    /// Failovers that should have started and have not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stalls: Vec<StallView>,
+    /// How much space the sites' etcd uses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_usage: Option<StoreUsage>,
+    /// What the sites' etcd has, while it is behind a site's copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_behind: Option<String>,
+    /// State of each region.
+    pub regions: Vec<RegionView>,
+    /// State of each group of voters.
+    pub groups: Vec<GroupView>,
+    /// Answers of each service.
+    pub services: Vec<ServiceView>,
+    /// Alias targets: names whose addresses are answered.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<AliasView>,
+    /// Workflows and what starts them.
+    pub workflows: Vec<WorkflowView>,
+    /// Whether the workflows could be carried out now, as last tried.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readiness: Vec<Readiness>,
+    /// Zones, as secondary servers see them.
+    #[serde(default)]
+    pub zones: Vec<ServedZone>,
+    /// Signed zones and their keys.
+    #[serde(default)]
+    pub signed_zones: Vec<ZoneView>,
+    /// Data on where clients are; `None` without any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub geo: Option<GeoView>,
+}
+
+/// The state of one of several sites.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct SiteView {
+    /// Name of the site.
+    pub name: String,
+    /// It is the one that answers this request.
+    pub here: bool,
+    /// It leads: it runs the workflows, and carries out the orders of all.
+    pub leads: bool,
+    /// The region that it lies in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// It reaches the store.
+    pub connected: bool,
+    /// Since when this site has not heard of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub away_since: Option<Timestamp>,
+    /// It serves DNS, as it last said.
+    pub serving: bool,
+    /// The program's version there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// Digest of its configuration, workflows included.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config: Option<String>,
+    /// Its configuration is that of the site that answers, as far as that is known.
+    pub same_config: bool,
+    /// The number of its table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<Generation>,
+    /// Why it is blind; `None` if it is not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blind: Option<String>,
+    /// How many milliseconds its clock is ahead of the answering site's; `None` if that was not measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_offset_ms: Option<i64>,
+    /// What its copy of the shared state has, while the store is behind a site's copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<String>,
+    /// What is otherwise there than here.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differs: Vec<String>,
+}
+
+/// A reload that was refused, and has not succeeded since.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct RefusedReload {
+    /// The zone to reload; `None`: the whole configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// When it was last tried.
+    pub since: Timestamp,
+    /// Reason, in one line.
+    pub why: String,
+}
+
+/// A zone, as secondary servers see it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ServedZone {
+    /// Apex of the zone.
+    pub name: String,
+    /// The serial that secondary servers see.
+    pub serial: u32,
+    /// How many records it has, without those of services.
+    pub records: usize,
+    /// From how many older versions it can be transferred incrementally.
+    pub steps: usize,
+    /// Other servers may fetch it.
+    pub transfers: bool,
+    /// Why no server may fetch it at present; `None` if they may.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withheld: Option<String>,
+    /// How many record sets dynamic updates have changed.
+    #[serde(default)]
+    pub updated: usize,
+    /// At how many names updated sets conflict with the zone's file or the configuration.
+    #[serde(default)]
+    pub conflicts: usize,
+    /// Why updates are not served, or not at all sites.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub update_problems: Vec<String>,
+    /// What is wrong with its file or keys, if they were refused. The version before is served, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
+    /// The zone cannot be served, and queries for it get SERVFAIL.
+    #[serde(default)]
+    pub vacant: bool,
+}
+
+/// The data on where clients are.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct GeoView {
+    /// The files; later ones override earlier ones.
+    pub databases: Vec<Database>,
+    /// Why newer files on disk cannot be taken over; `None` if they were.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<String>,
+}
+
+/// Whether workflows may start and go on.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Automation {
+    /// Workflows may start and go on.
+    pub enabled: bool,
+    /// All reasons why they may not.
+    pub because: Vec<String>,
+}
+
+/// The state of one region.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct RegionView {
+    /// Name of the region.
+    pub name: String,
+    /// Where it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<Location>,
+    /// Its present health.
+    pub health: Health,
+    /// The last known health; set only while the region cannot be measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_known: Option<Health>,
+    /// When its present health began; `None` before it was first measured.
+    pub since: Option<Timestamp>,
+    /// Reason for this health.
+    pub why: String,
+    /// What operators and safety rules allow it to do.
+    pub duty: Duty,
+    /// The order or obligation behind the duty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duty_why: Option<String>,
+    /// The number of its flips.
+    pub generation: u64,
+    /// Automatic role changes may act on the region, because it has been seen healthy.
+    pub armed: bool,
+    /// What enough sites agree on, if there are several. That decides whether workflows start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub together: Option<String>,
+    /// This process has measured it; otherwise the state is that of an earlier process.
+    pub measured: bool,
+    /// Obligations that must be fulfilled before it serves.
+    pub obligations: Vec<String>,
+    /// Its checks, bottom-up.
+    pub checks: Vec<CheckView>,
+}
+
+/// The state of one check.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct CheckView {
+    /// Name of the check.
+    pub name: String,
+    /// Layer that the check belongs to.
+    pub layer: String,
+    /// Whether it passes, fails or is unknown.
+    pub verdict: Verdict,
+    /// Reason for the verdict.
+    pub reason: String,
+    /// The newest result, if it differs from the reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest: Option<String>,
+    /// How long it could not be measured, in seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unknown_for: Option<f64>,
+    /// It is only shown, and has no influence on health.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub monitoring_only: bool,
+}
+
+/// A region's health for one service, by that service's own layers.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct PlaceView {
+    /// Name of the region.
+    pub region: String,
+    /// The region's health for this service.
+    pub health: Health,
+    /// The last known health; set only while it cannot be measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_known: Option<Health>,
+    /// Reason for this health.
+    pub why: String,
+    /// The checks, bottom-up.
+    pub checks: Vec<CheckView>,
+}
+
+/// The state of one group of voters.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct GroupView {
+    /// Name of the group.
+    pub name: String,
+    /// The system, such as `etcd`.
+    pub kind: String,
+    /// Its standing; `None` before the first round.
+    pub standing: Option<Standing>,
+    /// Reason for the standing.
+    pub reason: String,
+    /// What the standing is based on.
+    pub evidence: Option<Evidence>,
+    /// The newest read or write that needs a quorum; `None` if the system has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<ProofView>,
+    /// The standing of regions that differ from the group, with the reason.
+    pub regions: Vec<(String, Standing, String)>,
+}
+
+/// The result of a read or write that needs a quorum.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ProofView {
+    /// `passed`, `no_quorum`, `hung`, or `unmeasured`, which proves nothing.
+    pub result: String,
+    /// Reason, if it did not pass.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// Its age in seconds.
+    pub age: f64,
+}
+
+impl ProofView {
+    fn of(proof: &Linearizable, now: Now) -> Self {
+        let (result, reason) = match &proof.result {
+            LinearizableResult::Passed => ("passed", ""),
+            LinearizableResult::NoQuorum(why) => ("no_quorum", why.as_str()),
+            LinearizableResult::Hung => ("hung", "no answer within its budget"),
+            LinearizableResult::Unmeasured(why) => ("unmeasured", why.as_str()),
+        };
+        let (result, reason) = (result.to_owned(), legible(reason).into_owned());
+        Self { result, reason, age: now.mono.since(proof.at).as_secs_f64() }
+    }
+}
+
+/// The state of one service.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ServiceView {
+    /// Name of the service.
+    pub name: String,
+    /// The DNS names that it answers.
+    pub names: Vec<String>,
+    /// Whether health or a workflow moves its traffic.
+    pub switched_by: SwitchedBy,
+    /// The regions that it answers, with their shares; without shares, all are answered together.
+    pub answers: Vec<(String, Option<u32>)>,
+    /// The rule that decided.
+    pub rule: String,
+    /// For how long a cache may keep the answer, in seconds.
+    pub ttl: u32,
+    /// Why each region is answered or not.
+    pub regions: Vec<Reason>,
+    /// The policy, as the configuration writes it.
+    #[serde(default)]
+    pub policy: String,
+    /// The client that gets this answer; `None`: clients about whom nothing is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<ClientView>,
+    /// The different answers for other classes of clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub elsewhere: Vec<ElsewhereView>,
+    /// The health of regions by the service's own layers, if it has some.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub places: Vec<PlaceView>,
+    /// Its alias targets. Set only if a single service was asked for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<AliasView>,
+    /// Why this site is blind, so that answers stay as they are. Set only if a single service was asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blind: Option<String>,
+    /// Who decides on its regions, of several sites. Set only if a single service was asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decided_by: Option<String>,
+}
+
+/// A client, as a service's policy sees it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ClientView {
+    /// Address prefix of the client.
+    pub network: String,
+    /// What the geo data and network lists say about it.
+    pub known: String,
+    /// How the policy got to its regions, step by step.
+    pub branch: Vec<String>,
+    /// The number of address bits that the decision depends on: the ECS scope for resolvers (RFC 7871).
+    pub scope: u8,
+}
+
+/// An answer for other classes of clients.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ElsewhereView {
+    /// The regions with their shares; without shares, all are answered together.
+    pub answers: Vec<(String, Option<u32>)>,
+    /// How many classes of clients get this answer.
+    pub classes: usize,
+}
+
+/// A workflow and what starts it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct WorkflowView {
+    /// Name of the workflow.
+    pub name: String,
+    /// The flips, schedules and webhook that start it; `None` if only operators do.
+    pub trigger: Option<String>,
+    /// State of its most urgent trigger: `idle`, `holding`, `blocked` or `ran`; `manual` if it has none.
+    pub state: String,
+    /// What it waits for, or what prevents the start.
+    pub words: String,
+}
+
+/// The state of all regions.
+pub fn regions(
+    config: &Config,
+    senses: &HealthTracker,
+    traffic: &Traffic,
+    obligations: impl Fn(&str) -> Vec<String>,
+    now: Now,
+) -> Vec<RegionView> {
+    let duties = traffic.duties(config);
+    let view = |region| {
+        let state = &senses.regions[region];
+        let known = state.known();
+        let name = config.regions.name(region);
+        let duty = duties[region];
+        let obligations = obligations(name);
+        let held = || {
+            let services = traffic.held_services(region);
+            listed(&services.map(|id| config.services.name(id).to_string()).collect::<Vec<_>>())
+        };
+        let duty_why = match duty {
+            Duty::Active => traffic.override_of(region).map(ToString::to_string),
+            Duty::Held => Some(format!("healthy again; held out of {}", held())),
+            Duty::Quarantined => Some(obligations.join("; ")),
+            Duty::Drained | Duty::Forced => traffic.override_of(region).map(ToString::to_string),
+        };
+        let health = state.health();
+        let unknown_since = state.unknown_since().map(|since| since.wall);
+        RegionView {
+            name: name.to_string(),
+            location: config.regions[region].location,
+            health,
+            last_known: (health == Health::Unknown).then(|| state.known_health()).flatten(),
+            since: unknown_since.or_else(|| known.map(|known| known.since)),
+            why: state.why().to_string(),
+            duty,
+            duty_why,
+            generation: known.map_or(0, |known| known.generation),
+            armed: known.is_some_and(|known| known.armed),
+            together: None,
+            measured: state.measured(),
+            obligations,
+            checks: check_views(config, senses, &config.regions[region].layers, now),
+        }
+    };
+    config.regions.ids().map(view).collect()
+}
+
+/// The health of regions by a service's own layers.
+fn places(config: &Config, senses: &HealthTracker, id: ServiceId, now: Now) -> Vec<PlaceView> {
+    let view = |(region, layers): (&RegionId, &Layers)| {
+        let state = &senses.places.get(&(id, *region))?;
+        let health = state.health();
+        Some(PlaceView {
+            region: config.regions.name(*region).to_string(),
+            health,
+            last_known: (health == Health::Unknown).then(|| state.known_health()).flatten(),
+            why: state.why().to_string(),
+            checks: check_views(config, senses, layers, now),
+        })
+    };
+    config.services[id].layers.iter().filter_map(view).collect()
+}
+
+/// The state of the checks of these layers, bottom-up.
+fn check_views(config: &Config, senses: &HealthTracker, layers: &Layers, now: Now) -> Vec<CheckView> {
+    let checks = layers.values().flat_map(|layer| &layer.checks);
+    checks.map(|check| check_view(config, senses, *check, now)).collect()
+}
+
+/// The state of this site's anchors.
+pub fn anchors(config: &Config, senses: &HealthTracker, now: Now) -> Vec<CheckView> {
+    let anchors = config.self_check.iter().flat_map(|own| &own.anchors);
+    anchors.map(|check| check_view(config, senses, *check, now)).collect()
+}
+
+fn check_view(config: &Config, senses: &HealthTracker, check: CheckId, now: Now) -> CheckView {
+    let state = &senses.checks[check];
+    let window = state.window();
+    CheckView {
+        name: config.checks.name(check).to_string(),
+        layer: config.checks[check].layer.word().to_owned(),
+        verdict: state.verdict(),
+        reason: state.reason().to_owned(),
+        newest: (window.newest() != state.reason() && !window.newest().is_empty())
+            .then(|| window.newest().to_owned()),
+        unknown_for: window.unknown_for(now.mono).map(|span| span.as_secs_f64()),
+        monitoring_only: config.checks[check].monitoring_only,
+    }
+}
+
+/// The state of all groups of voters.
+pub fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<GroupView> {
+    let view = |(id, group): (_, &pointsman_config::Group)| {
+        let judgement = senses.groups[id].judgement.as_ref().map(|(judgement, _)| judgement);
+        let regions = judgement.map(|judgement| {
+            let differing =
+                judgement.regions.iter().filter(|(_, (standing, _))| *standing != judgement.verdict);
+            let words = differing.map(|(region, (standing, reason))| {
+                (config.regions.name(*region).to_string(), *standing, reason.clone())
+            });
+            words.collect()
+        });
+        GroupView {
+            name: config.groups.name(id).to_string(),
+            kind: config.clusters[group.cluster].kind.word().to_owned(),
+            standing: judgement.map(|judgement| judgement.verdict),
+            reason: judgement.map_or("not asked yet".to_owned(), |judgement| judgement.reason.clone()),
+            evidence: senses.evidence(config, id),
+            proof: senses.groups[id].proof.as_ref().map(|proof| ProofView::of(proof, now)),
+            regions: regions.unwrap_or_default(),
+        }
+    };
+    config.groups.iter().map(view).collect()
+}
+
+/// The state of one service, for one client or for clients about whom nothing is known.
+pub fn service(
+    setup: &Setup,
+    senses: &HealthTracker,
+    traffic: &Traffic,
+    id: ServiceId,
+    client: Option<&Prefix>,
+    now: Now,
+) -> ServiceView {
+    let config: &Config = &setup.config;
+    let service = &config.services[id];
+    let audience = &setup.audiences[id.position()];
+    let class = client.map_or(UNKNOWN, |client| audience.class_of(client).number);
+    let (rule, regions) = traffic.explain(config, senses, id, audience, class, now.mono).unwrap_or_default();
+    let choice = traffic.choice(id);
+    let name = |region: RegionId| &**config.regions.name(region);
+    ServiceView {
+        name: config.services.name(id).to_string(),
+        names: service.names.iter().map(|(name, _)| name.to_string()).collect(),
+        switched_by: service.switched_by,
+        answers: answers(config, choice, class),
+        rule,
+        ttl: choice.map_or(0, |choice| choice.ttl),
+        regions,
+        policy: service.policy.text(&name),
+        client: client.map(|client| {
+            let facts = setup.world.know(client.first()).facts;
+            let narrows = choice.is_some_and(|choice| audience.narrows(choice));
+            ClientView {
+                network: client.to_string(),
+                known: facts.to_string(),
+                branch: branch(&service.policy, facts, &name),
+                scope: if narrows { audience.class_of(client).scope } else { 0 },
+            }
+        }),
+        blind: None,
+        decided_by: None,
+        aliases: Vec::new(),
+        elsewhere: elsewhere(config, choice, class),
+        places: places(config, senses, id, now),
+    }
+}
+
+/// The different answers for other classes of clients.
+pub fn elsewhere(config: &Config, choice: Option<&Choice>, class: u16) -> Vec<ElsewhereView> {
+    let Some(choice) = choice else { return Vec::new() };
+    let here = choice.outcome(class);
+    let others = choice.outcomes.iter().enumerate().filter(|(_, outcome)| Some(*outcome) != here);
+    let view = |(position, outcome): (usize, &Outcome)| ElsewhereView {
+        answers: shares(config, &outcome.pick),
+        classes: choice.classes.iter().filter(|other| usize::from(**other) == position).count(),
+    };
+    others.map(view).collect()
+}
+
+/// The regions that a class of clients gets, with their shares; without shares, all are answered together.
+pub fn answers(config: &Config, choice: Option<&Choice>, class: u16) -> Vec<(String, Option<u32>)> {
+    let outcome = choice.and_then(|choice| choice.outcome(class));
+    outcome.map_or_else(Vec::new, |outcome| shares(config, &outcome.pick))
+}
+
+fn shares(config: &Config, pick: &Pick) -> Vec<(String, Option<u32>)> {
+    let name = |region: RegionId| config.regions.name(region).to_string();
+    match pick {
+        Pick::One(shares) => shares.iter().map(|(region, share)| (name(*region), Some(*share))).collect(),
+        pick => pick.regions().into_iter().map(|region| (name(region), share(pick, region))).collect(),
+    }
+}

@@ -1,0 +1,620 @@
+//! Keeps the versions of zones for secondary servers: their serials, and the differences between them.
+//!
+//! If a zone counts its own versions (`serial: increment` or `unixtime`, or once it has accepted a dynamic update), the count is kept over restarts. A
+//! secondary must never see two contents under one serial, nor newer contents under a lower serial. So each process
+//! reserves serials ahead in the store. The next one starts above the reserved ones, unless the process before it
+//! ended in order and nothing has changed.
+//!
+//! Sites that share a store count together instead ([`together`]).
+//!
+//! If the serial is that of the file, operators may forget to raise it. Then two secondaries may have different
+//! contents under one serial, and no difference from there can be right for both, so they get the whole zone.
+
+#[cfg(test)]
+mod tests;
+mod together;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub(super) use self::together::SharedVersion;
+use self::together::{Basis, Together};
+use super::Setup;
+use super::event::Event;
+use super::journal::Outbox;
+use pointsman_base::{Now, ServiceId};
+use pointsman_config::{Config, DynamicNames, SerialPolicy, ZoneFile};
+use pointsman_table::{Answers, Change, Image};
+use pointsman_transfer::{
+    History, Records, Serial, Step, TsigKeys, ZoneState, Zones, difference, digest as sum, soa_with_serial,
+};
+use pointsman_update::{Format, ZoneUpdates};
+use pointsman_wire::Name;
+
+/// How many serials are reserved with one write.
+const SERIALS_RESERVED: u32 = 64;
+
+/// The versions of a zone that other servers may have fetched. Kept in the store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct ToldVersions {
+    serial: Serial,
+    /// No serial above this one was ever published.
+    ceiling: Serial,
+    /// A digest of all records of that version, see [`digest`]; 0 if no server may fetch it.
+    digest: u64,
+    /// No server has other records under this serial, nor a newer serial. For counted versions that is certain only
+    /// once the process has ended: it may publish more before this is written.
+    sealed: bool,
+}
+
+/// Prefix of the state keys; the zone's name follows.
+pub(super) const KEY: &str = "zone/";
+
+fn key(zone: &Name) -> String {
+    format!("{KEY}{zone}")
+}
+
+/// Who counts a zone's versions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Count {
+    /// Whoever writes its file, or another site.
+    Elsewhere,
+    /// This site.
+    Here,
+    /// All sites together.
+    Together,
+}
+
+/// One zone, with the version that is published.
+#[derive(Clone, Debug)]
+struct Life {
+    state: Arc<ZoneState>,
+    count: Count,
+    /// What is needed for [`Count::Together`].
+    together: Together,
+    told: ToldVersions,
+    policy: SerialPolicy,
+    /// The serial of the SOA record in the image.
+    image_serial: Serial,
+    /// Why no server may fetch the zone, whatever its version.
+    barred: Option<String>,
+    /// Newer records, until the next conclusion makes a version of them.
+    pending: Option<Pending>,
+}
+
+/// A zone after a reload or an update, of which no version was made yet.
+#[derive(Clone, Debug)]
+struct Pending {
+    change: Change,
+    /// Its SOA record, with the newest serial of the file and the updates.
+    soa: Vec<u8>,
+    /// The digest of its records, see [`digest`].
+    digest: u64,
+    /// What the sites count versions of, see [`together`].
+    basis: Basis,
+    /// Only updates have changed it.
+    by_update: bool,
+    /// This process has not published the zone before.
+    new: bool,
+}
+
+/// All zones, with their versions over flips and reloads.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ZoneKeeper {
+    lives: Vec<Life>,
+    keys: Arc<TsigKeys>,
+    /// The newest stored versions by state key, also of zones that are gone: the next reload may bring them back.
+    kept: BTreeMap<String, ToldVersions>,
+    /// The versions that the sites share, by state key.
+    shared: BTreeMap<String, SharedVersion>,
+    /// The state keys of those that have changed since the last conclusion.
+    shared_anew: BTreeSet<String>,
+    /// The zones that are looked at in the next conclusion: their records have changed, or follow services.
+    due: BTreeSet<u16>,
+    /// The zones that the sites count together and whose shared version this site does not publish.
+    disagreeing: BTreeSet<u16>,
+    /// The versions in the present table.
+    published: Arc<Zones>,
+    moved: bool,
+}
+
+/// A zone in an image with updates.
+#[derive(Clone, Copy)]
+struct Loaded<'l> {
+    setup: &'l Setup,
+    image: &'l Image,
+    number: u16,
+    /// Nothing can be stored.
+    storeless: bool,
+}
+
+impl ZoneKeeper {
+    /// Starts from the versions that an earlier process has stored.
+    pub(super) fn new(state: &BTreeMap<String, Value>) -> Self {
+        let told = |value: &Value| serde_json::from_value(value.clone()).ok();
+        let zones = state.range(KEY.to_owned()..).take_while(|(key, _)| key.starts_with(KEY));
+        let kept = zones.filter_map(|(key, value)| Some((key.clone(), told(value)?))).collect();
+        Self { kept, ..Self::default() }
+    }
+
+    /// Takes over the zones of a setup; those that were there before keep their versions. `image`: the zones with their
+    /// updates, which replaces `before`. `storeless`: nothing can be stored.
+    pub(super) fn take_over(&mut self, setup: &Setup, image: &Image, before: &Image, storeless: bool) {
+        let mut lives: Vec<Option<Life>> = std::mem::take(&mut self.lives).into_iter().map(Some).collect();
+        let numbered =
+            setup.config.zones.iter().filter_map(|zone| Some((zone, image.zone(zone.name.as_wire())?)));
+        for (zone, number) in numbered {
+            let old_number = before.zone(zone.name.as_wire());
+            let old = old_number.and_then(|old| lives.get_mut(usize::from(old))?.take());
+            let file = setup.changes.get(usize::from(number)).unwrap_or(&Change::Whole);
+            let change =
+                old_number.map_or(Change::Whole, |old| image.changed_with_file(number, before, old, file));
+            let life = self.renewed(old, Loaded { setup, image, number, storeless }, change, false);
+            self.lives.push(life);
+        }
+        self.due = (0..self.lives.len() as u16).collect();
+        self.disagreeing.clear();
+        self.keys = Arc::clone(&setup.tsig);
+        self.moved = true;
+    }
+
+    /// Takes over a zone of `image` that updates have changed since `before`.
+    pub(super) fn amended(
+        &mut self,
+        setup: &Setup,
+        number: u16,
+        image: &Image,
+        before: &Image,
+        storeless: bool,
+    ) {
+        let Some(old) = self.lives.get(usize::from(number)).cloned() else { return };
+        let change = image.changed_since(number, before, number);
+        self.lives[usize::from(number)] =
+            self.renewed(Some(old), Loaded { setup, image, number, storeless }, change, true);
+        self.due.insert(number);
+        self.moved = true;
+    }
+
+    /// A zone with newer records. It keeps the versions of `old` if its serial is still counted in the same way.
+    fn renewed(&self, old: Option<Life>, loaded: Loaded<'_>, change: Change, by_update: bool) -> Life {
+        let Loaded { setup, image, number, storeless } = loaded;
+        let (config, zone) = (&setup.config, &setup.config.zones[usize::from(number)]);
+        let (updates, is_vacant) = (image.updates_of(number), image.is_vacant(zone.name.as_wire()));
+        let counter = counter(config, zone, updates);
+        // A vacant zone has no version to go on from; the server that served it last knows its count.
+        let count = match counter {
+            _ if is_vacant => Count::Elsewhere,
+            Count::Here if storeless => Count::Elsewhere,
+            counter => counter,
+        };
+        let (file_soa, image_soa) = (setup.image.soa(number), image.soa(number));
+        let image_serial = serial_of(&image_soa).unwrap_or_default();
+        let serials = serial_of(&file_soa).into_iter().chain(updates.map(|updates| updates.serial));
+        let soa = soa_with_serial(&image_soa, serials.reduce(Serial::newest).unwrap_or_default());
+        let is_first_update = |old: &Life| by_update && old.count == Count::Elsewhere;
+        // If the serial policy has changed, the zone starts anew for its secondaries.
+        let old = old.filter(|old| {
+            old.has_version() && old.policy == zone.serial && (old.count == count || is_first_update(old))
+        });
+        // Secondary servers may have different records under a serial of the file.
+        let is_unsure = old.as_ref().is_some_and(|old| old.count != count && !old.told.sealed);
+        let is_new = old.is_none();
+        let mut life = old.unwrap_or_else(|| {
+            let state = ZoneState::new(zone.name.clone(), Arc::clone(&zone.transfer), soa.clone());
+            // Another server may have published this serial with other records.
+            let strange =
+                ToldVersions { serial: state.serial, ceiling: state.serial, digest: 0, sealed: false };
+            let mut told = self.kept.get(&key(&zone.name)).copied().unwrap_or(strange);
+            told.ceiling = updates.map_or(told.ceiling, |updates| told.ceiling.newest(updates.serial));
+            let (state, together) = (Arc::new(state), Together::default());
+            Life {
+                state,
+                count,
+                together,
+                told,
+                policy: zone.serial,
+                image_serial,
+                barred: None,
+                pending: None,
+            }
+        });
+        let file = match setup.digest(number.into()) {
+            0 if updates.is_some() => digest(&setup.image, number),
+            file => file,
+        };
+        let digest = file.wrapping_add(image.digest_offset(number));
+        let basis = match updates.filter(|updates| updates.format == Format::KeyPerSet) {
+            Some(updates) => {
+                let digest = file.wrapping_add(image.conflicts_digest(number));
+                Basis { digest, soa: file_soa, updates: Some(updates.serial) }
+            }
+            None => Basis { digest, soa: soa.clone(), updates: None },
+        };
+        let change = if is_unsure { Change::Whole } else { change };
+        life.pending = Some(match life.pending.take() {
+            Some(Pending { change: earlier, new, by_update: was, .. }) => Pending {
+                change: together::joined(earlier, change),
+                soa,
+                digest,
+                basis,
+                by_update: by_update && was,
+                new,
+            },
+            None => Pending { change, soa, digest, basis, by_update, new: is_new },
+        });
+        (life.count, life.image_serial) = (count, image_serial);
+        life.barred = match is_vacant {
+            true => Some("it cannot be loaded".to_owned()),
+            false => withheld(config, zone, counter, storeless),
+        };
+        let state = Arc::make_mut(&mut life.state);
+        state.rules = Arc::clone(&zone.transfer);
+        state.takes_updates = !zone.updates.is_empty();
+        state.withheld.clone_from(&life.barred);
+        life
+    }
+
+    /// The serial that is published for a zone, or will be with the next conclusion at least.
+    pub(super) fn serial(&self, zone: u16) -> Option<Serial> {
+        let life = self.lives.get(usize::from(zone))?;
+        let pending = life.pending.as_ref().and_then(|pending| serial_of(&pending.soa));
+        Some(pending.map_or(life.state.serial, |pending| life.state.serial.newest(pending)))
+    }
+
+    /// The serial of a zone that follows on `last`. `wanted`: the one that an update asks for.
+    pub(super) fn next_serial(&self, zone: u16, wanted: Serial, last: Serial, now: Now) -> Serial {
+        let policy = self.lives.get(usize::from(zone)).map(|life| life.policy);
+        next_serial(policy.unwrap_or_default(), wanted, last, now)
+    }
+
+    /// Makes a new version of each zone that has changed, and reports it as an event. `given`: what secondary servers
+    /// get for each service, and for how many seconds they may keep it.
+    pub(super) fn settle(
+        &mut self,
+        image: &Image,
+        given: &dyn Fn(ServiceId) -> Option<(Answers, u32)>,
+        now: Now,
+        outbox: &mut Outbox,
+        events: &mut Vec<Event>,
+    ) -> Arc<Zones> {
+        let anew = std::mem::take(&mut self.shared_anew);
+        let shared_anew =
+            anew.iter().filter_map(|key| image.zone(Name::parse(key.strip_prefix(KEY)?).ok()?.as_wire()));
+        let mut due = std::mem::take(&mut self.due);
+        due.extend(shared_anew);
+        for number in due {
+            let Some(life) = self.lives.get_mut(usize::from(number)) else { continue };
+            let key = key(&life.state.name);
+            let (shared, before) = (self.shared.get(&key).copied(), life.told);
+            if life.settle(image, given, shared, anew.contains(&key), now, events) {
+                self.moved = true;
+                // Until a count is sealed only its ceiling is relied on, so most updates need no second write.
+                let is_needed = life.count != Count::Here
+                    || before.sealed
+                    || self.kept.get(&key).is_none_or(|kept| kept.ceiling != life.told.ceiling);
+                if life.told.digest != 0 && self.kept.get(&key) != Some(&life.told) && is_needed {
+                    outbox.put(key.clone(), &life.told);
+                    self.kept.insert(key, life.told);
+                }
+            }
+            if life.state.moved != (life.state.serial != life.image_serial) {
+                Arc::make_mut(&mut life.state).moved ^= true;
+                self.moved = true;
+            }
+            self.due.extend(life.follows_services().then_some(number));
+            match life.count == Count::Together && !life.together.is_agreed {
+                true => self.disagreeing.insert(number),
+                false => self.disagreeing.remove(&number),
+            };
+        }
+        if std::mem::take(&mut self.moved) {
+            let list = self.lives.iter().map(|life| Arc::clone(&life.state)).collect();
+            self.published = Arc::new(Zones::new(list, Arc::clone(&self.keys)));
+        }
+        Arc::clone(&self.published)
+    }
+
+    /// A warning for each zone whose file has changed under a serial that is not newer than the published one: no
+    /// server that has the zone will fetch it.
+    pub(super) fn stale<'s>(&'s self, setup: &'s Setup) -> impl Iterator<Item = String> + 's {
+        let zones = setup.config.zones.iter().zip(&setup.changes);
+        zones.filter_map(|(zone, change)| {
+            // No server may fetch the zone, so its serial does not matter.
+            if zone.transfer.allow.is_empty() {
+                return None;
+            }
+            let life = self.lives.iter().find(|life| life.state.name == zone.name && life.has_version())?;
+            let soa = setup.image.soa(setup.image.zone(zone.name.as_wire())?);
+            let (serial, told) = (serial_of(&soa)?, life.state.serial);
+            let goes_on = life.count == Count::Elsewhere && life.policy == zone.serial;
+            let same = soa == life.state.soa && *change == Change::None;
+            (goes_on && !same && !serial.is_newer_than(told))
+                .then(|| format!("{}: {}", zone.name, stale(serial, told)))
+        })
+    }
+
+    /// Marks the counts so that the next process can go on from them. This process must publish no new version
+    /// afterwards.
+    pub(super) fn seal(&mut self, outbox: &mut Outbox) {
+        for life in self.lives.iter_mut().filter(|life| life.count == Count::Here) {
+            life.told.sealed = true;
+            outbox.put(key(&life.state.name), &life.told);
+        }
+    }
+}
+
+fn stale(serial: Serial, told: Serial) -> String {
+    format!(
+        "the serial in its file is {serial}, which is not newer than {told}: secondary servers keep what they have"
+    )
+}
+
+fn counter(config: &Config, zone: &ZoneFile, updates: Option<&ZoneUpdates>) -> Count {
+    let is_shared = config.store.etcd.is_some();
+    match &zone.primary {
+        _ if zone.serial == SerialPolicy::Keep => match updates.map(|updates| updates.format) {
+            Some(_) if !is_shared => Count::Here,
+            Some(Format::KeyPerSet) => Count::Together,
+            // The leader may run an earlier release, which does not count such a zone.
+            Some(Format::OneValue) | None => Count::Elsewhere,
+        },
+        Some(primary) if *primary != config.site.name => Count::Elsewhere,
+        None if is_shared => Count::Together,
+        _ => Count::Here,
+    }
+}
+
+/// Why no server may fetch a zone here; `None` if they may.
+fn withheld(config: &Config, zone: &ZoneFile, counter: Count, storeless: bool) -> Option<String> {
+    if zone.dnssec.is_some() && !zone.transfer.unsigned {
+        let why = "it is signed as it is answered, and has no chain of NSEC records to hand out: \
+                   `unsigned: true` gives it unsigned to a server that signs it";
+        return Some(why.to_owned());
+    }
+    if zone.serial == SerialPolicy::Keep {
+        return None;
+    }
+    match counter {
+        Count::Elsewhere => {
+            let primary = zone.primary.as_deref().unwrap_or_default();
+            Some(format!("site {primary} keeps its serial, and {} does not", config.site.name))
+        }
+        Count::Here => {
+            storeless.then(|| "its serial cannot be kept: there is no store to write to".to_owned())
+        }
+        // That depends on the records of all sites, see [`together`].
+        Count::Together => None,
+    }
+}
+
+impl Life {
+    /// Whether there is anything to fetch: a vacant zone has no SOA record.
+    fn has_version(&self) -> bool {
+        !self.state.soa.is_empty()
+    }
+
+    fn follows_services(&self) -> bool {
+        self.count != Count::Elsewhere && self.state.rules.dynamic_names == DynamicNames::CurrentAnswer
+    }
+
+    /// Makes a new version if something has changed; returns whether it did. `shared`: the version that the sites
+    /// share; `anew`: whether it has changed.
+    fn settle(
+        &mut self,
+        image: &Image,
+        given: &dyn Fn(ServiceId) -> Option<(Answers, u32)>,
+        shared: Option<SharedVersion>,
+        anew: bool,
+        now: Now,
+        events: &mut Vec<Event>,
+    ) -> bool {
+        let Some(number) = image.zone(self.state.name.as_wire()) else { return false };
+        if self.pending.is_none() && !self.follows_services() && !anew {
+            return false;
+        }
+        let dynamic = match self.follows_services() {
+            true => image.dynamic_records(number, given),
+            false => Vec::new(),
+        };
+        let pending = self.pending.take();
+        match self.count {
+            Count::Here => self.count(pending, dynamic, now, events),
+            Count::Together => self.agree(pending, dynamic, shared, events),
+            Count::Elsewhere => self.follow(pending, events),
+        }
+    }
+
+    /// Makes the next version under the serial of the file.
+    fn follow(&mut self, pending: Option<Pending>, events: &mut Vec<Event>) -> bool {
+        let Some(Pending { change, soa, digest, new, by_update, .. }) = pending else { return false };
+        let (old, before) = (Arc::clone(&self.state), self.told);
+        let serial = serial_of(&soa).unwrap_or_default();
+        let digest = if digest == 0 || old.rules.allow.is_empty() { 0 } else { whole(digest, &soa, &[]) };
+        let ceiling = if serial.is_newer_than(before.ceiling) { serial } else { before.ceiling };
+        if new {
+            if (before.serial, before.digest) != (serial, digest) {
+                self.told = ToldVersions { serial, ceiling, digest, sealed: false };
+                let is_stale = before.digest != 0 && !serial.is_newer_than(before.serial);
+                if is_stale && digest != 0 {
+                    let problem = Some(stale(serial, before.serial));
+                    events.push(told(&self.state, Some(before.serial), None, problem, false));
+                }
+            }
+            return true;
+        }
+        if soa == old.soa && change == Change::None {
+            // Only the right to fetch the zone may have changed.
+            self.told.digest = digest;
+            return digest != before.digest;
+        }
+        let state = Arc::make_mut(&mut self.state);
+        *state = ZoneState {
+            withheld: state.withheld.take(),
+            takes_updates: state.takes_updates,
+            ..ZoneState::new(state.name.clone(), Arc::clone(&state.rules), soa)
+        };
+        self.told = ToldVersions { serial, ceiling, digest, sealed: serial.is_newer_than(before.ceiling) };
+        let records = change_counts(&change);
+        // A difference starts from the records that all servers have under the old serial (RFC 1995 §4).
+        if before.sealed && self.told.sealed {
+            state.history = Arc::new(extended(&old, state, change));
+        }
+        let is_stale = digest != 0 && !serial.is_newer_than(old.serial);
+        let problem = is_stale.then(|| stale(serial, old.serial));
+        events.push(told(state, Some(old.serial), records, problem, by_update));
+        true
+    }
+
+    /// Makes the next version under a serial that is counted here.
+    fn count(
+        &mut self,
+        pending: Option<Pending>,
+        dynamic: Vec<u8>,
+        now: Now,
+        events: &mut Vec<Event>,
+    ) -> bool {
+        let (old, mut next) = (Arc::clone(&self.state), self.told);
+        let wanted = pending.as_ref().and_then(|pending| serial_of(&pending.soa)).unwrap_or(old.serial);
+        let policy = self.policy;
+        let next_after = |serial: Serial| next_serial(policy, wanted, serial, now);
+        let soa = pending.as_ref().map_or(&old.soa, |pending| &pending.soa).clone();
+        if let Some(Pending { digest, new: true, .. }) = pending {
+            let digest = whole(digest, &soa, &dynamic);
+            let same = next.sealed && next.digest == digest && !wanted.is_newer_than(next.serial);
+            if !same {
+                next.serial = next_after(next.ceiling);
+            }
+            (next.digest, next.sealed) = (digest, false);
+            next.ceiling = next.serial.plus(SERIALS_RESERVED);
+            self.tell(next, &soa, dynamic);
+            events.push(told(&self.state, None, None, None, false));
+            return true;
+        }
+        let (mut deleted, mut added) = difference(&old.dynamic, &dynamic);
+        let mut is_whole = false;
+        if let Some(pending) = &pending {
+            match &pending.change {
+                Change::None => {}
+                Change::Records { deleted: gone, added: come } => {
+                    deleted.extend_from_slice(gone);
+                    added.extend_from_slice(come);
+                }
+                Change::Whole => is_whole = true,
+            }
+        }
+        let soa_differs = soa_with_serial(&soa, old.serial) != old.soa;
+        let same = deleted.is_empty() && added.is_empty() && !is_whole && !soa_differs;
+        if same && !wanted.is_newer_than(old.serial) {
+            return false;
+        }
+        // An update has got its serial when it was accepted.
+        let is_numbered =
+            pending.as_ref().is_some_and(|pending| pending.by_update) && wanted.is_newer_than(old.serial);
+        next.serial = if is_numbered { wanted } else { next_after(old.serial) };
+        next.sealed = false;
+        if next.serial.is_newer_than(next.ceiling) {
+            next.ceiling = next.serial.plus(SERIALS_RESERVED);
+        }
+        next.digest = match &pending {
+            Some(pending) => whole(pending.digest, &soa, &dynamic),
+            None => next.digest.wrapping_add(sum(&added)).wrapping_sub(sum(&deleted)),
+        };
+        self.tell(next, &soa, dynamic);
+        let change = if is_whole { Change::Whole } else { Change::Records { deleted, added } };
+        let records = change_counts(&change);
+        let history = extended(&old, &self.state, change);
+        Arc::make_mut(&mut self.state).history = Arc::new(history);
+        let by_update = pending.is_some_and(|pending| pending.by_update);
+        events.push(told(&self.state, Some(old.serial), records, None, by_update));
+        true
+    }
+
+    fn tell(&mut self, told: ToldVersions, soa: &[u8], dynamic: Vec<u8>) {
+        self.told = told;
+        let state = Arc::make_mut(&mut self.state);
+        state.serial = told.serial;
+        state.soa = soa_with_serial(soa, told.serial);
+        state.dynamic = Arc::new(dynamic);
+        state.history = Arc::default();
+    }
+}
+
+/// The serial that follows on another one. `wanted`: the one in the zone's file.
+fn next_serial(policy: SerialPolicy, wanted: Serial, last: Serial, now: Now) -> Serial {
+    match policy {
+        SerialPolicy::Unixtime => {
+            let seconds = Serial(now.wall.as_second() as u32);
+            seconds.at_least_after(wanted.at_least_after(last).plus(u32::MAX))
+        }
+        _ => wanted.at_least_after(last),
+    }
+}
+
+/// The history of a zone, extended by the step from `old` to `new`.
+fn extended(old: &ZoneState, new: &ZoneState, change: Change) -> History {
+    let (deleted, added) = match change {
+        Change::None => (Vec::new(), Vec::new()),
+        Change::Records { deleted, added } => (deleted, added),
+        Change::Whole => return History::default(),
+    };
+    let mut history = (*old.history).clone();
+    history.push(Step {
+        from: old.serial,
+        to: new.serial,
+        old_soa: old.soa.clone(),
+        new_soa: new.soa.clone(),
+        deleted,
+        added,
+    });
+    history
+}
+
+fn change_counts(change: &Change) -> Option<(usize, usize)> {
+    match change {
+        Change::None => Some((0, 0)),
+        Change::Records { deleted, added } => Some((Records(deleted).count(), Records(added).count())),
+        Change::Whole => None,
+    }
+}
+
+fn told(
+    state: &ZoneState,
+    from: Option<Serial>,
+    records: Option<(usize, usize)>,
+    problem: Option<String>,
+    by_update: bool,
+) -> Event {
+    Event::Zone {
+        zone: state.name.to_string(),
+        from: from.map(|serial| serial.0),
+        serial: state.serial.0,
+        records,
+        problem,
+        by_update,
+    }
+}
+
+fn serial_of(soa: &[u8]) -> Option<Serial> {
+    Records(soa).next()?.serial()
+}
+
+/// The digest of all records of a version, from the digest of its file's records, see [`digest`]. The serial does not
+/// count.
+fn whole(digest: u64, soa: &[u8], dynamic: &[u8]) -> u64 {
+    digest.wrapping_add(sum(&soa_with_serial(soa, Serial(0)))).wrapping_add(sum(dynamic))
+}
+
+/// The digest of the records of a zone's file without its SOA record: the sum of their hashes, so that their order
+/// does not matter.
+pub(super) fn digest(image: &Image, number: u16) -> u64 {
+    let (mut walk, mut records, mut digest) = (image.contents(number), Vec::new(), 0u64);
+    while let Some(node) = walk.next(image) {
+        records.clear();
+        node.push_records(&mut records);
+        digest = digest.wrapping_add(sum(&records));
+    }
+    digest
+}

@@ -1,0 +1,113 @@
+//! A simulated client that queries the daemon over UDP, and writes to the database.
+//!
+//! It writes to both nodes each time: to the one that DNS sends it to, as a client should, and to the other
+//! one, as a client with a stale answer would. If two nodes ever took writes at the same time, its record
+//! would show them alternating.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use pointsman_wire::{Message, Name, RecordType, ask};
+use tokio::net::UdpSocket;
+use tokio::time::{sleep, timeout};
+
+use super::timeline::{Timeline, Who};
+use super::world::{Database, Region};
+
+/// Pause between two rounds of queries.
+const QUERY_EVERY: Duration = Duration::from_millis(200);
+/// How long to wait for an answer. On the loopback it takes microseconds.
+const QUERY_WAIT: Duration = Duration::from_millis(500);
+const SERVICES: [&str; 2] = ["storefront", "petstore"];
+
+/// The client's record of what it has seen so far. Clones share it.
+#[derive(Clone, Default, Debug)]
+pub struct ClientLog(Arc<Mutex<Seen>>);
+
+/// A copy of the record.
+#[derive(Clone, Default, Debug)]
+pub struct Seen {
+    /// Number of queries sent.
+    pub queries: u64,
+    /// Number of queries without an answer.
+    pub unanswered: u64,
+    /// The regions whose nodes took writes, in order, each with the number of writes in a row.
+    pub turns: Vec<(Region, u64)>,
+    /// Numbers of the writes that were accepted.
+    pub taken: Vec<i64>,
+    /// Number of writes that were refused.
+    pub refused: u64,
+}
+
+impl ClientLog {
+    /// A copy of the record so far.
+    pub fn seen(&self) -> Seen {
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Seen> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn asked(&self, answered: bool) {
+        let mut seen = self.lock();
+        seen.queries += 1;
+        seen.unanswered += u64::from(!answered);
+    }
+
+    fn wrote(&self, region: Region, number: i64, taken: bool) {
+        let mut seen = self.lock();
+        if !taken {
+            seen.refused += 1;
+            return;
+        }
+        seen.taken.push(number);
+        match seen.turns.last_mut() {
+            Some((last, count)) if *last == region => *count += 1,
+            _ => seen.turns.push((region, 1)),
+        }
+    }
+}
+
+/// Queries and writes until the task is aborted.
+pub async fn run(timeline: Timeline, server: SocketAddr, database: Arc<Database>, client_log: ClientLog) {
+    let Ok(socket) = UdpSocket::bind("127.0.0.1:0").await else { return };
+    let mut last: BTreeMap<&str, String> = BTreeMap::new();
+    let (mut id, mut number) = (0u16, 0i64);
+    loop {
+        for service in SERVICES {
+            id = id.wrapping_add(1);
+            let answer = query(&socket, server, id, service).await;
+            client_log.asked(answer.is_some());
+            let Some((address, ttl)) = answer else { continue };
+            let sent_to = if address.starts_with("192.0.2.") { Region::EuWest } else { Region::UsEast };
+            if last.insert(service, address.clone()).is_none_or(|was| was != address) {
+                let name = sent_to.name();
+                let words = format!("{service}.gtm.example.com is {address} ({name}), TTL {ttl}");
+                timeline.line(Who::Client, "client", &words);
+            }
+            if service == "petstore" {
+                for region in [sent_to, sent_to.other()] {
+                    number += 1;
+                    let taken = database.write(region, number).await;
+                    client_log.wrote(region, number, taken);
+                }
+            }
+        }
+        sleep(QUERY_EVERY).await;
+    }
+}
+
+async fn query(socket: &UdpSocket, server: SocketAddr, id: u16, service: &str) -> Option<(String, u32)> {
+    let name = Name::parse(&format!("{service}.gtm.example.com")).ok()?;
+    socket.send_to(&ask(id, &name, RecordType::A, Some(1232)), server).await.ok()?;
+    let mut buffer = [0; 1232];
+    let (length, _) = timeout(QUERY_WAIT, socket.recv_from(&mut buffer)).await.ok()?.ok()?;
+    let message = Message::read(&buffer[..length]).ok()?;
+    let [answer, ..] = &message.sections;
+    let record = answer.iter().find(|record| record.rtype == RecordType::A)?;
+    let address = Ipv4Addr::from(<[u8; 4]>::try_from(record.rdata.as_slice()).ok()?);
+    Some((address.to_string(), record.ttl))
+}

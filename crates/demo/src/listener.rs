@@ -1,0 +1,107 @@
+//! Receives the daemon's trace events, and prints those that belong to the story.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use pointsman_base::Health;
+use pointsman_control::TraceEvent;
+use pointsman_decide::Event;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::timeline::{Timeline, Who};
+
+/// State shared by the story and the listener. Clones share it.
+#[derive(Clone, Default, Debug)]
+pub struct Shared {
+    acts: Arc<AtomicU32>,
+    told: Arc<Mutex<Heard>>,
+}
+
+/// The latest health and answers that the listener has printed.
+#[derive(Default, Debug)]
+struct Heard {
+    health: BTreeMap<String, Health>,
+    answers: BTreeMap<String, Vec<String>>,
+}
+
+impl Shared {
+    /// Starts a new act: everything printed before counts as new again.
+    pub fn new_act(&self) {
+        self.acts.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether a region's latest flip was to this health. There may have been others before.
+    pub fn has_become(&self, region: &str, health: Health) -> bool {
+        self.heard().health.get(region) == Some(&health)
+    }
+
+    /// Whether the service's answers contain this region only.
+    pub fn answers(&self, service: &str, region: &str) -> bool {
+        self.heard().answers.get(service).is_some_and(|regions| regions == &[region])
+    }
+
+    fn heard(&self) -> MutexGuard<'_, Heard> {
+        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn hear(&self, event: &Event) {
+        let mut heard = self.heard();
+        match event {
+            Event::Flip { region, to, .. } => drop(heard.health.insert(region.clone(), *to)),
+            Event::Answers { services, .. } => {
+                for answer in services {
+                    let regions = answer.regions.iter().map(|(region, _)| region.clone()).collect();
+                    heard.answers.insert(answer.service.clone(), regions);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Prints the daemon's trace events. A check's result is printed only if it has changed, and once more after
+/// each act, so that results that stayed the same show as well.
+pub async fn listen(timeline: Timeline, mut told: UnboundedReceiver<TraceEvent>, shared: Shared) {
+    let mut last: BTreeMap<String, String> = BTreeMap::new();
+    let mut act = 0;
+    let mut running = String::new();
+    while let Some(told) = told.recv().await {
+        let now = shared.acts.load(Ordering::Relaxed);
+        if std::mem::replace(&mut act, now) != now {
+            last.clear();
+        }
+        let mut new = |what: &str, says: &str| {
+            last.insert(what.to_owned(), says.to_owned()).is_none_or(|was| was != says)
+        };
+        match told {
+            TraceEvent::Sample { check, finding } => {
+                if check.starts_with("eu-west") && new(&check, finding.word()) {
+                    let words = format!("{check}: {}: {}", finding.word(), finding.words());
+                    timeline.line(Who::Sample, "sample", &words);
+                }
+            }
+            TraceEvent::Round { group, voters } => {
+                let voters = voters.join(", ");
+                if group.contains("eu-west") && new(&group, &voters) {
+                    timeline.line(Who::Sample, "sample", &format!("{group}: {voters}"));
+                }
+            }
+            TraceEvent::Event(event) => {
+                timeline.event(&event);
+                shared.hear(&event);
+            }
+            TraceEvent::Call { execution, stage, agent, outcome } => {
+                if execution != running {
+                    timeline.line(Who::Workflow, "workflow", &format!("{execution} runs"));
+                    running = execution;
+                }
+                let words = match outcome {
+                    None => format!("{stage} ({agent}) begins"),
+                    Some(outcome) => format!("{stage} ({agent}) {outcome}"),
+                };
+                timeline.line(Who::Workflow, "stage", &words);
+            }
+        }
+    }
+}

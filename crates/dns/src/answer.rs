@@ -1,0 +1,416 @@
+//! Answers one message: the function that all transports call.
+
+use std::net::IpAddr;
+
+use pointsman_config::{CookieHandling, RateLimit};
+use pointsman_table::Table;
+use pointsman_wire::{Class, Edns, Fault, Opcode, Query, Question, Rcode, RecordType};
+
+use super::chaos::identity;
+use super::cookie::{CookieStatus, greet};
+use super::counts::{Counter, Counts};
+use super::explain::Explanation;
+use super::limit::{Kind, RrlAction};
+use super::opt::Opt;
+use super::reply::{PLAIN_UDP_PAYLOAD, Reply, UDP_PAYLOAD};
+use super::resolve::{Stop, resolve};
+use super::update::is_update;
+use super::worker_state::WorkerState;
+use super::{transfer, tsig, update};
+
+/// Where a query came from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Asker {
+    /// The client's address.
+    pub client: IpAddr,
+    /// The transport that the query came over.
+    pub transport: Transport,
+}
+
+/// The transport of a message. It determines how long the answer may be, and whether third parties can read
+/// it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Transport {
+    /// UDP: one datagram per message.
+    Udp,
+    /// TCP: a stream, in which each message is preceded by its length (RFC 7766).
+    Tcp,
+    /// DNS over TLS, with messages as over TCP (RFC 7858).
+    Tls,
+    /// DNS over HTTPS: one HTTP request per query (RFC 8484).
+    Https,
+    /// DNS over QUIC: one stream per query (RFC 9250).
+    Quic,
+}
+
+impl Transport {
+    /// Whether the messages are unreadable for third parties. Only then does it help to hide their length by
+    /// padding (RFC 7830).
+    pub fn is_encrypted(self) -> bool {
+        matches!(self, Self::Tls | Self::Https | Self::Quic)
+    }
+
+    /// Whether the transport proves the client's address, so that it cannot be forged.
+    pub fn is_connected(self) -> bool {
+        self != Self::Udp
+    }
+
+    /// The counter for messages over this transport.
+    #[inline]
+    pub fn counter(self) -> Counter {
+        match self {
+            Self::Udp => Counter::Udp,
+            Self::Tcp => Counter::Tcp,
+            Self::Tls => Counter::Tls,
+            Self::Https => Counter::Https,
+            Self::Quic => Counter::Quic,
+        }
+    }
+}
+
+/// Answers a message; `None` if it gets no answer. The answer is written to the start of `out`. It is never
+/// longer than the client accepts, nor than `out`.
+///
+/// This runs for every packet, so it never allocates, locks, reads the clock or panics. The exceptions are
+/// zone differences and signed messages (TSIG), which allocate.
+#[inline]
+pub fn answer(
+    message: &[u8],
+    out: &mut [u8],
+    table: &Table,
+    asker: &Asker,
+    worker: &mut WorkerState,
+) -> Option<usize> {
+    worker.counts.add(asker.transport.counter());
+    let length = reply(message, out, table, asker, worker);
+    if length.is_none() && !worker.is_update {
+        worker.counts.add(Counter::Dropped);
+    }
+    length
+}
+
+#[inline]
+pub(super) fn reply(
+    message: &[u8],
+    out: &mut [u8],
+    table: &Table,
+    asker: &Asker,
+    worker: &mut WorkerState,
+) -> Option<usize> {
+    match Query::read(message) {
+        // IXFR over UDP: the difference is put together for each request. This allocates, so only addresses
+        // that may fetch the zone get there.
+        Ok(query)
+            if query.question.rtype == RecordType::IXFR
+                && asker.transport == Transport::Udp
+                && transfer::could_permit(&query.question, table, asker.client) =>
+        {
+            difference(message, &query, out, table, asker, worker)
+        }
+        Ok(query) if query.has_tsig => tsig::answer(message, &query, out, table, asker, worker),
+        Ok(Query { question, edns, .. }) => {
+            let (mut reply, standing) =
+                start(message, question.octets, edns.as_ref(), out, table, asker, worker)?;
+            match demand(table, asker, edns.as_ref(), standing) {
+                CookieDemand::Nothing => match refusal(&question) {
+                    None => {
+                        let limit = limited(table, asker, standing);
+                        if let Err(stop) = resolve(&mut reply, &question, table, asker.client, limit, worker)
+                        {
+                            end(&mut reply, stop, asker.transport, &mut worker.counts);
+                        }
+                    }
+                    Some((rcode, explanation)) => refuse(&mut reply, &question, table, rcode, explanation),
+                },
+                CookieDemand::Cookie => reply.set_rcode(Rcode::BADCOOKIE),
+                CookieDemand::Connection => reply.cut_short(),
+            }
+            finish(reply, table, asker, standing, worker)
+        }
+        Err(Fault::Silence) => None,
+        Err(Fault::Told { rcode, question, edns }) => {
+            let mut rcode = rcode;
+            if question.is_some() && rcode == Rcode::NOTIMP && is_update(message) {
+                let takes = matches!(asker.transport, Transport::Udp | Transport::Tcp | Transport::Tls);
+                match update::refusal(table, takes) {
+                    None => {
+                        worker.is_update = true;
+                        return None;
+                    }
+                    Some(refused) => rcode = refused,
+                }
+            }
+            let rcode = question.filter(|_| rcode == Rcode::NOTIMP).map_or(rcode, |question| {
+                if is_notify(message) { notified(&question, table) } else { rcode }
+            });
+            let question = question.map_or(&[][..], |question| question.octets);
+            let (mut reply, standing) = start(message, question, edns.as_ref(), out, table, asker, worker)?;
+            reply.set_rcode(rcode);
+            if rcode == Rcode::NOTIMP {
+                reply.explain(Explanation::NotSupported);
+            }
+            finish(reply, table, asker, standing, worker)
+        }
+    }
+}
+
+/// Answers an IXFR query that came over UDP.
+#[cold]
+fn difference(
+    message: &[u8],
+    query: &Query<'_>,
+    out: &mut [u8],
+    table: &Table,
+    asker: &Asker,
+    worker: &mut WorkerState,
+) -> Option<usize> {
+    let edns = query.edns.as_ref();
+    let (mut reply, standing) = start(message, query.question.octets, edns, out, table, asker, worker)?;
+    // A TSIG key proves the client's address as well as a cookie does.
+    match demand(table, asker, edns, standing) {
+        CookieDemand::Cookie if !query.has_tsig => {
+            reply.set_rcode(Rcode::BADCOOKIE);
+            return finish(reply, table, asker, standing, worker);
+        }
+        CookieDemand::Connection if !query.has_tsig => {
+            reply.cut_short();
+            return finish(reply, table, asker, standing, worker);
+        }
+        _ => {}
+    }
+    let zone = transfer::zone_asked(&query.question, table)?;
+    match judge((Kind::Transfer, u32::from(zone)), table, asker, standing, worker) {
+        RrlAction::Send => {}
+        RrlAction::Slip => {
+            reply.cut_short();
+            return reply.finish(&mut worker.counts);
+        }
+        RrlAction::Drop => return None,
+    }
+    let known = standing == CookieStatus::Known;
+    let answer = transfer::datagram(message, query, table, asker, known, u64::from(worker.now))?;
+    out.get_mut(..answer.len())?.copy_from_slice(&answer);
+    worker.counts.add(Counter::TransferUdp);
+    Some(answer.len())
+}
+
+/// Makes a truncated reply in place of the answer, so that the client asks again over TCP.
+#[cold]
+pub(super) fn slip(
+    message: &[u8],
+    query: &Query<'_>,
+    out: &mut [u8],
+    table: &Table,
+    asker: &Asker,
+    worker: &mut WorkerState,
+) -> Option<usize> {
+    let (mut reply, _) =
+        start(message, query.question.octets, query.edns.as_ref(), out, table, asker, worker)?;
+    reply.cut_short();
+    reply.finish(&mut worker.counts)
+}
+
+fn is_notify(message: &[u8]) -> bool {
+    message.get(2).is_some_and(|flags| Opcode(flags >> 3 & 15) == Opcode::NOTIFY)
+}
+
+/// The response code for a NOTIFY message. Our zones come from files and not from a primary, so nobody can
+/// notify us of changes (RFC 1996 §3.10: such a message is to be logged and ignored).
+#[cold]
+fn notified(question: &Question<'_>, table: &Table) -> Rcode {
+    match transfer::zone_asked(question, table) {
+        Some(_) => Rcode::REFUSED,
+        None => Rcode::NOTAUTH,
+    }
+}
+
+/// Turns an answer that could not be completed into a truncated reply or an error.
+#[cold]
+fn end(reply: &mut Reply<'_>, stop: Stop, transport: Transport, counts: &mut Counts) {
+    match stop {
+        Stop::Truncated => reply.set_truncated(),
+        // A real client asks again over TCP; by then the budget for signatures has been renewed.
+        Stop::Overdrawn if !transport.is_connected() => {
+            reply.set_rcode(Rcode::NOERROR);
+            reply.set_truncated();
+        }
+        // This reply is not sent: the rate limit drops it, or replaces it by one that sends the client to
+        // TCP.
+        Stop::Withheld => {
+            reply.set_rcode(Rcode::NOERROR);
+            reply.set_truncated();
+        }
+        Stop::Overdrawn => return reply.fail(Rcode::SERVFAIL),
+        Stop::Unsigned => {
+            counts.add(Counter::Unsigned);
+            return reply.fail(Rcode::SERVFAIL);
+        }
+    }
+    if reply.wants_signatures() {
+        reply.clear();
+    }
+}
+
+/// Starts a reply with the size and options that this client accepts, and checks its cookie.
+#[inline]
+fn start<'a>(
+    message: &[u8],
+    question: &[u8],
+    edns: Option<&Edns<'a>>,
+    out: &'a mut [u8],
+    table: &'a Table,
+    asker: &Asker,
+    worker: &mut WorkerState,
+) -> Option<(Reply<'a>, CookieStatus)> {
+    let dns_runtime = table.dns_runtime();
+    let mut standing = CookieStatus::Stranger;
+    let opt = edns.map(|edns| {
+        let mut opt = Opt::to(edns);
+        let options = &edns.options;
+        if let Some(cookie) = &options.cookie {
+            (standing, opt.cookie) = greet(cookie, asker.client, worker.now, &dns_runtime.cookie_secrets);
+            match standing {
+                CookieStatus::Stranger => {}
+                CookieStatus::New => worker.counts.add(Counter::CookieNew),
+                CookieStatus::Wrong => worker.counts.add(Counter::CookieWrong),
+                CookieStatus::Known => worker.counts.add(Counter::CookieKnown),
+            }
+        }
+        if options.nsid {
+            opt.nsid = dns_runtime.dns_options.nsid.as_deref().unwrap_or_default();
+        }
+        // HTTP and QUIC have idle timeouts of their own (RFC 9250 §5.5.2), and UDP has no connections.
+        if options.keepalive && matches!(asker.transport, Transport::Tcp | Transport::Tls) {
+            opt.keepalive = Some(dns_runtime.keepalive).filter(|units| *units > 0);
+        }
+        // Padding is pointless where the message itself can be read (RFC 8467 §4).
+        opt.padded = options.padding && asker.transport.is_encrypted();
+        opt
+    });
+    let limit = match limit(asker.transport, edns) {
+        limit if asker.transport.is_connected() || standing == CookieStatus::Known => limit,
+        limit => dns_runtime.dns_options.unverified_udp_max.map_or(limit, |max| limit.min(usize::from(max))),
+    };
+    Reply::start(message, question, opt, out, limit).map(|reply| (reply, standing))
+}
+
+/// What a client has to do before its query is answered.
+enum CookieDemand {
+    /// Nothing: the query is answered.
+    Nothing,
+    /// Ask again with our server cookie, which the BADCOOKIE reply contains (RFC 7873 §5.2.3).
+    Cookie,
+    /// Ask again over TCP, which proves its address: the client does not support cookies.
+    Connection,
+}
+
+#[inline]
+fn demand(table: &Table, asker: &Asker, edns: Option<&Edns<'_>>, standing: CookieStatus) -> CookieDemand {
+    let required = table.dns_runtime().dns_options.cookies.handling == CookieHandling::Require
+        && !table.dns_runtime().cookie_secrets.is_empty();
+    if !required || asker.transport.is_connected() || standing == CookieStatus::Known {
+        return CookieDemand::Nothing;
+    }
+    match edns.and_then(|edns| edns.options.cookie) {
+        Some(_) => CookieDemand::Cookie,
+        None => CookieDemand::Connection,
+    }
+}
+
+/// Completes a reply, unless the rate limit drops it or has it truncated.
+#[inline]
+fn finish(
+    mut reply: Reply<'_>,
+    table: &Table,
+    asker: &Asker,
+    standing: CookieStatus,
+    worker: &mut WorkerState,
+) -> Option<usize> {
+    match judge(reply.about(), table, asker, standing, worker) {
+        RrlAction::Send => {}
+        RrlAction::Slip => reply.cut_short(),
+        RrlAction::Drop => return None,
+    }
+    reply.finish(&mut worker.counts)
+}
+
+/// The rate limit for this client; `None` if there is none, or if a connection or cookie has proved its
+/// address.
+#[inline]
+fn limited<'t>(table: &'t Table, asker: &Asker, standing: CookieStatus) -> Option<&'t RateLimit> {
+    let rules = table.dns_runtime().dns_options.rate_limit.as_ref();
+    rules.filter(|_| !asker.transport.is_connected() && standing != CookieStatus::Known)
+}
+
+/// Applies the rate limit to an answer and counts the outcome. To be called once per answer.
+#[inline]
+pub(super) fn judge(
+    about: (Kind, u32),
+    table: &Table,
+    asker: &Asker,
+    standing: CookieStatus,
+    worker: &mut WorkerState,
+) -> RrlAction {
+    let Some(rules) = limited(table, asker, standing) else { return RrlAction::Send };
+    let sentence = worker.limiter.judge(rules, asker.client, about, worker.now, &mut worker.rng);
+    match sentence {
+        RrlAction::Send => {}
+        RrlAction::Slip => worker.counts.add(Counter::RateSlipped),
+        RrlAction::Drop => worker.counts.add(Counter::RateDropped),
+    }
+    sentence
+}
+
+/// Longest answer that the client accepts (RFC 6891 §6.2.3: a payload size below 512 counts as 512).
+#[inline]
+pub(super) fn limit(transport: Transport, edns: Option<&Edns<'_>>) -> usize {
+    match (transport, edns) {
+        (Transport::Udp, Some(edns)) => usize::from(edns.payload.clamp(PLAIN_UDP_PAYLOAD, UDP_PAYLOAD)),
+        (Transport::Udp, None) => usize::from(PLAIN_UDP_PAYLOAD),
+        _ => usize::from(u16::MAX),
+    }
+}
+
+/// Replies to a question that the zones do not answer: with the server's identity, if it asks for that, or
+/// with an error.
+#[cold]
+fn refuse(
+    reply: &mut Reply<'_>,
+    question: &Question<'_>,
+    table: &Table,
+    rcode: Rcode,
+    explanation: Option<Explanation>,
+) {
+    if let Some(text) = identity(question, &table.dns_runtime().dns_options.chaos) {
+        reply.set_authoritative();
+        if reply.put_chaos(text).is_none() {
+            reply.set_truncated();
+        }
+        return;
+    }
+    reply.set_rcode(rcode);
+    if let Some(explanation) = explanation {
+        reply.explain(explanation);
+    }
+}
+
+/// The error for a question that is not answered from the zones; `None` if it is.
+#[inline]
+fn refusal(question: &Question<'_>) -> Option<(Rcode, Option<Explanation>)> {
+    match (question.class, question.rtype) {
+        (Class::IN, rtype) if !rtype.is_meta() => None,
+        // Answered with one of the record sets at the name (RFC 8482 §4.1).
+        (Class::IN, RecordType::ANY) => None,
+        // Obsolete, like the record types that they stand for (RFC 1035 §3.2.3).
+        (Class::IN, RecordType::MAILA | RecordType::MAILB) => {
+            Some((Rcode::NOTIMP, Some(Explanation::NotSupported)))
+        }
+        (Class::IN, RecordType::AXFR | RecordType::IXFR) => {
+            Some((Rcode::REFUSED, Some(Explanation::Prohibited)))
+        }
+        // These types occur in messages only, not in zones (RFC 6895 §3.1; for NXNAME: RFC 9824 §3.5).
+        (Class::IN, _) => Some((Rcode::FORMERR, None)),
+        // We are authoritative for class IN only; class `ANY` would ask for all classes (RFC 1035 §3.2.5).
+        _ => Some((Rcode::REFUSED, Some(Explanation::NotAuthoritative))),
+    }
+}

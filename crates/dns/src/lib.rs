@@ -1,0 +1,35 @@
+//! Turns a query into its answer, using the [`Table`](pointsman_table::Table): a pure function, and the hot
+//! path.
+//!
+//! [`answer`] serves every transport. It reads the query in place (`wire::Query`), finds the name and follows
+//! CNAMEs (`resolve`), and copies whole record sets into the caller's buffer (`reply`), followed by the EDNS
+//! options (`opt`). The state that it keeps between queries is the caller's [`WorkerState`]. It does not
+//! allocate, lock or read a clock, except for signed queries (`tsig`) and for zone differences over UDP. Zone
+//! transfers to secondary servers ([`open`]) are streams of messages (`transfer`).
+
+mod answer;
+mod beside;
+mod chaos;
+mod cookie;
+mod counts;
+mod worker_state;
+mod explain;
+mod limit;
+mod message;
+mod online_signer;
+mod opt;
+mod reply;
+mod resolve;
+mod seal;
+mod transfer;
+mod tsig;
+mod update;
+
+pub use answer::{Asker, Transport, answer};
+pub use counts::{COUNTERS, Counter, Counts};
+pub use limit::Limiter;
+pub use online_signer::OnlineSigner;
+pub use reply::{PLAIN_UDP_PAYLOAD, UDP_PAYLOAD};
+pub use transfer::{Opened, Outgoing, Refused, asks_for_zone, open};
+pub use update::{is_update, update_reply, update_zone};
+pub use worker_state::WorkerState;

@@ -1,0 +1,187 @@
+//! All that is known of all networks: layers of facts, one over the other.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use pointsman_base::{FileStamp, Prefix, Timestamp};
+
+use super::embed::embedded;
+use super::facts::Facts;
+use super::runs::{Bits, Runs, widest};
+
+/// Most networks of one family that a world may tell apart. The largest databases on sale tell about ten
+/// million apart.
+pub const NETWORKS_MAX: usize = 1 << 25;
+
+/// The file that a layer was read from.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Database {
+    /// Name of the file.
+    pub file: String,
+    /// Type of the database by its own metadata, such as `GeoLite2-City`; `networks` for a list.
+    pub kind: String,
+    /// When it was built, if the file tells.
+    pub built: Option<Timestamp>,
+    /// Number of networks with facts; neighbours with the same facts count as one.
+    pub networks: usize,
+    /// Stamp of the file when it was read.
+    #[serde(skip)]
+    pub stamp: FileStamp,
+}
+
+/// What one database tells. The runs hold indices into `facts`; index 0 means that nothing is known.
+#[derive(Clone, Debug)]
+pub struct Layer {
+    pub(super) database: Database,
+    pub(super) facts: Vec<Facts>,
+    pub(super) v4: Runs<u32>,
+    pub(super) v6: Runs<u128>,
+}
+
+impl Layer {
+    /// The same layer, with the stamp of its file.
+    #[must_use]
+    pub fn stamped(mut self, stamp: FileStamp) -> Self {
+        self.database.stamp = stamp;
+        self
+    }
+}
+
+/// All that is known of all networks.
+#[derive(Clone, Debug)]
+pub struct World {
+    facts: Vec<Facts>,
+    pub(super) v4: Runs<u32>,
+    pub(super) v6: Runs<u128>,
+    databases: Vec<Database>,
+}
+
+/// What is known of an address.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Known<'a> {
+    /// What is known of the network that the address is in.
+    pub facts: &'a Facts,
+    /// The widest network around the address of which the same is known. For an IPv6 address that contains an
+    /// IPv4 address, it is an IPv4 network.
+    pub network: Prefix,
+    /// The IPv4 address inside an IPv6 address.
+    pub embedded: Option<Ipv4Addr>,
+}
+
+/// Why the world could not be built.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum WorldError {
+    /// Together the databases have more than [`NETWORKS_MAX`] networks: how many.
+    #[error(
+        "the databases together tell {0} networks apart, and the limit is {NETWORKS_MAX}: use coarser ones"
+    )]
+    TooManyNetworks(usize),
+}
+
+impl Default for World {
+    /// Nothing is known of any network.
+    fn default() -> Self {
+        Self { facts: vec![Facts::default()], v4: Runs::all(0), v6: Runs::all(0), databases: Vec::new() }
+    }
+}
+
+impl World {
+    /// Builds a world from layers; where several have a value, the last one wins.
+    ///
+    /// # Errors
+    /// [`WorldError::TooManyNetworks`].
+    pub fn build(layers: impl IntoIterator<Item = Layer>) -> Result<Self, WorldError> {
+        let mut world = Self::default();
+        for layer in layers {
+            world.put(layer)?;
+        }
+        Ok(world)
+    }
+
+    fn put(&mut self, layer: Layer) -> Result<(), WorldError> {
+        let mut known = Interned::default();
+        let mut pairs: HashMap<(u32, u32), u32> = HashMap::new();
+        let mut recent = ((0, 0), known.number(Facts::default()));
+        let mut combine = |below: u32, above: u32| {
+            // Neighbours often have the same facts.
+            if recent.0 == (below, above) {
+                return recent.1;
+            }
+            let number = *pairs.entry((below, above)).or_insert_with(|| {
+                known.number(self.facts[below as usize].and(&layer.facts[above as usize]))
+            });
+            recent = ((below, above), number);
+            number
+        };
+        let v4 = self.v4.overlay(&layer.v4, &mut combine);
+        let v6 = self.v6.overlay(&layer.v6, &mut combine);
+        let networks = v4.len().max(v6.len());
+        if networks > NETWORKS_MAX {
+            return Err(WorldError::TooManyNetworks(networks));
+        }
+        (self.v4, self.v6, self.facts) = (v4, v6, known.facts);
+        self.databases.push(layer.database);
+        Ok(())
+    }
+
+    /// The databases that it was built from, the lowest layer first.
+    pub fn databases(&self) -> &[Database] {
+        &self.databases
+    }
+
+    /// The distinct facts of all networks; the first are empty.
+    pub fn facts(&self) -> &[Facts] {
+        &self.facts
+    }
+
+    /// Whether any network has such facts. A rule about facts that no network has can never hold.
+    pub fn tells(&self, like: impl FnMut(&Facts) -> bool) -> bool {
+        self.facts.iter().any(like)
+    }
+
+    /// Number of networks that are told apart, of IPv4 and of IPv6.
+    pub fn networks(&self) -> (usize, usize) {
+        (self.v4.len(), self.v6.len())
+    }
+
+    /// What is known of an address.
+    pub fn know(&self, address: IpAddr) -> Known<'_> {
+        let (embedded, address) = match address.to_canonical() {
+            IpAddr::V6(v6) => match embedded(v6) {
+                Some(v4) => (Some(v4), IpAddr::V4(v4)),
+                None => (None, address),
+            },
+            v4 => (None, v4),
+        };
+        let (facts, len) = match address {
+            IpAddr::V4(v4) => within(&self.v4, v4.to_bits()),
+            IpAddr::V6(v6) => within(&self.v6, v6.to_bits()),
+        };
+        Known { facts: &self.facts[facts as usize], network: Prefix::around(address, len), embedded }
+    }
+}
+
+fn within<A: Bits>(runs: &Runs<A>, address: A) -> (u32, u8) {
+    let at = runs.find(address);
+    let start = runs.left(at).expect("an address lies in a run");
+    (runs.value(at), widest(address.left(), start, runs.left(at + 1)))
+}
+
+/// Numbers facts: equal facts have the same number. In a layer, number 0 stands for empty facts.
+#[derive(Default)]
+pub(super) struct Interned {
+    pub(super) facts: Vec<Facts>,
+    numbers: HashMap<Facts, u32>,
+}
+
+impl Interned {
+    pub(super) fn number(&mut self, facts: Facts) -> u32 {
+        if let Some(number) = self.numbers.get(&facts) {
+            return *number;
+        }
+        let number = u32::try_from(self.facts.len()).expect("there are fewer facts than networks");
+        self.facts.push(facts.clone());
+        self.numbers.insert(facts, number);
+        number
+    }
+}

@@ -1,0 +1,64 @@
+//! The result of one probe.
+
+use std::time::Duration;
+
+use pointsman_base::CheckId;
+
+/// The result of one probe of one target.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Sample {
+    /// The check that the result belongs to.
+    pub check: CheckId,
+    /// What the probe found.
+    pub finding: Finding,
+    /// The target sent something back, even if only a refusal. When it did not, our own network may be at
+    /// fault instead.
+    pub heard: bool,
+    /// The failure rests on the validity dates of a certificate, judged by our own clock.
+    pub dated: bool,
+    /// How long the probe took. For a target that stopped reporting by itself: its `ttl`.
+    pub took: Duration,
+}
+
+/// What a probe found, with an explanation for people.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Finding {
+    /// The target works.
+    Pass(String),
+    /// The target does not work.
+    Fail(String),
+    /// The target could not be measured, which is not a failure: our own network failed, a credential was
+    /// refused, or the answer made no sense.
+    Unknown(String),
+    /// The target is recovering and not ready yet: the previous verdict stands.
+    Hold(String),
+}
+
+impl Finding {
+    /// The explanation for people.
+    pub fn words(&self) -> &str {
+        let (Self::Pass(words) | Self::Fail(words) | Self::Unknown(words) | Self::Hold(words)) = self;
+        words
+    }
+
+    /// The same finding with another explanation.
+    #[must_use]
+    pub fn with(self, words: String) -> Self {
+        match self {
+            Self::Pass(_) => Self::Pass(words),
+            Self::Fail(_) => Self::Fail(words),
+            Self::Unknown(_) => Self::Unknown(words),
+            Self::Hold(_) => Self::Hold(words),
+        }
+    }
+
+    /// The kind of finding as one word, for metric labels.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Self::Pass(_) => "pass",
+            Self::Fail(_) => "fail",
+            Self::Unknown(_) => "unknown",
+            Self::Hold(_) => "hold",
+        }
+    }
+}

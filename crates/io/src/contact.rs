@@ -1,0 +1,395 @@
+//! One contact with a target: its time budget, and the phases that it completed.
+//!
+//! One deadline bounds all phases (resolve, connect, TLS handshake, answer), so that a target that is slow in each
+//! of them takes no longer than one that hangs in the first.
+
+use std::fmt;
+use std::future::Future;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Mono, legible_lines, show_span};
+use pointsman_config::HostPort;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::{Class, Clock, Deadline, Failure, Net, Trust, failure, not_after};
+
+/// Times at which a contact completed each phase, counted from its start.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Phases {
+    /// Start of these phases: later than the contact's own start after a redirect.
+    pub begun: Duration,
+    /// The name was resolved.
+    pub resolved: Option<Duration>,
+    /// The TCP connection was open.
+    pub connected: Option<Duration>,
+    /// The TLS session was established.
+    pub secured: Option<Duration>,
+    /// The first byte of the answer arrived.
+    pub heard: Option<Duration>,
+    /// The connection was refused.
+    pub refused: Option<Duration>,
+}
+
+impl Phases {
+    /// Whether the target reacted at all, even by refusing the connection.
+    pub fn is_answered(&self) -> bool {
+        self.connected.or(self.heard).or(self.refused).is_some()
+    }
+}
+
+impl Phases {
+    /// Time taken by each phase, such as "connect 2ms, TLS 11ms, first byte 3ms". A name resolution of less
+    /// than 1 ms is left out: the name needed no lookup.
+    pub fn words(&self) -> String {
+        let mut words: Vec<String> = Vec::new();
+        let mut before = self.begun;
+        for (name, at, least) in [
+            ("resolve", self.resolved, Duration::from_millis(1)),
+            ("connect", self.connected, Duration::ZERO),
+            ("TLS", self.secured, Duration::ZERO),
+            ("first byte", self.heard, Duration::ZERO),
+        ] {
+            let Some(at) = at else { continue };
+            let span = at.saturating_sub(before);
+            if span >= least {
+                words.push(format!("{name} {}", show(span)));
+            }
+            before = at;
+        }
+        words.join(", ")
+    }
+}
+
+/// An event during a contact, for an operator who tries a check by hand.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Note {
+    /// Time since the contact's start.
+    pub at: Duration,
+    /// Phase to which the event belongs.
+    pub phase: &'static str,
+    /// Description of the event.
+    pub words: String,
+}
+
+/// How to close a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Close {
+    /// With FIN, as usual.
+    Gracefully,
+    /// With RST. This leaves no TIME_WAIT behind: with 30 000 checks every ten seconds these would use up all
+    /// ports. HAProxy ends its checks the same way.
+    Abruptly,
+}
+
+/// One contact with a target.
+#[derive(Debug)]
+pub struct Contact {
+    started: Mono,
+    budget: Duration,
+    deadline: Deadline,
+    /// The phases completed so far.
+    pub phases: Phases,
+    /// TLS failed because a certificate is expired or not yet valid by this machine's clock.
+    pub dated: bool,
+    /// Events of this contact; `None` if nobody wants to see them.
+    notes: Option<Vec<Note>>,
+}
+
+/// Most notes that one contact keeps: enough for all phases of all redirects, and for all packets.
+const NOTES_MAX: usize = 200;
+
+impl Contact {
+    /// Starts a contact, with `budget` for all of its phases.
+    pub fn new(budget: Duration) -> Self {
+        let started = Clock.mono();
+        let deadline = Clock.deadline(budget);
+        Self { started, budget, deadline, phases: Phases::default(), dated: false, notes: None }
+    }
+
+    /// Starts a contact that keeps notes.
+    pub fn noting(budget: Duration) -> Self {
+        Self { notes: Some(Vec::new()), ..Self::new(budget) }
+    }
+
+    /// Notes an event. `words` is called only if this contact keeps notes.
+    pub fn note(&mut self, phase: &'static str, words: impl FnOnce() -> String) {
+        let at = self.took();
+        if let Some(notes) = self.notes.as_mut().filter(|notes| notes.len() < NOTES_MAX) {
+            let words = legible_lines(&words()).into_owned();
+            notes.push(Note { at, phase, words });
+        }
+    }
+
+    /// The notes of this contact; empty if it kept none.
+    pub fn notes(self) -> Vec<Note> {
+        self.notes.unwrap_or_default()
+    }
+
+    /// Time that all phases together may take.
+    pub fn budget(&self) -> Duration {
+        self.budget
+    }
+
+    /// When the budget is used up.
+    pub fn deadline(&self) -> Deadline {
+        self.deadline
+    }
+
+    /// Time since the contact's start.
+    pub fn took(&self) -> Duration {
+        Clock.mono().since(self.started)
+    }
+
+    /// Records when the target first sent something. Later calls change nothing.
+    pub fn heard_at(&mut self, moment: Mono) {
+        self.phases.heard.get_or_insert(moment.since(self.started));
+    }
+
+    /// The failure for a budget that is used up; names the last phase completed.
+    pub fn silence(&self) -> Failure {
+        let budget = show_span(self.budget);
+        Failure::silent(match self.phases {
+            Phases { heard: Some(after), .. } => {
+                format!("no complete answer within {budget} (first byte after {})", show(after))
+            }
+            Phases { secured: Some(after), .. } => {
+                format!("no answer within {budget} (TLS established after {})", show(after))
+            }
+            Phases { connected: Some(after), .. } => {
+                format!("no answer within {budget} (connected after {})", show(after))
+            }
+            _ => format!("no connection within {budget}"),
+        })
+    }
+
+    /// Waits for `work` until the budget is used up.
+    ///
+    /// # Errors
+    /// The budget is used up.
+    pub async fn bound<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        self.deadline.bound(work).await.map_err(|_| self.silence())
+    }
+
+    /// Resolves a name to the addresses to try one after the other.
+    ///
+    /// # Errors
+    /// The name cannot be resolved in time.
+    pub async fn resolve(&mut self, net: &Net, host: &str, port: u16) -> Result<Addresses, Failure> {
+        let addresses = net.resolver().resolve(host, port, self.deadline).await?;
+        self.phases.resolved = Some(self.took());
+        if host.parse::<IpAddr>().is_err() {
+            self.note("resolve", || {
+                let shown: Vec<String> = addresses.iter().map(|address| address.ip().to_string()).collect();
+                format!("{host} → {}", shown.join(", "))
+            });
+        }
+        Ok(Addresses { untried: addresses.into_iter(), failures: Vec::new() })
+    }
+
+    /// Resolves a name and connects to the first of its addresses that accepts.
+    ///
+    /// # Errors
+    /// No address accepts a connection in time.
+    pub async fn connect(&mut self, net: &Net, to: &HostPort, close: Close) -> Result<TcpStream, Failure> {
+        let mut addresses = self.resolve(net, &to.host, to.port).await?;
+        while let Some((address, share)) = addresses.next(self.deadline) {
+            match self.connect_to(net.source().towards(address.ip()), address, share, close).await {
+                Ok(stream) => {
+                    self.phases.connected = Some(self.took());
+                    self.note("connect", || match stream.local_addr() {
+                        Ok(from) => format!("to {address} from {from}"),
+                        Err(_) => format!("to {address}"),
+                    });
+                    return Ok(stream);
+                }
+                Err(failure) => {
+                    self.note("connect", || failure.words.clone());
+                    addresses.failed(failure);
+                }
+            }
+        }
+        let failure = addresses.failure();
+        if failure.class == Class::Refused {
+            self.phases.refused = Some(self.took());
+        }
+        Err(failure)
+    }
+
+    async fn connect_to(
+        &self,
+        source: Option<IpAddr>,
+        peer: SocketAddr,
+        share: Duration,
+        close: Close,
+    ) -> Result<TcpStream, Failure> {
+        let connect = async {
+            let of_connect = |error: std::io::Error| Failure::of_connect(&error, peer);
+            let socket = if peer.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+            let socket = socket.map_err(of_connect)?;
+            if close == Close::Abruptly {
+                socket.set_zero_linger().map_err(of_connect)?;
+            }
+            if let Some(source) = source {
+                socket.bind((source, 0).into()).map_err(|error| Failure::of_source(&error, source))?;
+            }
+            let stream = socket.connect(peer).await.map_err(of_connect)?;
+            // Requests are small and written whole, so they must not wait for an ACK (Nagle's algorithm).
+            stream.set_nodelay(true).map_err(of_connect)?;
+            Ok(stream)
+        };
+        match self.deadline.within(share).bound(pin!(connect)).await {
+            Ok(connected) => connected,
+            Err(_) if self.deadline.over() => Err(self.silence()),
+            Err(_) => Err(Failure::silent(format!("no connection to {peer} within {}", show(share)))),
+        }
+    }
+
+    /// Establishes TLS over a connection.
+    ///
+    /// # Errors
+    /// The peer does not speak TLS, its certificate is not accepted, or the budget is used up.
+    pub async fn secure(
+        &mut self,
+        trust: &Trust,
+        name: ServerName<'static>,
+        peer: impl fmt::Display,
+        stream: TcpStream,
+    ) -> Result<TlsStream<TcpStream>, Failure> {
+        self.secure_for(trust, name, peer, stream, &[]).await
+    }
+
+    /// Like [`secure`](Self::secure), and offers these protocols, the preferred one first (ALPN, RFC 7301).
+    ///
+    /// # Errors
+    /// As for [`secure`](Self::secure).
+    pub async fn secure_for(
+        &mut self,
+        trust: &Trust,
+        name: ServerName<'static>,
+        peer: impl fmt::Display,
+        stream: TcpStream,
+        protocols: &[&[u8]],
+    ) -> Result<TlsStream<TcpStream>, Failure> {
+        let mut config = trust.config();
+        if !protocols.is_empty() {
+            let mut own = ClientConfig::clone(&config);
+            own.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+            config = Arc::new(own);
+        }
+        let connector = TlsConnector::from(config);
+        let stream = self.bound(connector.connect(name, stream)).await?;
+        let stream = stream.map_err(|error| match failure::find::<rustls::Error>(&error) {
+            Some(tls) => {
+                self.dated = failure::is_of_dates(tls);
+                Failure::of_tls(tls, peer)
+            }
+            None => Failure::of_talk(&error, format!("{peer} (TLS)"), false),
+        })?;
+        self.phases.secured = Some(self.took());
+        self.note("TLS", || session_words(stream.get_ref().1));
+        Ok(stream)
+    }
+}
+
+/// The addresses of a name. One that answers is enough.
+#[derive(Debug)]
+pub struct Addresses {
+    untried: std::vec::IntoIter<SocketAddr>,
+    failures: Vec<Failure>,
+}
+
+impl Addresses {
+    /// The next address to try, and how long to wait for it. Each gets an equal share of the time left, so
+    /// that a silent address does not keep a working one from being tried.
+    pub fn next(&mut self, deadline: Deadline) -> Option<(SocketAddr, Duration)> {
+        let share = deadline.left() / u32::try_from(self.untried.len()).unwrap_or(u32::MAX).max(1);
+        Some((self.untried.next()?, share))
+    }
+
+    /// Records why the address tried last did not answer.
+    pub fn failed(&mut self, failure: Failure) {
+        self.failures.push(failure);
+    }
+
+    /// Why none of the addresses answered.
+    pub fn failure(self) -> Failure {
+        // A failure of the target says more than one of this machine, such as missing IPv6.
+        let speaks = |failure: &Failure| failure.class != Class::Unmeasured;
+        let telling = |told, next| if !speaks(&told) && speaks(&next) { next } else { told };
+        let told = self.failures.into_iter().reduce(telling);
+        told.unwrap_or_else(|| Failure::unmeasured("the name has no address"))
+    }
+}
+
+/// What the TLS session negotiated, and when the server's certificate expires.
+fn session_words(session: &ClientConnection) -> String {
+    let version = session.protocol_version().and_then(|version| Some(version.as_str()?.replace('_', ".")));
+    let suite = session.negotiated_cipher_suite().and_then(|suite| suite.suite().as_str().map(str::to_owned));
+    let protocol = session.alpn_protocol().map(|name| String::from_utf8_lossy(name).into_owned());
+    let end = session.peer_certificates().and_then(|chain| not_after(chain.first()?));
+    let certificate = end.map(|end| format!("certificate until {end}"));
+    [version, suite, protocol, certificate].into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+/// A duration for people: whole milliseconds, or microseconds below one millisecond.
+pub fn show(span: Duration) -> String {
+    show_span(if span < Duration::from_millis(1) {
+        Duration::from_micros(u64::try_from(span.as_micros()).unwrap_or(u64::MAX))
+    } else {
+        Duration::from_millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(host: &str, port: u16) -> HostPort {
+        HostPort { host: host.to_owned(), port }
+    }
+
+    #[tokio::test]
+    async fn words_tell_how_far_it_got() {
+        let net = Net::new();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let mut contact = Contact::new(Duration::from_millis(100));
+        let stream = contact.connect(&net, &at("127.0.0.1", port), Close::Gracefully).await.unwrap();
+        let failure = contact.bound(std::future::pending::<()>()).await.unwrap_err();
+        assert_eq!(failure.class, Class::Silent);
+        assert!(failure.words.starts_with("no answer within 100ms (connected after "), "{failure}");
+        drop(stream);
+
+        drop(listener);
+        let mut contact = Contact::new(Duration::from_secs(2));
+        let failure = contact.connect(&net, &at("127.0.0.1", port), Close::Abruptly).await.unwrap_err();
+        assert_eq!(failure, Failure::refused(format!("connection refused by 127.0.0.1:{port}")));
+    }
+
+    #[tokio::test]
+    async fn tries_every_address_of_a_name() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let net = Net::new();
+        let connect = async |addresses: [&str; 2]| {
+            net.resolver().remember("both.example", &addresses.map(|address| address.parse().unwrap()));
+            let mut contact = Contact::new(Duration::from_secs(2));
+            contact.connect(&net, &at("both.example", port), Close::Gracefully).await
+        };
+        // One address refuses or has no route from here, and the other answers.
+        assert!(connect(["127.0.0.9", "127.0.0.1"]).await.is_ok());
+        assert!(connect(["255.255.255.255", "127.0.0.1"]).await.is_ok());
+        // No address answers: the target's failure is reported rather than this machine's.
+        let failure = connect(["255.255.255.255", "127.0.0.9"]).await.unwrap_err();
+        assert_eq!(failure, Failure::refused(format!("connection refused by 127.0.0.9:{port}")));
+        let failure = connect(["255.255.255.255", "255.255.255.255"]).await.unwrap_err();
+        assert_eq!(failure.class, Class::Unmeasured);
+    }
+}

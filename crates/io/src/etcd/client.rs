@@ -1,0 +1,331 @@
+//! Requests to one member of the cluster, over gRPC.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use hyper::http::uri::PathAndQuery;
+use pointsman_config::{Access, EtcdStore};
+use prost::Message;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_stream::Stream;
+use tonic::client::Grpc;
+use tonic::codec::Streaming;
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
+use tonic::{Code, Request, Status};
+use tonic_prost::ProstCodec;
+
+use super::messages::{
+    Compact, Done, Found, Grant, Granted, Keep, LogIn, LoggedIn, MemberStatus, Nothing, Page, Range,
+    Transaction, Watch, WatchFrom, Watched,
+};
+use crate::{Clock, read_secret};
+
+/// How long one request may take. Etcd gives up on a write without a quorum after 7 s; another member is tried sooner.
+const REQUEST_WAIT: Duration = Duration::from_secs(2);
+const CONNECT_WAIT: Duration = Duration::from_secs(1);
+/// Time between the attempts to connect to two members.
+const STAGGER: Duration = Duration::from_millis(50);
+/// Time until a member that has failed is asked again while others have not answered yet.
+const AGAIN: Duration = Duration::from_millis(200);
+/// How long one page of a large range may take. Its size is limited only by its number of keys.
+const PAGE_WAIT: Duration = Duration::from_secs(10);
+/// Largest answer that is read, in octets.
+const ANSWER_MAX: usize = 512 << 20;
+
+/// A connection to one member. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Client {
+    channel: Channel,
+    token: Option<MetadataValue<Ascii>>,
+}
+
+/// A refusal by etcd that callers react to. Etcd identifies its errors by their text, as its own client does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Refusal {
+    /// The token of the login is not known any more. Etcd forgets one that was not used for five minutes.
+    LoginExpired,
+    /// A login was attempted, but etcd has authentication disabled.
+    AuthenticationOff,
+    /// The database has reached its quota.
+    NoSpace,
+    /// The same request would be refused again.
+    Permanent,
+    /// The lease has ended, or the store was replaced.
+    NoSuchLease,
+    /// The revision was discarded.
+    Compacted,
+    /// The store has not reached the revision.
+    FutureRevision,
+}
+
+impl Refusal {
+    /// Classifies an error of [`Client`]; `None` if it may pass.
+    pub fn of(why: &str) -> Option<Self> {
+        let texts = [
+            ("invalid auth token", Self::LoginExpired),
+            ("revision of auth store is old", Self::LoginExpired),
+            // Authentication was switched on after this connection was made.
+            ("user name is empty", Self::LoginExpired),
+            ("authentication is not enabled", Self::AuthenticationOff),
+            ("database space exceeded", Self::NoSpace),
+            ("alarm:NOSPACE", Self::NoSpace),
+            ("request is too large", Self::Permanent),
+            ("received message larger than max", Self::Permanent),
+            ("too many operations in txn request", Self::Permanent),
+            ("duplicate key given in txn request", Self::Permanent),
+            ("permission denied", Self::Permanent),
+            ("requested lease not found", Self::NoSuchLease),
+            ("required revision has been compacted", Self::Compacted),
+            ("required revision is a future revision", Self::FutureRevision),
+        ];
+        texts.into_iter().find(|(text, _)| why.contains(text)).map(|(_, refusal)| refusal)
+    }
+}
+
+/// All keys that begin with a text.
+pub fn below(prefix: &str) -> Range {
+    let mut end = prefix.as_bytes().to_vec();
+    // A prefix ends with a slash, so there is a next letter.
+    if let Some(last) = end.last_mut() {
+        *last += 1;
+    }
+    Range { key: prefix.into(), end }
+}
+
+impl Client {
+    /// Connects to the first member that answers for a majority. The members are asked in their order, with a little
+    /// time between them: the nearest one may stand first. One that fails is asked again until all have failed, so that
+    /// a member which is back need not wait for the silence of another one.
+    pub async fn connect(options: &EtcdStore) -> Result<Self, String> {
+        let attempt = |nth: usize, wait: Duration| {
+            let (options, url) =
+                (options.clone(), options.endpoints[nth].as_str().trim_end_matches('/').to_owned());
+            async move {
+                tokio::time::sleep(wait).await;
+                (nth, Self::connect_with_quorum(&options, url).await)
+            }
+        };
+        let mut attempts = JoinSet::new();
+        for (nth, _) in options.endpoints.iter().enumerate() {
+            attempts.spawn(attempt(nth, STAGGER * u32::try_from(nth).unwrap_or(u32::MAX)));
+        }
+        let mut failures = BTreeMap::new();
+        while let Some(done) = attempts.join_next().await {
+            match done.map_err(|why| why.to_string())? {
+                (_, Ok(client)) => return Ok(client),
+                (nth, Err(why)) => {
+                    failures.insert(nth, why);
+                    if failures.len() == options.endpoints.len() {
+                        break;
+                    }
+                    attempts.spawn(attempt(nth, AGAIN));
+                }
+            }
+        }
+        Err(failures.into_values().collect::<Vec<_>>().join("; "))
+    }
+
+    /// Connects to a member, and makes it prove that it answers for a majority.
+    async fn connect_with_quorum(options: &EtcdStore, url: String) -> Result<Self, String> {
+        let client = Self::connect_to(options, url.clone()).await?;
+        let key = format!("{}head", options.prefix).into();
+        client.all(Range { key, end: Vec::new() }).await.map_err(|why| format!("{url}: {why}"))?;
+        Ok(client)
+    }
+
+    async fn connect_to(options: &EtcdStore, url: String) -> Result<Self, String> {
+        let named = |why: String| format!("{url}: {why}");
+        let mut endpoint = Channel::from_shared(url.clone()).map_err(|why| why.to_string())?;
+        endpoint = endpoint.connect_timeout(CONNECT_WAIT);
+        if url.starts_with("https:") {
+            let access = options.access.clone();
+            let tls = tokio::task::spawn_blocking(move || tls(&access)).await;
+            let tls = tls.map_err(|why| why.to_string())??;
+            endpoint = endpoint.tls_config(tls).map_err(|why| named(innermost(&why)))?;
+        }
+        let connected = tokio::time::timeout(REQUEST_WAIT, endpoint.connect()).await;
+        let channel = connected.map_err(|_| named("no connection in time".to_owned()))?;
+        let mut client = Self { channel: channel.map_err(|why| named(innermost(&why)))?, token: None };
+        if let Some(user) = &options.user {
+            let password = read_secret(&user.password, Clock.deadline(REQUEST_WAIT)).await;
+            let password = password.map_err(|why| why.words)?.reveal().to_owned();
+            let log_in = LogIn { name: user.name.clone(), password };
+            client.token = match client.ask("etcdserverpb.Auth/Authenticate", log_in).await {
+                Ok(LoggedIn { token }) => token.parse().ok(),
+                // Credentials are rolled out before `etcdctl auth enable`.
+                Err(why) if Refusal::of(&why) == Some(Refusal::AuthenticationOff) => None,
+                Err(why) => return Err(named(why)),
+            };
+        }
+        Ok(client)
+    }
+
+    /// Reads a range of keys in one request.
+    pub async fn all(&self, range: Range) -> Result<Found, String> {
+        self.ask("etcdserverpb.KV/Range", range).await
+    }
+
+    /// Reads one page of a range.
+    pub async fn page(&self, page: Page) -> Result<Found, String> {
+        let wait = if page.end.is_empty() { REQUEST_WAIT } else { PAGE_WAIT };
+        self.ask_within("etcdserverpb.KV/Range", page, wait).await
+    }
+
+    /// The status of the member that answers.
+    pub async fn status(&self) -> Result<MemberStatus, String> {
+        self.ask("etcdserverpb.Maintenance/Status", Nothing {}).await
+    }
+
+    /// Discards the history before a revision.
+    pub async fn compact(&self, revision: i64) -> Result<(), String> {
+        self.ask("etcdserverpb.KV/Compact", Compact { revision }).await.map(|Nothing {}| ())
+    }
+
+    /// Runs a transaction.
+    pub async fn transact(&self, transaction: Transaction) -> Result<Done, String> {
+        self.ask("etcdserverpb.KV/Txn", transaction).await
+    }
+
+    /// Creates a lease, and returns its ID.
+    pub async fn grant(&self, span: Duration) -> Result<i64, String> {
+        let grant = Grant { seconds: span.as_secs().cast_signed() };
+        self.ask("etcdserverpb.Lease/LeaseGrant", grant).await.map(|granted: Granted| granted.id)
+    }
+
+    /// Ends a lease, which deletes its keys.
+    pub async fn revoke(&self, lease: i64) -> Result<(), String> {
+        self.ask("etcdserverpb.Lease/LeaseRevoke", Keep { id: lease }).await.map(|Nothing {}| ())
+    }
+
+    /// Renews a lease now, and whenever it is sent again: one answer each time.
+    pub async fn renew(&self, lease: i64) -> Result<(mpsc::Sender<Keep>, Streaming<Granted>), String> {
+        let (sender, receiver) = mpsc::channel(4);
+        // Etcd begins its answer only with the first message.
+        sender.try_send(Keep { id: lease }).map_err(|why| why.to_string())?;
+        self.stream("etcdserverpb.Lease/LeaseKeepAlive", receiver).await.map(|answers| (sender, answers))
+    }
+
+    /// Reports changes below a prefix from a revision on. The watch ends when the sender is dropped.
+    pub async fn watch(
+        &self,
+        prefix: &str,
+        revision: i64,
+    ) -> Result<(mpsc::Sender<Watch>, Streaming<Watched>), String> {
+        let (sender, receiver) = mpsc::channel(4);
+        let Range { key, end } = below(prefix);
+        let create = Some(WatchFrom { key, end, revision });
+        sender.try_send(Watch { create }).map_err(|why| why.to_string())?;
+        self.stream("etcdserverpb.Watch/Watch", receiver).await.map(|changes| (sender, changes))
+    }
+
+    async fn ask<Q, A>(&self, method: &'static str, question: Q) -> Result<A, String>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        self.ask_within(method, question, REQUEST_WAIT).await
+    }
+
+    async fn ask_within<Q, A>(&self, method: &'static str, question: Q, wait: Duration) -> Result<A, String>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(ANSWER_MAX);
+        let request = self.request(question);
+        let answer = async {
+            ready(&mut grpc).await?;
+            grpc.unary(request, path(method), ProstCodec::<Q, A>::default()).await
+        };
+        limited(wait, answer).await.map(tonic::Response::into_inner)
+    }
+
+    async fn stream<Q, A>(
+        &self,
+        method: &'static str,
+        questions: mpsc::Receiver<Q>,
+    ) -> Result<Streaming<A>, String>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(ANSWER_MAX);
+        let request = self.request(Questions(questions));
+        let answer = async {
+            ready(&mut grpc).await?;
+            grpc.streaming(request, path(method), ProstCodec::<Q, A>::default()).await
+        };
+        limited(REQUEST_WAIT, answer).await.map(tonic::Response::into_inner)
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        // A member that is cut off from the others must say so, instead of answering from what it has.
+        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        request
+    }
+}
+
+/// Messages to be sent, as they come.
+struct Questions<T>(mpsc::Receiver<T>);
+
+impl<T> Stream for Questions<T> {
+    type Item = T;
+
+    fn poll_next(
+        self: std::pin::Pin<&mut Self>,
+        context: &mut std::task::Context<'_>,
+    ) -> std::task::Poll<Option<T>> {
+        self.get_mut().0.poll_recv(context)
+    }
+}
+
+async fn ready(grpc: &mut Grpc<Channel>) -> Result<(), Status> {
+    grpc.ready().await.map_err(|why| Status::unavailable(innermost(&why)))
+}
+
+fn path(method: &'static str) -> PathAndQuery {
+    format!("/{method}").parse().expect("the names of etcd's methods are paths")
+}
+
+async fn limited<T>(wait: Duration, request: impl Future<Output = Result<T, Status>>) -> Result<T, String> {
+    match tokio::time::timeout(wait, request).await {
+        Ok(answer) => answer.map_err(|status| words(&status)),
+        Err(_) => Err("no answer in time".to_owned()),
+    }
+}
+
+/// What went wrong, for operators.
+pub fn words(status: &Status) -> String {
+    match (status.code(), status.message()) {
+        (Code::Ok | Code::Unknown, "") => "the connection was closed".to_owned(),
+        (code, "") => format!("{code:?}"),
+        (_, message) => message.to_owned(),
+    }
+}
+
+fn innermost(error: &dyn std::error::Error) -> String {
+    let mut inner = error;
+    while let Some(source) = inner.source() {
+        inner = source;
+    }
+    inner.to_string()
+}
+
+fn tls(access: &Access) -> Result<ClientTlsConfig, String> {
+    let read = |path: &Path| std::fs::read(path).map_err(|why| format!("{}: {why}", path.display()));
+    let mut tls = match &access.ca {
+        Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(ca)?)),
+        None => ClientTlsConfig::new().with_native_roots(),
+    };
+    if let Some((certificate, key)) = &access.identity {
+        tls = tls.identity(Identity::from_pem(read(certificate)?, read(key)?));
+    }
+    Ok(tls)
+}

@@ -1,0 +1,298 @@
+//! Why a target could not be asked, classified in one place for the whole program.
+//!
+//! The class decides what may be concluded. A refusal or silence is evidence against the target. A rejected
+//! credential, a busy target or an unexpected answer says nothing about its health. A failure on this machine
+//! says nothing about the target at all: a health checker that blames the target for its own broken uplink
+//! takes a whole service down.
+
+use std::borrow::Cow;
+use std::error::Error;
+use std::fmt;
+use std::io;
+
+use pointsman_base::legible;
+use rustls::{AlertDescription, CertificateError};
+
+use super::tls_words::{self, spelled};
+
+/// Kind of a failure, which decides what it says about the target.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Class {
+    /// Failure on this machine: no route, no socket, no name resolution, no secret.
+    Unmeasured,
+    /// The target rejected our credentials, or is too busy to serve us.
+    Denied,
+    /// The target's answer makes no sense for the protocol.
+    Rubbish,
+    /// No answer in time.
+    Silent,
+    /// The target refused the connection, or closed it without sending anything.
+    Refused,
+}
+
+impl Class {
+    /// Name of the class in metric labels.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Unmeasured => "unmeasured",
+            Self::Denied => "denied",
+            Self::Rubbish => "rubbish",
+            Self::Silent => "silent",
+            Self::Refused => "refused",
+        }
+    }
+}
+
+/// Why a target could not be asked.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{words}")]
+pub struct Failure {
+    /// Kind of the failure.
+    pub class: Class,
+    /// Description for people, which names the target.
+    pub words: String,
+}
+
+impl Failure {
+    /// Escapes what is not legible: the words may quote the target.
+    fn new(class: Class, words: impl Into<String>) -> Self {
+        let words = words.into();
+        match legible(&words) {
+            Cow::Owned(words) => Self { class, words },
+            Cow::Borrowed(_) => Self { class, words },
+        }
+    }
+
+    /// A failure on this machine.
+    pub fn unmeasured(words: impl Into<String>) -> Self {
+        Self::new(Class::Unmeasured, words)
+    }
+
+    /// The target rejected our credentials, or is too busy to serve us.
+    pub fn denied(words: impl Into<String>) -> Self {
+        Self::new(Class::Denied, words)
+    }
+
+    /// The target's answer makes no sense for the protocol.
+    pub fn rubbish(words: impl Into<String>) -> Self {
+        Self::new(Class::Rubbish, words)
+    }
+
+    /// No answer in time.
+    pub fn silent(words: impl Into<String>) -> Self {
+        Self::new(Class::Silent, words)
+    }
+
+    /// The target refused the connection, or closed it without sending anything.
+    pub fn refused(words: impl Into<String>) -> Self {
+        Self::new(Class::Refused, words)
+    }
+
+    /// A failure to bind to the configured source address: always on this machine's side.
+    pub fn of_source(error: &io::Error, source: impl fmt::Display) -> Self {
+        match error.kind() {
+            io::ErrorKind::AddrNotAvailable => Self::unmeasured(format!(
+                "cannot come from {source}: it is not an address of this machine (`source`)"
+            )),
+            _ => Self::unmeasured(format!("cannot come from {source}: {error}")),
+        }
+    }
+
+    /// A failure to open a connection to `peer`.
+    pub fn of_connect(error: &io::Error, peer: impl fmt::Display) -> Self {
+        use io::ErrorKind::{
+            ConnectionAborted, ConnectionRefused, ConnectionReset, HostUnreachable, TimedOut,
+        };
+        match error.kind() {
+            ConnectionRefused => Self::refused(format!("connection refused by {peer}")),
+            ConnectionReset | ConnectionAborted => Self::refused(format!("connection reset by {peer}")),
+            TimedOut => Self::silent(format!("no answer from {peer}")),
+            // This is how a host that is switched off appears on its own network: ARP gets no reply, and
+            // after three seconds the kernel reports EHOSTUNREACH. A missing route on this machine is
+            // ENETUNREACH instead.
+            HostUnreachable => Self::silent(format!("nothing answers at {peer} (host unreachable)")),
+            _ => Self::unmeasured(format!("cannot connect to {peer}: {error}")),
+        }
+    }
+
+    /// A failure on an open connection to `peer`. `heard`: the peer had sent something before.
+    pub fn of_talk(error: &(dyn Error + 'static), peer: impl fmt::Display, heard: bool) -> Self {
+        if let Some(tls) = find::<rustls::Error>(error) {
+            return Self::of_tls(tls, peer);
+        }
+        let Some(io) = find::<io::Error>(error) else {
+            return Self::rubbish(format!("{peer} answers what makes no sense: {}", innermost(error)));
+        };
+        match io.kind() {
+            // This error's own text says only that more bytes were expected.
+            io::ErrorKind::UnexpectedEof if heard => {
+                Self::rubbish(format!("{peer} broke off in the middle of its answer"))
+            }
+            _ if heard => Self::rubbish(format!("{peer} broke off in the middle of its answer: {io}")),
+            io::ErrorKind::TimedOut => Self::silent(format!("{peer} stopped answering")),
+            io::ErrorKind::ConnectionReset
+            | io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::BrokenPipe
+            | io::ErrorKind::UnexpectedEof
+            | io::ErrorKind::NotConnected => {
+                Self::refused(format!("{peer} closed the connection without an answer"))
+            }
+            io::ErrorKind::HostUnreachable => Self::silent(format!("{peer} can no longer be reached")),
+            // An error without an OS error number comes from the code that parsed the answer.
+            _ if io.raw_os_error().is_none() => {
+                Self::rubbish(format!("{peer} answers what makes no sense: {io}"))
+            }
+            _ => Self::unmeasured(format!("cannot talk to {peer}: {io}")),
+        }
+    }
+
+    /// A failure of TLS with `peer`.
+    pub fn of_tls(error: &rustls::Error, peer: impl fmt::Display) -> Self {
+        use AlertDescription as Alert;
+        match error {
+            // The peer rejects our client certificate, or requires one (RFC 8446 §6.2). OpenSSL sends
+            // DecryptError if the certificate's CA has the same name as a trusted one and another key.
+            rustls::Error::AlertReceived(
+                alert @ (Alert::BadCertificate
+                | Alert::UnsupportedCertificate
+                | Alert::CertificateRevoked
+                | Alert::CertificateExpired
+                | Alert::CertificateUnknown
+                | Alert::CertificateRequired
+                | Alert::NoCertificate
+                | Alert::UnknownCA
+                | Alert::DecryptError
+                | Alert::AccessDenied),
+            ) => Self::denied(format!("{peer} does not accept our certificate ({})", spelled(alert))),
+            rustls::Error::FailedToGetCurrentTime | rustls::Error::FailedToGetRandomBytes => {
+                Self::unmeasured(format!("cannot talk TLS to {peer}: {error}"))
+            }
+            rustls::Error::InvalidCertificate(_) => Self::rubbish(format!(
+                "the certificate of {peer} is not accepted: {}",
+                tls_words::words(error)
+            )),
+            _ if tls_words::is_of_version(error) => {
+                Self::rubbish(format!("{peer} speaks no TLS 1.2 or later"))
+            }
+            rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => {
+                Self::rubbish(format!("{peer} speaks none of what we offer over TLS (ALPN)"))
+            }
+            rustls::Error::InvalidMessage(_) | rustls::Error::PeerSentOversizedRecord => {
+                Self::rubbish(format!("{peer} answers what is not TLS: is clear text spoken there?"))
+            }
+            _ => Self::rubbish(format!("TLS with {peer} fails: {}", tls_words::words(error))),
+        }
+    }
+}
+
+/// Whether TLS failed because a certificate is expired or not yet valid.
+pub(super) fn is_of_dates(error: &rustls::Error) -> bool {
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    matches!(
+        error,
+        rustls::Error::InvalidCertificate(
+            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
+        )
+    )
+}
+
+/// Whether the answer to a clear-text request begins like a TLS alert (RFC 8446 §5.1; the version bytes are
+/// those of SSL 3.0 to TLS 1.3): the server expects TLS.
+pub(super) fn is_tls(answer: &[u8]) -> bool {
+    matches!(answer, [0x15, 3, 0..=4, ..])
+}
+
+/// The first error of type `E` in a chain of causes.
+pub(super) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
+    let mut next = Some(error);
+    while let Some(error) = next {
+        if let Some(found) = error.downcast_ref::<E>() {
+            return Some(found);
+        }
+        // An `io::Error` that wraps another error returns that error's cause as its source, and skips the
+        // error itself.
+        if let Some(wrapped) = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref)
+            && let Some(found) = find::<E>(wrapped)
+        {
+            return Some(found);
+        }
+        next = error.source();
+    }
+    None
+}
+
+/// Text of the last error in a chain of causes, which is the specific one.
+pub(super) fn innermost(error: &(dyn Error + 'static)) -> String {
+    let mut innermost = error;
+    while let Some(source) = innermost.source() {
+        innermost = source;
+    }
+    innermost.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn os(code: i32) -> Class {
+        Failure::of_connect(&io::Error::from_raw_os_error(code), "x").class
+    }
+
+    #[test]
+    fn only_the_targets_own_signs_speak_of_the_target() {
+        assert_eq!(os(libc::ECONNREFUSED), Class::Refused);
+        assert_eq!(os(libc::ECONNRESET), Class::Refused);
+        assert_eq!(os(libc::ETIMEDOUT), Class::Silent);
+        assert_eq!(os(libc::EHOSTUNREACH), Class::Silent);
+        for ours in [
+            libc::ENETUNREACH,
+            libc::ENETDOWN,
+            libc::EMFILE,
+            libc::ENFILE,
+            libc::ENOBUFS,
+            libc::ENOMEM,
+            libc::EADDRNOTAVAIL,
+            libc::EACCES,
+            libc::EPERM,
+            libc::EAFNOSUPPORT,
+        ] {
+            assert_eq!(os(ours), Class::Unmeasured, "errno {ours}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_that_is_refused_is_a_credential() {
+        let alert = |alert| Failure::of_tls(&rustls::Error::AlertReceived(alert), "x").class;
+        assert_eq!(alert(AlertDescription::CertificateRequired), Class::Denied);
+        assert_eq!(alert(AlertDescription::BadCertificate), Class::Denied);
+        assert_eq!(alert(AlertDescription::DecryptError), Class::Denied);
+        assert_eq!(alert(AlertDescription::HandshakeFailure), Class::Rubbish);
+    }
+
+    #[test]
+    fn a_certificate_that_we_refuse_says_nothing_of_health_and_what_to_do() {
+        let refused = |why| Failure::of_tls(&rustls::Error::InvalidCertificate(why), "x");
+        for (why, words) in [
+            (CertificateError::UnknownIssuer, "a CA that is not trusted here"),
+            (CertificateError::BadSignature, "a CA of the same name and another key"),
+            (CertificateError::Expired, "is not accepted"),
+        ] {
+            let failure = refused(why);
+            assert_eq!(failure.class, Class::Rubbish, "{failure}");
+            assert!(failure.words.contains(words), "{failure}");
+        }
+        // A server that expects TLS answers clear text with an alert; other answers are not alerts.
+        assert!(is_tls(&[0x15, 3, 3, 0, 2, 2, 50]) && is_tls(&[0x15, 3, 1]));
+        assert!(!is_tls(b"HTTP/1.1") && !is_tls(&[0x15, 3]) && !is_tls(&[0, 0, 0, 21]));
+    }
+
+    #[test]
+    fn finds_causes_inside_wrapped_errors() {
+        let inner = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
+        let error = io::Error::new(io::ErrorKind::InvalidData, inner);
+        assert_eq!(Failure::of_talk(&error, "x", false).class, Class::Denied);
+        let eof = io::Error::from(io::ErrorKind::UnexpectedEof);
+        assert_eq!(Failure::of_talk(&eof, "x", false).class, Class::Refused);
+        assert_eq!(Failure::of_talk(&eof, "x", true).class, Class::Rubbish);
+    }
+}

@@ -1,0 +1,396 @@
+//! HTTP/1.1 and HTTP/2 for probes, with one connection per request: a probe must open a fresh connection to
+//! the address that it was given, and time every phase.
+
+mod head;
+
+use std::borrow::Cow;
+use std::future::Future;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{ACCEPT_ENCODING, CONNECTION, HOST, HeaderMap, HeaderValue, USER_AGENT};
+use hyper::rt::Executor;
+use hyper::{Method, StatusCode, Version};
+use hyper_util::rt::TokioIo;
+use pointsman_config::{HostPort, HttpVersion};
+use reqwest::Url;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
+
+use super::{Close, Contact, Failure, Late, Meter, Metered, Net, Trust, TrustFiles, failure};
+
+/// Longest header of an answer in bytes, and its most lines. These limits are passed to hyper as well.
+const HEADER_BYTES_MAX: usize = 16 * 1024;
+const LINES_MAX: usize = 100;
+
+/// Bytes of a body that a peer may send over HTTP/2 before they are read.
+const WINDOW_BYTES: u32 = 64 * 1024 - 1;
+
+/// ALPN names of HTTP/2 and HTTP/1.1 (RFC 7301 §6).
+const H2: &[u8] = b"h2";
+const H1: &[u8] = b"http/1.1";
+
+/// How long to wait for the peer's reason after an exchange has failed.
+const LAST_WORDS: Duration = Duration::from_millis(100);
+
+/// The `User-Agent` that targets see.
+pub const AGENT: &str = concat!("pointsman/", env!("CARGO_PKG_VERSION"));
+
+/// The `Accept-Encoding` sent to targets: bodies must not be compressed. Without this header a server may
+/// choose any encoding (RFC 9110 §12.5.3), and some then compress.
+pub const ENCODING: &str = "identity";
+
+/// An HTTP request, and how to send it.
+#[derive(Clone, Debug)]
+pub struct Request<'a> {
+    /// HTTP versions to offer.
+    pub version: HttpVersion,
+    /// Method of the request.
+    pub method: Method,
+    /// URL of the request, `http` or `https`.
+    pub url: &'a Url,
+    /// Further headers. A `host` among them replaces the URL's.
+    pub headers: HeaderMap,
+    /// Body of the request.
+    pub body: Bytes,
+    /// Address to connect to instead of the URL's host. SNI and `Host` keep the URL's name.
+    pub connect: Option<&'a HostPort>,
+    /// For `https`: trusted CA certificates, and a client certificate if there is one.
+    pub trust: &'a TrustFiles,
+    /// A TLS configuration to use in place of those files.
+    pub own_trust: Option<Arc<Trust>>,
+    /// Bytes of the answer's body to read. Any further ones are left unread.
+    pub body_bytes_max: usize,
+    /// How to close the connection.
+    pub close: Close,
+}
+
+impl<'a> Request<'a> {
+    /// A request over HTTP/1.1 without a body, whose answer's body is not read.
+    pub fn new(method: Method, url: &'a Url, trust: &'a TrustFiles) -> Self {
+        Self {
+            version: HttpVersion::V1_1,
+            method,
+            url,
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+            connect: None,
+            trust,
+            own_trust: None,
+            body_bytes_max: 0,
+            close: Close::Abruptly,
+        }
+    }
+}
+
+/// An answer, with as much of its body as was asked for.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    /// Status code.
+    pub status: StatusCode,
+    /// Headers of the answer.
+    pub headers: HeaderMap,
+    /// The body, or its beginning if it exceeds the limit.
+    pub body: Bytes,
+    /// The body was longer than the limit.
+    pub cut: bool,
+}
+
+/// An answer with its trailers and HTTP version.
+#[derive(Clone, Debug)]
+pub struct Exchange {
+    /// The answer itself.
+    pub answer: Answer,
+    /// Headers after the body; `None` if the body was not read to its end.
+    pub trailers: Option<HeaderMap>,
+    /// HTTP version of the answer.
+    pub version: Version,
+}
+
+/// The host and port that a URL leads to.
+pub fn authority(url: &Url) -> Option<HostPort> {
+    let host = url.host_str()?;
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    Some(HostPort { host: bare.to_owned(), port: url.port_or_known_default()? })
+}
+
+/// Sends a request over a connection of its own, and reads the answer.
+///
+/// # Errors
+/// No answer, or none that makes sense, within the contact's budget.
+pub async fn exchange(contact: &mut Contact, net: &Net, request: Request<'_>) -> Result<Answer, Failure> {
+    whole_exchange(contact, net, request).await.map(|exchange| exchange.answer)
+}
+
+/// Like [`exchange`], and also returns the trailers and the HTTP version.
+///
+/// # Errors
+/// As for [`exchange`].
+pub async fn whole_exchange(
+    contact: &mut Contact,
+    net: &Net,
+    request: Request<'_>,
+) -> Result<Exchange, Failure> {
+    let authority = authority(request.url).ok_or_else(|| unusable(&request))?;
+    let to = request.connect.unwrap_or(&authority);
+    let stream = contact.connect(net, to, request.close).await?;
+    if request.url.scheme() != "https" {
+        return match request.version {
+            HttpVersion::V2 => Box::pin(over_h2(contact, stream, to, &request)).await,
+            HttpVersion::Auto | HttpVersion::V1_1 => over_h1(contact, stream, to, &request).await,
+        };
+    }
+    let trust = match &request.own_trust {
+        Some(trust) => Arc::clone(trust),
+        None => net.trust(request.trust, contact.deadline()).await?,
+    };
+    let name = ServerName::try_from(authority.host.clone()).map_err(|_| unusable(&request))?;
+    let offered: &[&[u8]] = match request.version {
+        HttpVersion::Auto => &[H2, H1],
+        HttpVersion::V1_1 => &[],
+        HttpVersion::V2 => &[H2],
+    };
+    // Boxed, like the futures below, so that thousands of checks over plain TCP do not reserve memory for
+    // TLS.
+    let stream = Box::pin(contact.secure_for(&trust, name, to, stream, offered)).await?;
+    let agreed = stream.get_ref().1.alpn_protocol() == Some(H2);
+    match request.version {
+        HttpVersion::V2 if !agreed => Err(Failure::rubbish(format!("{to} does not offer HTTP/2 (ALPN)"))),
+        _ if agreed => Box::pin(over_h2(contact, stream, to, &request)).await,
+        _ => Box::pin(over_h1(contact, stream, to, &request)).await,
+    }
+}
+
+async fn over_h1<S>(
+    contact: &mut Contact,
+    stream: S,
+    to: &HostPort,
+    request: &Request<'_>,
+) -> Result<Exchange, Failure>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    match head::is_all(request) {
+        true => head::exchange(contact, stream, to, &head::message(request)).await,
+        false => Box::pin(whole_over_h1(contact, stream, to, request)).await,
+    }
+}
+
+async fn whole_over_h1<S>(
+    contact: &mut Contact,
+    stream: S,
+    to: &HostPort,
+    request: &Request<'_>,
+) -> Result<Exchange, Failure>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let message = message(request, Version::HTTP_11)?;
+    // The bytes kept of an answer are limited in `read`; the bytes received are limited by the deadline only.
+    let (stream, meter) = Metered::new(stream, u64::MAX);
+    let stream = TokioIo::new(stream.closing(request.close));
+    let talk = async {
+        let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
+            .max_buf_size(HEADER_BYTES_MAX)
+            .handshake(stream)
+            .await?;
+        let exchange = async {
+            let answer = sender.send_request(message).await?;
+            read(answer, request.body_bytes_max).await
+        };
+        converse(exchange, connection).await
+    };
+    // Pinned, so that only a pointer is moved.
+    let talked = contact.deadline().bound(pin!(talk)).await;
+    conclude(contact, talked, &meter, to, "HTTP")
+}
+
+async fn over_h2<S>(
+    contact: &mut Contact,
+    stream: S,
+    to: &HostPort,
+    request: &Request<'_>,
+) -> Result<Exchange, Failure>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let message = message(request, Version::HTTP_2)?;
+    let (stream, meter) = Metered::new(stream, u64::MAX);
+    let stream = TokioIo::new(stream.closing(request.close));
+    let confined = Confined::default();
+    let talk = async {
+        let (mut sender, connection) = hyper::client::conn::http2::Builder::new(confined.clone())
+            .max_header_list_size(HEADER_BYTES_MAX as u32)
+            // Bytes of a body that the peer may send before any of it is read.
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .handshake(stream)
+            .await?;
+        let exchange = async {
+            let answer = sender.send_request(message).await?;
+            read(answer, request.body_bytes_max).await
+        };
+        converse(exchange, connection).await
+    };
+    let talked = contact.deadline().bound(pin!(talk)).await;
+    conclude(contact, talked, &meter, to, "HTTP/2")
+}
+
+/// Runs an exchange and the connection that moves its bytes. The connection may end first; the answer that it
+/// brought can still be read. If the exchange fails, the connection's error is preferred, because it holds
+/// the cause, such as a TLS alert that came before the request was written.
+async fn converse(
+    exchange: impl Future<Output = Result<Exchange, hyper::Error>>,
+    connection: impl Future<Output = Result<(), hyper::Error>>,
+) -> Result<Exchange, hyper::Error> {
+    let (mut exchange, mut connection) = (pin!(exchange), pin!(connection));
+    let mut ended: Option<Result<(), hyper::Error>> = None;
+    let answer = loop {
+        tokio::select! {
+            biased;
+            answer = &mut exchange => break answer,
+            end = &mut connection, if ended.is_none() => ended = Some(end),
+        }
+    };
+    if answer.is_err() && ended.is_none() {
+        ended = tokio::time::timeout(LAST_WORDS, connection).await.ok();
+    }
+    match (answer, ended) {
+        (Err(_), Some(Err(deeper))) => Err(deeper),
+        (answer, _) => answer,
+    }
+}
+
+fn conclude(
+    contact: &mut Contact,
+    talked: Result<Result<Exchange, hyper::Error>, Late>,
+    meter: &Meter,
+    to: &HostPort,
+    what: &str,
+) -> Result<Exchange, Failure> {
+    if let Some(moment) = meter.first_at() {
+        contact.heard_at(moment);
+    }
+    match talked {
+        Err(_) => Err(contact.silence()),
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(error)) => Err(failure_of(&error, to, meter.heard(), what)),
+    }
+}
+
+/// Runs the background tasks of an HTTP/2 connection, and aborts them when the exchange is over, however it
+/// ends, so that no connection outlives its contact.
+#[derive(Clone, Default)]
+struct Confined(Arc<Mutex<JoinSet<()>>>);
+
+impl<F> Executor<F> for Confined
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    fn execute(&self, work: F) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).spawn(work);
+    }
+}
+
+fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) -> Failure {
+    if error.is_parse_too_large() {
+        return too_long(peer);
+    }
+    if error.is_parse() {
+        return Failure::rubbish(format!("{peer} answers what is not {what}: {}", failure::innermost(error)));
+    }
+    // An error in HTTP/2 itself. I/O errors below it are classified as for any other connection.
+    if let Some(h2) = failure::find::<h2::Error>(error) {
+        return match h2.get_io() {
+            Some(io) => Failure::of_talk(io, peer, heard),
+            None => Failure::rubbish(format!("{peer} breaks {what} off, or does not speak it: {h2}")),
+        };
+    }
+    // TLS errors are checked first: a rejected certificate also ends in a closed connection, like many other
+    // failures.
+    if let Some(tls) = failure::find::<rustls::Error>(error) {
+        return Failure::of_tls(tls, peer);
+    }
+    let closed = error.is_incomplete_message() || error.is_closed() || error.is_canceled();
+    match closed {
+        true if heard => Failure::rubbish(format!("{peer} broke off in the middle of its answer")),
+        true => Failure::refused(format!("{peer} closed the connection without an answer")),
+        false => Failure::of_talk(error, peer, heard),
+    }
+}
+
+fn too_long(peer: &HostPort) -> Failure {
+    Failure::rubbish(format!(
+        "{peer} answers with a header of more than {HEADER_BYTES_MAX} bytes or {LINES_MAX} lines"
+    ))
+}
+
+fn unusable(request: &Request<'_>) -> Failure {
+    Failure::unmeasured(format!("{} is not a URL to connect to", request.url))
+}
+
+/// Path and query, as the request line has them.
+fn target(url: &Url) -> Cow<'_, str> {
+    match url.query() {
+        Some(query) => Cow::Owned(format!("{}?{query}", url.path())),
+        None => Cow::Borrowed(url.path()),
+    }
+}
+
+/// Value of the `Host` header.
+fn host(url: &Url) -> Cow<'_, str> {
+    let host = url.host_str().unwrap_or_default();
+    match url.port() {
+        Some(port) => Cow::Owned(format!("{host}:{port}")),
+        None => Cow::Borrowed(host),
+    }
+}
+
+/// The request in hyper's form.
+fn message(request: &Request<'_>, version: Version) -> Result<hyper::Request<Full<Bytes>>, Failure> {
+    let (target, host) = (target(request.url), host(request.url));
+    let uri = |text: &str| text.parse().map_err(|_| unusable(request));
+    let mut message = hyper::Request::new(Full::new(request.body.clone()));
+    *message.method_mut() = request.method.clone();
+    let mut headers = request.headers.clone();
+    headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
+    headers.entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static(ENCODING));
+    if version == Version::HTTP_2 {
+        // HTTP/2 has the host in `:authority`, and no `Connection` header (RFC 9113 §8.2.2, §8.3.1).
+        let named = headers.remove(HOST);
+        let authority = named.as_ref().and_then(|host| host.to_str().ok()).unwrap_or(&host);
+        *message.uri_mut() = uri(&format!("{}://{authority}{target}", request.url.scheme()))?;
+        *message.version_mut() = Version::HTTP_2;
+    } else {
+        *message.uri_mut() = uri(&target)?;
+        if let Ok(host) = HeaderValue::from_str(&host) {
+            headers.entry(HOST).or_insert(host);
+        }
+        headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    *message.headers_mut() = headers;
+    Ok(message)
+}
+
+async fn read(answer: hyper::Response<Incoming>, bytes_max: usize) -> Result<Exchange, hyper::Error> {
+    let (head, mut body) = answer.into_parts();
+    let mut read = Vec::new();
+    let (mut cut, mut trailers) = (false, None);
+    while bytes_max > 0 && !cut {
+        let Some(frame) = body.frame().await else { break };
+        match frame?.into_data() {
+            Ok(data) => {
+                let room = bytes_max - read.len();
+                cut = data.len() > room;
+                read.extend_from_slice(&data[..data.len().min(room)]);
+            }
+            Err(frame) => trailers = frame.into_trailers().ok(),
+        }
+    }
+    let (status, headers, version) = (head.status, head.headers, head.version);
+    Ok(Exchange { answer: Answer { status, headers, body: read.into(), cut }, trailers, version })
+}

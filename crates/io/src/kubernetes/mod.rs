@@ -1,0 +1,162 @@
+//! A client for the Kubernetes API, as far as Pointsman needs it: reading objects, and changing fields of them.
+
+mod accesses;
+mod config;
+
+pub(super) use accesses::Accesses;
+pub use accesses::read;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::{Method, StatusCode};
+use pointsman_base::SecretRef;
+use pointsman_config::HostPort;
+use reqwest::Url;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::http::{Request, exchange};
+use super::{Close, Contact, Deadline, Failure, Net, Trust, TrustFiles};
+
+/// Largest answer that is read: a list of some thousand objects.
+const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Time limit of one request, so that others can follow one that hangs.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+/// Who changes fields, as the API server notes it at each of them.
+const MANAGER: &str = "pointsman";
+
+/// Access to the API of one cluster.
+#[derive(Clone, Debug)]
+pub struct Api {
+    server: Url,
+    /// Where to connect to, if that is not the URL's host.
+    connect: Option<HostPort>,
+    trust: Arc<Trust>,
+    headers: HeaderMap,
+    /// The namespace that counts where none is named.
+    pub namespace: String,
+}
+
+/// Why the API does not do what it was asked for.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Trouble {
+    /// It does not answer, or there is no access to it from here.
+    #[error("{0}")]
+    Away(#[from] Failure),
+    /// It refuses.
+    #[error("{words}")]
+    Refused {
+        /// The status code of the answer.
+        status: u16,
+        /// Its reason, for people.
+        words: String,
+    },
+}
+
+impl Trouble {
+    /// Whether it refused with this status code.
+    pub fn is(&self, code: StatusCode) -> bool {
+        matches!(self, Self::Refused { status, .. } if *status == code.as_u16())
+    }
+}
+
+/// What the API answers if it refuses.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Status {
+    message: String,
+}
+
+impl Api {
+    /// Access by a kubeconfig file and one of its contexts (`None`: the current one), or as the pod that this process
+    /// runs in.
+    ///
+    /// # Errors
+    /// The file, or what it names, cannot be read.
+    pub async fn open(
+        kubeconfig: Option<&SecretRef>,
+        context: Option<&str>,
+        deadline: Deadline,
+    ) -> Result<Self, Failure> {
+        match kubeconfig {
+            Some(place) => config::by_file(place, context, deadline).await,
+            None => config::by_pod(deadline).await,
+        }
+    }
+
+    /// Reads an object or a list.
+    ///
+    /// # Errors
+    /// See [`Trouble`].
+    pub async fn get(&self, net: &Net, path: &str, deadline: Deadline) -> Result<Value, Trouble> {
+        self.ask(net, Method::GET, path, None, &mut contact(deadline)).await
+    }
+
+    /// Changes fields of an object (RFC 7396). With `try_only` the API checks whether it would, and changes nothing.
+    ///
+    /// # Errors
+    /// See [`Trouble`]. A conflict (409): the object has another `resourceVersion` than `change` has.
+    pub async fn merge(
+        &self,
+        net: &Net,
+        path: &str,
+        change: &Value,
+        try_only: bool,
+        deadline: Deadline,
+    ) -> Result<Value, Trouble> {
+        let dry = if try_only { "&dryRun=All" } else { "" };
+        let path = format!("{path}?fieldManager={MANAGER}{dry}");
+        self.ask(net, Method::PATCH, &path, Some(change), &mut contact(deadline)).await
+    }
+
+    async fn ask(
+        &self,
+        net: &Net,
+        method: Method,
+        path: &str,
+        change: Option<&Value>,
+        contact: &mut Contact,
+    ) -> Result<Value, Trouble> {
+        let base = self.server.as_str().trim_end_matches('/');
+        let url = Url::parse(&format!("{base}{path}"))
+            .map_err(|_| Failure::unmeasured(format!("{base}{path} is no URL")))?;
+        let mut headers = self.headers.clone();
+        headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
+        if change.is_some() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"));
+        }
+        let files = TrustFiles::default();
+        let request = Request {
+            headers,
+            connect: self.connect.as_ref(),
+            body: change.map(ToString::to_string).unwrap_or_default().into(),
+            body_bytes_max: BODY_BYTES_MAX,
+            own_trust: Some(Arc::clone(&self.trust)),
+            close: Close::Gracefully,
+            ..Request::new(method, &url, &files)
+        };
+        let answer = exchange(contact, net, request).await?;
+        let host = url.host_str().unwrap_or_default();
+        if answer.cut {
+            let words = format!("the answer of {host} is larger than {} MiB", BODY_BYTES_MAX >> 20);
+            return Err(Trouble::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), words });
+        }
+        if answer.status.is_success() {
+            let odd = || Failure::rubbish(format!("{host} does not answer like Kubernetes"));
+            return Ok(serde_json::from_slice(&answer.body).map_err(|_| odd())?);
+        }
+        let said: Status = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let status = answer.status.as_u16();
+        let words = match said.message.as_str() {
+            "" => format!("{host} answers {status}"),
+            message => message.to_owned(),
+        };
+        Err(Trouble::Refused { status, words })
+    }
+}
+
+fn contact(deadline: Deadline) -> Contact {
+    Contact::new(deadline.left().min(REQUEST_TIME_MAX))
+}

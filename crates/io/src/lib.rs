@@ -1,0 +1,55 @@
+//! Access to the outside, shared by probes, agents and the other modules of the rim: clocks, secrets, name
+//! resolution, connections, TLS, and clients for AMQP, CQL, DNS, etcd, gRPC, HTTP, Kafka, MongoDB, MySQL,
+//! PostgreSQL and Redis.
+//!
+//! Everything here is bounded in time by a [`Deadline`] and in memory by a named limit. Errors are a
+//! [`Failure`], classified in one place for all callers. Proxies from the environment are never used: a check
+//! that goes through a proxy checks the proxy.
+
+pub mod amqp;
+pub mod bson;
+mod certificate;
+mod clock;
+mod contact;
+pub mod cql;
+pub mod dns;
+pub mod etcd;
+mod failure;
+mod cleanups;
+pub mod google;
+pub mod grpc;
+pub mod http;
+pub mod icmp;
+pub mod kafka;
+pub mod kubernetes;
+mod meter;
+pub mod mongodb;
+pub mod mysql;
+mod net;
+pub mod postgres;
+pub mod program;
+pub mod redis;
+mod resolve;
+mod scram;
+mod secret;
+pub mod sigv4;
+mod stream;
+mod tls;
+mod tls_words;
+mod tokens;
+mod verifier;
+pub mod web;
+pub mod wire;
+
+pub use certificate::{Certificate, Identity, PemFiles, Unusable, is_open_to_everybody};
+pub use cleanups::Cleanups;
+pub use clock::{Clock, Deadline, Late};
+pub use contact::{Addresses, Close, Contact, Note, Phases, show};
+pub use failure::{Class, Failure};
+pub use meter::{Meter, Metered};
+pub use net::Net;
+pub use resolve::Resolver;
+pub use secret::{read_secret, read_secret_now};
+pub use tls::{Trust, TrustFiles, not_after};
+pub use tokens::{TokenPlace, Tokens};
+pub use verifier::Scrutiny;

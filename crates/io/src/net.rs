@@ -1,0 +1,103 @@
+//! Shared state for outgoing connections of all parts of the rim.
+
+use std::sync::Arc;
+
+use pointsman_config::Source;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::kubernetes::Accesses;
+use super::tls::Trusts;
+use super::{Cleanups, Deadline, Failure, Resolver, Scrutiny, Tokens, Trust, TrustFiles};
+
+/// Name resolution, TLS configurations, login tokens, cleanups and source addresses for outgoing connections.
+/// Cheap to clone; clones share all but the source.
+#[derive(Clone, Default, Debug)]
+pub struct Net {
+    resolver: Resolver,
+    trusts: Trusts,
+    tokens: Tokens,
+    pub(super) kubernetes: Accesses,
+    cleanups: Cleanups,
+    source: Source,
+    turns: Turns,
+}
+
+/// Programs that checks may run at the same time. Each is a process: with more of them, a check would measure
+/// how busy this machine is.
+const PROGRAMS_MAX: usize = 32;
+
+#[derive(Clone, Debug)]
+struct Turns(Arc<Semaphore>);
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(PROGRAMS_MAX)))
+    }
+}
+
+impl Net {
+    /// With empty caches.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// A copy whose connections come from these source addresses.
+    #[must_use]
+    pub fn from(&self, source: Source) -> Self {
+        Self { source, ..self.clone() }
+    }
+
+    /// Source addresses of outgoing connections.
+    pub fn source(&self) -> Source {
+        self.source
+    }
+
+    /// Waits until a check may run a program. The permit counts until it is dropped.
+    pub async fn turn_to_run(&self) -> Option<OwnedSemaphorePermit> {
+        // Fails only for a closed semaphore, and this one is never closed.
+        Arc::clone(&self.turns.0).acquire_owned().await.ok()
+    }
+
+    /// The name resolution of all connections.
+    pub fn resolver(&self) -> &Resolver {
+        &self.resolver
+    }
+
+    /// Login tokens that servers have issued.
+    pub fn tokens(&self) -> &Tokens {
+        &self.tokens
+    }
+
+    /// Cleanups to run before the daemon exits.
+    pub fn cleanups(&self) -> &Cleanups {
+        &self.cleanups
+    }
+
+    /// A copy without cleanups, for use inside a cleanup. With them it would own the list that holds it, and
+    /// neither would ever be freed.
+    #[must_use]
+    pub fn without_cleanups(&self) -> Self {
+        Self { cleanups: Cleanups::default(), ..self.clone() }
+    }
+
+    /// The TLS configuration made from these files. They are read again when one of them has changed.
+    ///
+    /// # Errors
+    /// A file is missing or unusable, which is always a failure on this machine.
+    pub async fn trust(&self, files: &TrustFiles, deadline: Deadline) -> Result<Arc<Trust>, Failure> {
+        self.trust_as(files, Scrutiny::Name, deadline).await
+    }
+
+    /// Like [`trust`](Self::trust), with a chosen strictness of verification.
+    ///
+    /// # Errors
+    /// As for [`trust`](Self::trust).
+    pub async fn trust_as(
+        &self,
+        files: &TrustFiles,
+        scrutiny: Scrutiny,
+        deadline: Deadline,
+    ) -> Result<Arc<Trust>, Failure> {
+        self.trusts.get(files, scrutiny, deadline).await
+    }
+}

@@ -1,0 +1,150 @@
+//! TLS errors in words for operators, with advice. The library's own texts are names from its source.
+
+use std::fmt;
+
+use pointsman_base::Timestamp;
+use rustls::pki_types::UnixTime;
+use rustls::{CertificateError, Error as TlsError, PeerIncompatible};
+
+use super::failure;
+
+/// Describes a TLS error.
+pub(super) fn words(error: &TlsError) -> String {
+    match error {
+        TlsError::InvalidCertificate(why) => of_certificate(why),
+        TlsError::AlertReceived(rustls::AlertDescription::HandshakeFailure) => {
+            "it breaks the handshake off: it takes none of the ciphers of today, or wants a certificate of ours \
+             (`cert` and `key`)"
+                .to_owned()
+        }
+        TlsError::AlertReceived(rustls::AlertDescription::UnrecognisedName) => {
+            "it has no certificate for the name that it was asked for (SNI)".to_owned()
+        }
+        TlsError::AlertReceived(alert) => format!("it breaks off ({})", spelled(alert)),
+        TlsError::PeerIncompatible(why) => format!("it does not support what we need for TLS ({})", spelled(why)),
+        TlsError::PeerMisbehaved(why) => format!("it breaks the rules of TLS ({})", spelled(why)),
+        TlsError::InappropriateMessage { .. } | TlsError::InappropriateHandshakeMessage { .. } => {
+            "it breaks the rules of TLS (a message out of turn)".to_owned()
+        }
+        TlsError::NoCertificatesPresented => "it shows no certificate".to_owned(),
+        TlsError::DecryptError => "what it sends cannot be decrypted".to_owned(),
+        TlsError::InconsistentKeys(_) => "key and certificate do not belong together".to_owned(),
+        TlsError::General(words) => words.clone(),
+        TlsError::Other(why) => failure::innermost(why),
+        other => spelled(other),
+    }
+}
+
+/// Whether TLS failed because the peer supports nothing newer than TLS 1.1.
+pub(super) fn is_of_version(error: &TlsError) -> bool {
+    use PeerIncompatible::{ServerDoesNotSupportTls12Or13, ServerTlsVersionIsDisabledByOurConfig};
+    matches!(
+        error,
+        TlsError::AlertReceived(rustls::AlertDescription::ProtocolVersion)
+            | TlsError::PeerIncompatible(
+                ServerDoesNotSupportTls12Or13 | ServerTlsVersionIsDisabledByOurConfig
+            )
+    )
+}
+
+/// Describes what is wrong with a certificate.
+fn of_certificate(why: &CertificateError) -> String {
+    use CertificateError as Why;
+    match why {
+        Why::UnknownIssuer => {
+            "it comes from a CA that is not trusted here (`ca` names the file of one that is)".to_owned()
+        }
+        // Happens after a CA was created again under its old name.
+        Why::BadSignature => {
+            "it comes from a CA of the same name and another key (`ca` names the file of the right one)"
+                .to_owned()
+        }
+        Why::ExpiredContext { not_after, .. } => format!("it expired at {}: renew it", shown(*not_after)),
+        Why::Expired => "it expired: renew it".to_owned(),
+        Why::NotValidYetContext { not_before, .. } => {
+            format!("it is not valid before {}; is the clock right, here and there?", shown(*not_before))
+        }
+        Why::NotValidForNameContext { expected, presented } => {
+            let name = expected.to_str();
+            match presented.split_last() {
+                None => format!(
+                    "it is not valid for name \"{name}\", nor for any other: make it anew with its names"
+                ),
+                Some((last, [])) => {
+                    format!("it is not valid for name \"{name}\", but for {last}: ask for it by that name")
+                }
+                Some((last, others)) => format!(
+                    "it is not valid for name \"{name}\", but for {} and {last}: ask for it by one of these",
+                    others.join(", ")
+                ),
+            }
+        }
+        Why::InvalidPurpose | Why::InvalidPurposeContext { .. } => {
+            "it is not for servers: make it anew with `extendedKeyUsage = serverAuth`, or without that line"
+                .to_owned()
+        }
+        Why::UnsupportedSignatureAlgorithmContext { .. }
+        | Why::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "it is signed in a way that is no longer taken, as with SHA-1: have it signed anew with SHA-256"
+                .to_owned()
+        }
+        Why::BadEncoding => "it is not well formed".to_owned(),
+        Why::Other(other) => match failure::find::<webpki::Error>(other) {
+            Some(why) => format!("it is not made as TLS wants it ({})", spelled(why)),
+            None => failure::innermost(other),
+        },
+        other => spelled(other),
+    }
+}
+
+fn shown(moment: UnixTime) -> String {
+    let moment =
+        i64::try_from(moment.as_secs()).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
+    moment.map_or_else(|| "a time that makes no sense".to_owned(), |moment| moment.to_string())
+}
+
+/// Splits a name from a library's source into words: `UnknownStatus` becomes "unknown status".
+pub(super) fn spelled(thing: &impl fmt::Debug) -> String {
+    let name = format!("{thing:?}");
+    let name = name.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default();
+    let mut words = String::new();
+    let mut before = 'A';
+    for letter in name.chars() {
+        if letter.is_ascii_uppercase() && !before.is_ascii_uppercase() {
+            words.push(' ');
+        }
+        words.push(letter.to_ascii_lowercase());
+        before = letter;
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use rustls::{AlertDescription, OtherError, PeerMisbehaved};
+
+    use super::*;
+
+    /// Messages never contain bare names from a library's source.
+    #[test]
+    fn words_are_words() {
+        let other = |why| CertificateError::Other(OtherError(Arc::new(why)));
+        for (error, expected) in [
+            (TlsError::AlertReceived(AlertDescription::UnknownCA), "it breaks off (unknown ca)"),
+            (
+                TlsError::PeerMisbehaved(PeerMisbehaved::IllegalMiddleboxChangeCipherSpec),
+                "it breaks the rules of TLS (illegal middlebox change cipher spec)",
+            ),
+            (
+                TlsError::InvalidCertificate(other(webpki::Error::NameConstraintViolation)),
+                "it is not made as TLS wants it (name constraint violation)",
+            ),
+            (TlsError::InvalidCertificate(CertificateError::Revoked), "revoked"),
+            (TlsError::BadMaxFragmentSize, "bad max fragment size"),
+        ] {
+            assert_eq!(words(&error), expected);
+        }
+    }
+}

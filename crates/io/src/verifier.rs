@@ -1,0 +1,339 @@
+//! Verification of TLS server certificates, as curl and psql do it.
+//!
+//! WebPKI is stricter than OpenSSL, and rejects many certificates made with OpenSSL's tools. So these are
+//! accepted as well:
+//!
+//! - a certificate that is itself in the list of trusted ones, no matter who signed it, as
+//!   `openssl req -x509` makes it
+//! - a certificate of X.509 version 1, as `openssl x509 -req` makes it, or one marked as a CA, if a trusted
+//!   certificate signed it
+//! - a certificate without alternative names, by its common name
+//!
+//! Name and validity dates must match in any case.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
+};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use webpki::RawPublicKeyEntity;
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Version};
+
+/// How strictly a server's certificate is verified.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
+pub enum Scrutiny {
+    /// A trusted CA must have signed it for the server's name.
+    #[default]
+    Name,
+    /// A trusted CA must have signed it, for any name. Without a configured file of CA certificates the name
+    /// is checked too, because the system's CAs sign for everybody.
+    Issuer,
+    /// No verification: any certificate is accepted.
+    Nothing,
+}
+
+/// Verifies the certificates of servers.
+#[derive(Debug)]
+pub(super) struct Verifier {
+    trusted: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
+    scrutiny: Scrutiny,
+}
+
+impl Verifier {
+    /// Trusts these certificates, and fails if one of them cannot be parsed.
+    pub(super) fn new(
+        trusted: Vec<CertificateDer<'static>>,
+        algorithms: WebPkiSupportedAlgorithms,
+        scrutiny: Scrutiny,
+    ) -> Result<Self, Error> {
+        let mut roots = RootCertStore::empty();
+        trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
+        Ok(Self { trusted, roots, algorithms, scrutiny })
+    }
+
+    /// Trusts those of these certificates that can be parsed.
+    pub(super) fn of_parsable(
+        trusted: Vec<CertificateDer<'static>>,
+        algorithms: WebPkiSupportedAlgorithms,
+    ) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(trusted.iter().cloned());
+        Self { trusted, roots, algorithms, scrutiny: Scrutiny::Name }
+    }
+
+    fn vouch(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        if self.trusted.contains(leaf) {
+            return is_valid_at(&parse(leaf)?, now);
+        }
+        let chained = ParsedCertificate::try_from(leaf).and_then(|parsed| {
+            let algorithms = self.algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, algorithms)
+        });
+        match parse(leaf) {
+            Ok(parsed) if chained.is_err() && (parsed.version() == X509Version::V1 || parsed.is_ca()) => {
+                self.is_signed(&parsed)?;
+                is_valid_at(&parsed, now)
+            }
+            _ => chained,
+        }
+    }
+
+    /// Whether a trusted certificate has signed `leaf`, and `leaf` may be used for a server.
+    fn is_signed(&self, leaf: &X509Certificate<'_>) -> Result<(), Error> {
+        let usage = leaf.extended_key_usage().ok().flatten();
+        if usage.is_some_and(|usage| !usage.value.server_auth && !usage.value.any) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
+        let mut why = CertificateError::UnknownIssuer;
+        for issuer in self.trusted.iter().filter_map(|trusted| parse(trusted).ok()) {
+            let may_sign = issuer.version() == X509Version::V1 || issuer.is_ca();
+            if !may_sign || issuer.subject().as_raw() != leaf.issuer().as_raw() {
+                continue;
+            }
+            let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
+            let (signed, signature) = (leaf.tbs_certificate.as_ref(), &leaf.signature_value.data);
+            let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+            let fits = |algorithm| key.verify_signature(algorithm, signed, signature).is_ok();
+            if self.algorithms.all.iter().any(|algorithm| fits(*algorithm)) {
+                return Ok(());
+            }
+            why = CertificateError::BadSignature;
+        }
+        Err(why.into())
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if self.scrutiny != Scrutiny::Nothing {
+            self.vouch(leaf, intermediates, now)?;
+        }
+        if self.scrutiny == Scrutiny::Name {
+            is_named(leaf, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let Some(key) = key_of_first_version(leaf) else {
+            return verify_tls12_signature(message, leaf, signed, &self.algorithms);
+        };
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let fits = |algorithm| key.verify_signature(algorithm, message, signed.signature()).is_ok();
+        match schemes.flat_map(|(_, algorithms)| *algorithms).any(|algorithm| fits(*algorithm)) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match key_of_first_version(leaf) {
+            Some(key) => verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms),
+            None => verify_tls13_signature(message, leaf, signed, &self.algorithms),
+        }
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// Parses a certificate.
+pub(super) fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
+    X509Certificate::from_der(certificate).map(|(_, read)| read).map_err(|_| CertificateError::BadEncoding)
+}
+
+/// The public key in a certificate of X.509 version 1, which WebPKI cannot parse.
+pub(super) fn key_of_first_version<'c>(leaf: &'c CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'c>> {
+    let parsed = parse(leaf).ok().filter(|parsed| parsed.version() == X509Version::V1)?;
+    Some(SubjectPublicKeyInfoDer::from(parsed.tbs_certificate.subject_pki.raw))
+}
+
+fn is_valid_at(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
+    let moment = |seconds: i64| {
+        UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
+    };
+    let validity = certificate.validity();
+    let (not_before, not_after) =
+        (moment(validity.not_before.timestamp()), moment(validity.not_after.timestamp()));
+    if now < not_before {
+        return Err(CertificateError::NotValidYetContext { time: now, not_before }.into());
+    }
+    if now > not_after {
+        return Err(CertificateError::ExpiredContext { time: now, not_after }.into());
+    }
+    Ok(())
+}
+
+/// Whether a certificate is for this name: one of its alternative names, or its common name if it has no
+/// alternative names of that kind (PostgreSQL, libpq "SSL Support"; curl falls back in the same way).
+fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+    if ParsedCertificate::try_from(leaf).is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok()) {
+        return Ok(());
+    }
+    let parsed = parse(leaf)?;
+    let alternatives = parsed.subject_alternative_name().ok().flatten();
+    let alternatives = alternatives.iter().flat_map(|names| &names.value.general_names);
+    let (mut presented, mut is_told) = (Vec::new(), false);
+    for alternative in alternatives {
+        match alternative {
+            GeneralName::DNSName(other) => {
+                is_told |= matches!(name, ServerName::DnsName(_));
+                presented.push((*other).to_owned());
+            }
+            GeneralName::IPAddress(octets) => {
+                is_told |= matches!(name, ServerName::IpAddress(_));
+                presented.extend(address(octets).map(|address| address.to_string()));
+            }
+            _ => {}
+        }
+    }
+    if !is_told {
+        let common = parsed.subject().iter_common_name().filter_map(|common| common.as_str().ok());
+        for common in common {
+            if stands_for(common, name) {
+                return Ok(());
+            }
+            presented.push(common.to_owned());
+        }
+    }
+    Err(CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }.into())
+}
+
+fn address(octets: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
+}
+
+/// Whether a common name matches this server. A leading `*` matches exactly one label.
+fn stands_for(common: &str, name: &ServerName<'_>) -> bool {
+    match name {
+        ServerName::IpAddress(address) => {
+            common.parse::<IpAddr>().is_ok_and(|common| common == IpAddr::from(*address))
+        }
+        ServerName::DnsName(name) => {
+            let name = name.as_ref();
+            let below = |whole: &str| whole.split_once('.').map(|(_, rest)| rest.to_ascii_lowercase());
+            common.eq_ignore_ascii_case(name)
+                || (common.starts_with("*.") && below(common).is_some() && below(common) == below(name))
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
+    use rustls::crypto::ring;
+
+    use super::*;
+
+    /// A self-signed CA certificate with this common name and no alternative names, valid in the year 2030.
+    fn made(common: &str) -> CertificateDer<'static> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, common);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_before = rcgen::date_time_ymd(2030, 1, 1);
+        params.not_after = rcgen::date_time_ymd(2031, 1, 1);
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+    }
+
+    fn judge(trusted: &CertificateDer<'static>, shown: &CertificateDer<'_>, name: &str, year: u64) -> String {
+        judge_as(Scrutiny::Name, trusted, shown, name, year)
+    }
+
+    fn judge_as(
+        scrutiny: Scrutiny,
+        trusted: &CertificateDer<'static>,
+        shown: &CertificateDer<'_>,
+        name: &str,
+        year: u64,
+    ) -> String {
+        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let verifier = Verifier::new(vec![trusted.clone()], algorithms, scrutiny).unwrap();
+        let (name, mid_year) = (ServerName::try_from(name).unwrap(), (year - 1970) * 31_556_952 + 15_000_000);
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(mid_year));
+        match verifier.verify_server_cert(shown, &[], &name, &[], now) {
+            Ok(_) => "trusted".to_owned(),
+            Err(why) => crate::tls_words::words(&why),
+        }
+    }
+
+    #[test]
+    fn a_certificate_in_the_file_is_trusted_for_its_name_and_time() {
+        let own = made("db1.example");
+        assert_eq!(judge(&own, &own, "db1.example", 2030), "trusted");
+        assert_eq!(
+            judge(&own, &own, "db2.example", 2030),
+            "it is not valid for name \"db2.example\", but for db1.example: ask for it by that name"
+        );
+        assert_eq!(judge(&own, &own, "db1.example", 2031), "it expired at 2031-01-01T00:00:00Z: renew it");
+        assert!(
+            judge(&own, &own, "db1.example", 2029).starts_with("it is not valid before 2030-01-01T00:00:00Z")
+        );
+        // Another certificate with the same name and a new key.
+        let words = judge(&own, &made("db1.example"), "db1.example", 2030);
+        assert!(words.contains("a CA of the same name and another key"), "{words}");
+        let words = judge(&own, &made("db2.example"), "db2.example", 2030);
+        assert!(words.contains("a CA that is not trusted here"), "{words}");
+    }
+
+    #[test]
+    fn as_much_is_asked_as_is_wanted() {
+        let (own, other) = (made("db1.example"), made("db2.example"));
+        for (scrutiny, elsewhere, stranger) in
+            [(Scrutiny::Name, false, false), (Scrutiny::Issuer, true, false), (Scrutiny::Nothing, true, true)]
+        {
+            let trusts = |shown, name| judge_as(scrutiny, &own, shown, name, 2030) == "trusted";
+            assert_eq!((trusts(&own, "db3.example"), trusts(&other, "db2.example")), (elsewhere, stranger));
+        }
+    }
+
+    #[test]
+    fn common_names_stand_for_servers() {
+        for (common, name, fits) in [
+            ("db1.example", "DB1.example", true),
+            ("*.example", "db1.example", true),
+            ("*.example", "a.db1.example", false),
+            ("*.example", "example", false),
+            ("*", "db1", false),
+            ("192.0.2.1", "192.0.2.1", true),
+            ("192.0.2.1", "192.0.2.2", false),
+            ("2001:DB8::1", "2001:db8::1", true),
+        ] {
+            assert_eq!(stands_for(common, &ServerName::try_from(name).unwrap()), fits, "{common} {name}");
+        }
+    }
+}

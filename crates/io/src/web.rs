@@ -1,0 +1,232 @@
+//! HTTP for workflow steps, whose requests change something at the receiver.
+//!
+//! It matters whether a request without an answer may have arrived. Until the connection is ready nothing of
+//! it has been sent; after that it may have arrived, whatever happened to the answer. So there is one
+//! connection per request, no automatic retry, no proxy, and no redirect to another host.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use pointsman_base::Secret;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue};
+use reqwest::redirect::{Attempt, Policy};
+use reqwest::{Client, Method, StatusCode, Url};
+
+use super::{Clock, Deadline, Failure, Net, Resolver, TrustFiles, failure, http};
+
+/// Bytes of an answer's body that are kept.
+const BODY_BYTES_MAX: usize = 64 * 1024;
+/// Most redirects followed, all on the same host.
+const REDIRECTS_MAX: usize = 3;
+/// How long to wait for the body once the status has come: the body only adds details.
+const BODY_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// A request to send.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// Method of the request.
+    pub method: Method,
+    /// URL of the request.
+    pub url: Url,
+    /// Further headers.
+    pub headers: HeaderMap,
+    /// Body of the request; `None` to send none.
+    pub body: Option<String>,
+}
+
+/// An answer, with the beginning of its body.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    /// Status code.
+    pub status: StatusCode,
+    /// Headers of the answer.
+    pub headers: HeaderMap,
+    /// The body as text, cut at a limit.
+    pub body: String,
+    /// URL that answered, after redirects.
+    pub url: Url,
+    /// The secrets in the request's headers, which a server may repeat in the body.
+    pub secrets: Vec<Secret>,
+}
+
+/// Why there is no answer, and whether the request may have arrived.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum NoAnswer {
+    /// Nothing of the request was sent.
+    #[error("{0}")]
+    NotSent(Failure),
+    /// The request was sent and may have arrived.
+    #[error("{0}")]
+    Lost(Failure),
+}
+
+/// Sends a request.
+///
+/// # Errors
+/// There is no answer by the deadline; the error says whether the request may have arrived.
+pub async fn send(net: &Net, request: Request, deadline: Deadline) -> Result<Answer, NoAnswer> {
+    send_trusting(net, request, None, deadline).await
+}
+
+/// Like [`send`], trusting the CA certificates in the file `ca` instead of those of the system.
+///
+/// # Errors
+/// As for [`send`].
+pub async fn send_trusting(
+    net: &Net,
+    request: Request,
+    ca: Option<&Path>,
+    deadline: Deadline,
+) -> Result<Answer, NoAnswer> {
+    let place = place(&request.url);
+    let secrets = request.headers.values().filter(|value| value.is_sensitive());
+    let secrets = secrets.map(|value| Secret::new(String::from_utf8_lossy(value.as_bytes()))).collect();
+    let client = client(net, &request, ca, deadline).await.map_err(NoAnswer::NotSent)?;
+    let mut building = client.request(request.method, request.url).headers(request.headers);
+    if let Some(body) = request.body {
+        building = building.body(body);
+    }
+    // The client's own timeout distinguishes a slow connection from a slow answer.
+    let sent = building.timeout(deadline.left()).send().await;
+    let mut response = sent.map_err(|error| no_answer(&error, &place))?;
+
+    let deadline = deadline.within(BODY_TIME_MAX);
+    let mut body = Vec::new();
+    while body.len() < BODY_BYTES_MAX {
+        match deadline.bound(response.chunk()).await {
+            Ok(Ok(Some(chunk))) => {
+                let room = BODY_BYTES_MAX - body.len();
+                body.extend_from_slice(&chunk[..chunk.len().min(room)]);
+            }
+            // The status is known, so a missing rest of the body changes nothing.
+            _ => break,
+        }
+    }
+    Ok(Answer {
+        status: response.status(),
+        headers: std::mem::take(response.headers_mut()),
+        body: String::from_utf8_lossy(&body).into_owned(),
+        url: response.url().clone(),
+        secrets,
+    })
+}
+
+/// A client for one request.
+async fn client(
+    net: &Net,
+    request: &Request,
+    ca: Option<&Path>,
+    deadline: Deadline,
+) -> Result<Client, Failure> {
+    // Redirects stay on the same host, and with the same scheme.
+    let trust = match request.url.scheme() {
+        "https" if ca.is_some() => Some(net.trust(&TrustFiles::ca(ca), deadline).await?),
+        "https" => net.trust(&TrustFiles::default(), deadline).await.ok(),
+        _ => None,
+    };
+    let tls = match trust {
+        Some(trust) => (*trust.config()).clone(),
+        // On a machine without CA certificates `https://` fails with an unknown issuer.
+        None => bare_tls()?,
+    };
+    let safe = request.method.is_safe();
+    let plain = [(ACCEPT_ENCODING, HeaderValue::from_static(http::ENCODING))];
+    Client::builder()
+        .user_agent(http::AGENT)
+        .default_headers(HeaderMap::from_iter(plain))
+        .tls_backend_preconfigured(tls)
+        .no_proxy()
+        .http1_only()
+        .pool_max_idle_per_host(0)
+        .retry(reqwest::retry::never())
+        .redirect(Policy::custom(move |attempt| follow(attempt, safe)))
+        .referer(false)
+        .dns_resolver(Names(net.resolver().clone()))
+        // Half of the time at most, so that a connect timeout cannot be mistaken for that of the whole
+        // request.
+        .connect_timeout(deadline.left() / 2)
+        .build()
+        .map_err(|error| {
+            Failure::unmeasured(format!("cannot make an HTTP client: {}", failure::innermost(&error)))
+        })
+}
+
+fn bare_tls() -> Result<rustls::ClientConfig, Failure> {
+    let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+    let builder = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|why| Failure::unmeasured(format!("cannot prepare TLS: {why}")))?;
+    Ok(builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth())
+}
+
+/// Follows a redirect only on the same host, and only if the method is kept: after 301, 302 and 303 a POST
+/// would become a GET, whose answer says nothing about the POST (RFC 9110 §15.4).
+fn follow(attempt: Attempt<'_>, safe: bool) -> reqwest::redirect::Action {
+    let origin =
+        |url: &Url| (url.scheme().to_owned(), url.host_str().map(str::to_owned), url.port_or_known_default());
+    let same = attempt.previous().first().is_some_and(|first| origin(first) == origin(attempt.url()));
+    let kept = safe || matches!(attempt.status().as_u16(), 307 | 308);
+    match same && kept && attempt.previous().len() <= REDIRECTS_MAX {
+        true => attempt.follow(),
+        false => attempt.stop(),
+    }
+}
+
+fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {
+    if error.is_builder() {
+        let why = failure::innermost(error);
+        return NoAnswer::NotSent(Failure::unmeasured(format!("cannot make a request for {place}: {why}")));
+    }
+    if error.is_connect() {
+        return NoAnswer::NotSent(connect_failure(error, place));
+    }
+    if error.is_timeout() {
+        return NoAnswer::Lost(Failure::silent(format!(
+            "{place} took the request and did not answer in time"
+        )));
+    }
+    let failed = Failure::of_talk(error, place, false);
+    NoAnswer::Lost(Failure { words: format!("the request was sent, and then: {}", failed.words), ..failed })
+}
+
+fn connect_failure(error: &reqwest::Error, place: &str) -> Failure {
+    if let Some(failure) = failure::find::<Failure>(error) {
+        return failure.clone();
+    }
+    if error.is_timeout() {
+        return Failure::silent(format!("no connection to {place} in time"));
+    }
+    if let Some(tls) = failure::find::<rustls::Error>(error) {
+        return Failure::of_tls(tls, place);
+    }
+    match failure::find::<std::io::Error>(error) {
+        Some(io) => Failure::of_connect(io, place),
+        None => Failure::unmeasured(format!("cannot connect to {place}: {}", failure::innermost(error))),
+    }
+}
+
+/// Scheme, host and port of a URL, for messages. Path and query are left out, since they may hold secrets.
+pub fn place(url: &Url) -> String {
+    let host = url.host_str().unwrap_or_default();
+    match url.port() {
+        Some(port) => format!("{}://{host}:{port}", url.scheme()),
+        None => format!("{}://{host}", url.scheme()),
+    }
+}
+
+/// The daemon's own name resolution, in the form that reqwest's client needs.
+struct Names(Resolver);
+
+impl Resolve for Names {
+    fn resolve(&self, name: Name) -> Resolving {
+        // Only a formality: the client's connect timeout ends the lookup sooner.
+        const LONG: Duration = Duration::from_secs(600);
+        let resolver = self.0.clone();
+        Box::pin(async move {
+            let found = resolver.resolve(name.as_str(), 0, Clock.deadline(LONG)).await?;
+            Ok(Box::new(found.into_iter()) as Box<dyn Iterator<Item = SocketAddr> + Send> as Addrs)
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! MySQL and MariaDB with one writer and its replicas: one short session per member and round, with three questions.
+//!
+//! `read_only` is decisive: only a server without it accepts writes of applications. One that is read-only and
+//! replicates from nobody was fenced, or has restarted: a server that is configured as it should be starts read-only, so
+//! that an old writer that comes back does not write beside the new one.
+//!
+//! The fence record of workflows (`pointsman.fence`) counts the promotions. A user that may not read it, or a cluster
+//! whose writer no workflow has moved yet, counts none.
+
+use std::time::Duration;
+
+use pointsman_cluster::{DatabaseFacts, Facts};
+use pointsman_config::{HostPort, MysqlOptions};
+use pointsman_io::mysql::{MysqlFailure, ServerRole, ServerState, Session, Source};
+use pointsman_io::{Contact, Failure, Net};
+
+use super::mysql_session::open;
+
+const FENCE: &str = "SELECT timeline, stage FROM pointsman.fence ORDER BY timeline DESC LIMIT 1";
+/// There is no such database or table, or this user may not read it.
+const NO_RECORD: [u16; 4] = [1044, 1049, 1142, 1146];
+
+/// Reads a server's own state.
+pub(super) async fn status(
+    net: &Net,
+    options: &MysqlOptions,
+    address: &HostPort,
+    timeout: Duration,
+) -> Result<Facts, Failure> {
+    let mut contact = Contact::new(timeout);
+    let asked = async {
+        let mut session = open(&mut contact, net, &options.login, address).await?;
+        let state = session.state(&contact).await?;
+        Ok::<_, MysqlFailure>((state, last_move(&mut session, &contact).await?))
+    };
+    let (state, last_move) = asked.await.map_err(|error| error.failure)?;
+    Ok(Facts::Database(facts(state, last_move.as_ref())))
+}
+
+/// The number of the last promotion, and how far it or a later fence got.
+async fn last_move(session: &mut Session, contact: &Contact) -> Result<Option<(u32, String)>, MysqlFailure> {
+    let rows = match session.query(contact, FENCE).await {
+        Err(MysqlFailure { code: Some(code), .. }) if NO_RECORD.contains(&code) => return Ok(None),
+        rows => rows?,
+    };
+    let row = rows.into_iter().next();
+    Ok(row.and_then(|row| {
+        let mut cells = row.into_iter();
+        Some((cells.next()??.parse().ok()?, cells.next()??))
+    }))
+}
+
+fn facts(state: ServerState, last_move: Option<&(u32, String)>) -> DatabaseFacts {
+    let role = state.role();
+    let by_workflow = last_move.is_some_and(|(_, stage)| stage != "writer");
+    let trouble = match role {
+        ServerRole::Replica => state.source.as_ref().and_then(Source::trouble),
+        ServerRole::Idle if !by_workflow => {
+            Some("accepts no writes and follows nobody (read_only is ON, as after a restart)".to_owned())
+        }
+        ServerRole::Idle | ServerRole::Writer | ServerRole::WritableReplica => None,
+    };
+    DatabaseFacts {
+        name: state.id,
+        host: state.host,
+        standby: role == ServerRole::Replica,
+        fenced: role == ServerRole::Idle,
+        timeline: last_move.map_or(0, |(timeline, _)| *timeline),
+        received: state.received.count(),
+        replayed: state.executed.count(),
+        streaming: state.source.as_ref().is_some_and(Source::runs),
+        replays_late: state
+            .source
+            .as_ref()
+            .is_some_and(|source| source.delay > 0 || !source.filters.is_empty()),
+        source: state.source.filter(|_| role != ServerRole::Writer).map(|source| source.id),
+        trouble,
+        ..DatabaseFacts::default()
+    }
+}

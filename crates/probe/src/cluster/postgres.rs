@@ -1,0 +1,175 @@
+//! PostgreSQL: one short session per member and round, with a single query.
+//!
+//! The monitoring role needs no permissions beyond logging in. With `pg_monitor` it also sees the state of
+//! replication connections; without it, only that they exist.
+
+use std::time::Duration;
+
+use pointsman_cluster::{DatabaseFacts, Facts, LogEnd};
+use pointsman_config::{DatabaseTarget, PostgresOptions};
+use pointsman_io::postgres::{Login, Session, SqlFailure};
+use pointsman_io::{Contact, Failure, Net};
+use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::FromSql;
+
+/// The timeline of a primary is the one that it writes (the first eight digits of the segment's name);
+/// `pg_control_checkpoint` lags behind it until the first checkpoint after a promotion. The timeline of a
+/// standby is the newest one that it knows of.
+///
+/// Commits wait for as many synchronous standbys as `synchronous_standby_names` demands, or one if it gives
+/// no number. Connections whose state we may not see count as synchronous standbys.
+///
+/// PostgreSQL 10 has no columns for the sender, and 11 no setting for the delay: they are read so that they may be
+/// missing.
+const QUESTION: &str = "
+SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
+       (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint AS started,
+       pg_is_in_recovery() AS in_recovery,
+       current_setting('default_transaction_read_only') = 'on' AS read_only,
+       CASE WHEN pg_is_in_recovery()
+            THEN greatest((SELECT timeline_id FROM pg_control_checkpoint()),
+                          (SELECT min_recovery_end_timeline FROM pg_control_recovery()),
+                          (SELECT max(received_tli) FROM pg_stat_wal_receiver))::bigint
+            ELSE ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::bigint
+       END AS timeline,
+       (CASE WHEN pg_is_in_recovery()
+             THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn(), '0/0'::pg_lsn)
+             ELSE pg_current_wal_lsn() END - '0/0'::pg_lsn)::text AS received,
+       (CASE WHEN pg_is_in_recovery()
+             THEN coalesce(pg_last_wal_replay_lsn(), '0/0'::pg_lsn)
+             ELSE pg_current_wal_lsn() END - '0/0'::pg_lsn)::text AS replayed,
+       CASE WHEN pg_is_in_recovery()
+            THEN EXISTS (SELECT FROM pg_stat_wal_receiver WHERE coalesce(status, 'streaming') = 'streaming')
+            ELSE EXISTS (SELECT FROM pg_stat_replication WHERE coalesce(state, 'streaming') = 'streaming')
+       END AS streaming,
+       (SELECT (latest_end_lsn - '0/0'::pg_lsn)::text FROM pg_stat_wal_receiver) AS writer_end,
+       (SELECT extract(epoch FROM clock_timestamp() - last_msg_receipt_time)::float8 FROM pg_stat_wal_receiver)
+           AS writer_end_ago,
+       (SELECT to_jsonb(receiver) ->> 'sender_host' FROM pg_stat_wal_receiver AS receiver) AS sender_host,
+       (SELECT (to_jsonb(receiver) ->> 'sender_port')::int FROM pg_stat_wal_receiver AS receiver) AS sender_port,
+       CASE WHEN pg_is_in_recovery()
+            THEN pg_is_wal_replay_paused() OR current_setting('recovery_min_apply_delay', true) <> '0'
+            ELSE false END AS replays_late,
+       NOT pg_is_in_recovery()
+           AND current_setting('synchronous_standby_names') <> ''
+           AND current_setting('synchronous_commit') NOT IN ('off', 'local')
+           AND (SELECT count(*) FROM pg_stat_replication
+                WHERE coalesce(state, 'streaming') = 'streaming'
+                  AND coalesce(sync_state, 'sync') IN ('sync', 'quorum'))
+               < coalesce(substring(lower(current_setting('synchronous_standby_names'))
+                                    FROM '^ *(?:(?:first|any) +)?([0-9]{1,4}) *\\('), '1')::int
+           AS commits_wait,
+       (SELECT count(*) FROM pg_roles WHERE rolname = ANY ($1::text[])) AS listed,
+       (SELECT count(*) FROM pg_roles WHERE rolcanlogin
+           AND CASE WHEN cardinality($1::text[]) > 0 THEN rolname = ANY ($1::text[])
+                    ELSE NOT rolsuper AND NOT rolreplication AND rolname <> session_user END) AS free,
+       to_regclass('pointsman.fenced_role') IS NOT NULL AS has_fence";
+
+/// Reads a server's own state.
+pub(super) async fn status(
+    net: &Net,
+    options: &PostgresOptions,
+    target: &DatabaseTarget,
+    timeout: Duration,
+) -> Result<Facts, Failure> {
+    let mut contact = Contact::new(timeout);
+    let asked = ask(net, options, target, &mut contact).await;
+    asked.map(Facts::Database).map_err(|error| error.failure)
+}
+
+async fn ask(
+    net: &Net,
+    options: &PostgresOptions,
+    target: &DatabaseTarget,
+    contact: &mut Contact,
+) -> Result<DatabaseFacts, SqlFailure> {
+    let login = Login {
+        address: &target.address,
+        pinned: None,
+        user: &target.user,
+        database: &target.database,
+        tls: target.tls,
+        ca: options.ca.as_deref(),
+        identity: options.identity.as_ref(),
+        password: options.password.as_ref(),
+        application_name: "pointsman watch",
+    };
+    let session = Session::open(contact, net, &login).await?;
+    let roles = &options.application.roles;
+    let row = match session.row(QUESTION, &[roles], contact.deadline()).await {
+        // The server was promoted while the query ran, so repeat it.
+        Err(error) if error.is(&SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) => {
+            session.row(QUESTION, &[roles], contact.deadline()).await?
+        }
+        asked => asked?,
+    };
+    let fenced = fenced(&session, &row, !roles.is_empty(), contact).await?;
+    facts(&row, fenced).ok_or_else(|| odd(target).into())
+}
+
+/// The failure for a server that speaks the protocol but is not PostgreSQL.
+fn odd(target: &DatabaseTarget) -> Failure {
+    Failure::rubbish(format!("{} does not answer like PostgreSQL", target.address))
+}
+
+/// Whether no application role may log in. These are the configured roles; if there are none, all ordinary roles
+/// count, and `pointsman.fenced_role` must show that a fence has shut some out.
+async fn fenced(
+    session: &Session,
+    row: &Row,
+    listed: bool,
+    contact: &Contact,
+) -> Result<Option<bool>, SqlFailure> {
+    let (Some(free), Some(in_recovery), Some(found), Some(has_fence)) = (
+        get::<i64>(row, "free"),
+        get::<bool>(row, "in_recovery"),
+        get::<i64>(row, "listed"),
+        get::<bool>(row, "has_fence"),
+    ) else {
+        return Ok(None);
+    };
+    if free > 0 || in_recovery {
+        return Ok(Some(false));
+    }
+    if listed || !has_fence {
+        return Ok(Some(listed && found > 0));
+    }
+    let asked = session
+        .row("SELECT EXISTS (SELECT FROM pointsman.fenced_role) AS any", &[], contact.deadline())
+        .await;
+    match asked {
+        Ok(row) => Ok(get(&row, "any")),
+        // The monitoring role may not be the one that fences, and then may not read this table.
+        Err(error) if error.is(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(Some(false)),
+        Err(error) => Err(error),
+    }
+}
+
+fn facts(row: &Row, fenced: Option<bool>) -> Option<DatabaseFacts> {
+    let position = |column: &str| get::<&str>(row, column)?.parse::<u64>().ok();
+    Some(DatabaseFacts {
+        // The server returns this unsigned number as a signed one.
+        system: get::<i64>(row, "system")?.cast_unsigned(),
+        started: get::<i64>(row, "started")?.unsigned_abs(),
+        standby: get(row, "in_recovery")?,
+        read_only: get(row, "read_only")?,
+        fenced: fenced?,
+        commits_wait: get(row, "commits_wait")?,
+        timeline: u32::try_from(get::<i64>(row, "timeline")?).ok()?,
+        received: position("received")?,
+        replayed: position("replayed")?,
+        streaming: get(row, "streaming")?,
+        sender: get(row, "sender_host")
+            .zip(get::<i32>(row, "sender_port").and_then(|port| port.try_into().ok())),
+        replays_late: get(row, "replays_late").unwrap_or_default(),
+        writer_end: position("writer_end").zip(get::<f64>(row, "writer_end_ago")).map(|(position, ago)| {
+            LogEnd { position, ago: Duration::try_from_secs_f64(ago).unwrap_or_default() }
+        }),
+        ..DatabaseFacts::default()
+    })
+}
+
+fn get<'a, T: FromSql<'a>>(row: &'a Row, column: &str) -> Option<T> {
+    row.try_get(column).ok()
+}

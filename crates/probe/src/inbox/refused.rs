@@ -1,0 +1,44 @@
+//! Counts refused messages, so that an operator who looks into a silence finds the reason.
+
+use pointsman_base::Mono;
+
+use super::show;
+
+/// Refusals since a message was last accepted.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Refusals(Option<Refused>);
+
+#[derive(Clone, Debug)]
+struct Refused {
+    times: u64,
+    at: Mono,
+    words: String,
+}
+
+impl Refusals {
+    /// Adds a refusal.
+    pub(super) fn note(&mut self, words: &str, now: Mono) {
+        let times = self.0.as_ref().map_or(0, |refused| refused.times).saturating_add(1);
+        self.0 = Some(Refused { times, at: now, words: words.to_owned() });
+    }
+
+    /// Whether there were none.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Clears them, because a message was accepted.
+    pub(super) fn forget(&mut self) {
+        self.0 = None;
+    }
+
+    /// Formats them as "; 3 refused since, the last 2s ago: …"; empty if there were none.
+    pub(super) fn words(&self, now: Mono) -> String {
+        match &self.0 {
+            Some(Refused { times, at, words }) => {
+                format!("; {times} refused since, the last {} ago: {words}", show(now.since(*at)))
+            }
+            None => String::new(),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! One target that reports by itself, and its last report.
+
+use std::time::Duration;
+
+use pointsman_base::{CheckId, Mono, RegionId, show_span};
+use pointsman_config::{PushCheck, Silence};
+use pointsman_health::Finding;
+
+use super::refused::Refusals;
+use super::{Refusal, Said, show};
+
+/// Minimum time between two reports of one target.
+pub(super) const GAP_MIN: Duration = Duration::from_millis(100);
+
+/// A reporter of the current configuration.
+#[derive(Clone, Debug)]
+pub(super) struct Reporter {
+    pub(super) check: CheckId,
+    /// The check's name as shown in `status`.
+    pub(super) shown: String,
+    pub(super) region: RegionId,
+    pub(super) rule: PushCheck,
+    pub(super) known: Memory,
+}
+
+/// What is kept of a reporter when the configuration changes.
+#[derive(Clone, Debug)]
+pub(super) struct Memory {
+    /// Since when reports are accepted from it.
+    since: Mono,
+    newest: Option<Newest>,
+    /// The greatest sequence number that was accepted.
+    sequence: Option<u64>,
+    overtaken: Option<Overtaken>,
+    pub(super) refused: Refusals,
+}
+
+impl Memory {
+    pub(super) fn new(now: Mono) -> Self {
+        Self { since: now, newest: None, sequence: None, overtaken: None, refused: Refusals::default() }
+    }
+
+    /// When the newest report arrived.
+    pub(super) fn newest_at(&self) -> Option<Mono> {
+        self.newest.as_ref().map(|newest| newest.at)
+    }
+}
+
+/// The newest accepted report.
+#[derive(Clone, Debug)]
+struct Newest {
+    at: Mono,
+    words: String,
+}
+
+/// A run of reports that were refused as old since the last accepted one, each with a greater sequence number
+/// than the one before.
+///
+/// Late or repeated deliveries make no long run. If a run lasts for a whole ttl while nothing newer arrives,
+/// the reporter has restarted its count: its clock was ahead and has been corrected, or its counter was lost.
+#[derive(Clone, Copy, Debug)]
+struct Overtaken {
+    since: Mono,
+    at: Mono,
+    sequence: Option<u64>,
+}
+
+/// Whether a reporter has a valid report.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Stand {
+    /// Its last report is valid, or the first one after the start may still come.
+    Stands,
+    /// It has no valid report.
+    Silent {
+        words: String,
+        /// The silence counts as a failure of the target.
+        fails: bool,
+    },
+}
+
+impl Reporter {
+    /// Age of the newest report; `None` if there is none.
+    pub(super) fn age(&self, now: Mono) -> Option<Duration> {
+        self.known.newest.as_ref().map(|newest| now.since(newest.at))
+    }
+
+    /// Checks whether a report may be accepted.
+    pub(super) fn may_report(&mut self, said: &Said, now: Mono) -> Result<(), Refusal> {
+        // Once a reporter has sent sequence numbers, a report without one may be an old one.
+        if let Some(newest) = self.known.sequence
+            && said.sequence.is_none_or(|sequence| sequence <= newest)
+            && !self.counts_anew(said.sequence, now)
+        {
+            return Err(Refusal::Replayed { newest, ttl: self.rule.ttl });
+        }
+        match self.age(now) {
+            Some(age) if age < GAP_MIN => Err(Refusal::TooSoon),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a report that looks old comes from a reporter that has restarted its count (see
+    /// [`Overtaken`]).
+    fn counts_anew(&mut self, sequence: Option<u64>, now: Mono) -> bool {
+        let goes_on = |row: &Overtaken| sequence > row.sequence && now.since(row.at) <= self.rule.ttl;
+        let since = self.known.overtaken.filter(goes_on).map_or(now, |row| row.since);
+        self.known.overtaken = Some(Overtaken { since, at: now, sequence });
+        now.since(since) > self.rule.ttl
+    }
+
+    /// Accepts a report and returns its finding.
+    pub(super) fn take(&mut self, said: &Said, now: Mono) -> Finding {
+        let finding = said.finding();
+        self.known.newest = Some(Newest { at: now, words: finding.words().to_owned() });
+        self.known.sequence = said.sequence.or(self.known.sequence);
+        self.known.overtaken = None;
+        self.known.refused.forget();
+        finding
+    }
+
+    /// Whether the reporter has a valid report. `awake`: since when this process has run without a break.
+    pub(super) fn stand(&self, awake: Mono, now: Mono) -> Stand {
+        let heard = self.known.newest.as_ref().map_or(self.known.since, |newest| newest.at);
+        let silent = now.since(heard);
+        // After the start the first report may still come, unless reports have already been refused.
+        let is_refused = self.known.newest.is_none() && !self.known.refused.is_empty();
+        let is_over = now.since(heard.max(awake)) > self.rule.ttl;
+        if !is_over && !is_refused {
+            return Stand::Stands;
+        }
+        let (silent, ttl) = (show(silent), show_span(self.rule.ttl));
+        let mut words = match &self.known.newest {
+            Some(newest) => {
+                format!("no report for {silent} (one stands for {ttl}); the last one {}", newest.words)
+            }
+            None => format!("no report yet, {silent} after the start (one stands for {ttl})"),
+        };
+        words.push_str(&self.known.refused.words(now));
+        // The reporter is alive and presents the right token: whatever is wrong, it is not silent.
+        let speaks = self.known.overtaken.is_some_and(|row| now.since(row.at) <= self.rule.ttl);
+        Stand::Silent { words, fails: is_over && !speaks && self.rule.silence == Silence::Fail }
+    }
+}

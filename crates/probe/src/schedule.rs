@@ -1,0 +1,493 @@
+//! Runs each probe when it is due and sends the results to the receiver of the reports.
+//!
+//! One task keeps the timetable and starts a short-lived task for each probe that is due. A waiting target
+//! therefore costs only an entry in a heap, and a small future while it is probed.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use metrics::{Gauge, counter, gauge};
+use pointsman_base::{CheckId, GroupId, Mono};
+use pointsman_cluster::{Facts, Linearizable, NodeView, Round};
+use pointsman_config::{CheckKind, Config, Schedule};
+use pointsman_health::{Finding, Look, Sample, Target as Probed};
+use pointsman_io::{Clock, Net, show};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{Id, JoinHandle, JoinSet};
+
+use super::timetable::{Pace, Phase, Slot, Timetable};
+use super::{Inbox, cluster};
+
+/// Capacity of the channel for reports.
+const REPORTS_MAX: usize = 4096;
+/// Capacity of the channel for requests to probe targets before their turn.
+const LOOKS_MAX: usize = 64;
+/// How long a probe tries to deliver its report. Then the report is dropped: the next probe brings a newer one, and
+/// nothing is concluded from a missing report.
+const REPORT_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Probes of one target that may be in flight at once.
+const BESIDE_MAX: u32 = 3;
+/// How long a round waits for the linearizable probe once all voters have answered: as long as the voters took,
+/// within these bounds. A healthy system answers both quickly, and the round then has all its evidence; a
+/// linearizable probe that hangs must not delay the voters' answers.
+const LINEARIZABLE_WAIT: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(20)..=Duration::from_millis(250);
+
+/// The timetable is examined at least this often, whether or not a probe is due …
+const ROUND_MAX: Duration = Duration::from_millis(500);
+/// … so a gap of this length means that the process did not run: it or its machine was suspended, or had no
+/// processor time.
+const STOOD_STILL: Duration = Duration::from_secs(1);
+
+/// How long the cleanup on servers may take when the daemon stops.
+const CLEANUP_MAX: Duration = Duration::from_secs(2);
+
+/// The result of probing one target.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Report {
+    /// The result of one check.
+    Sample(Sample),
+    /// The answers of one group's voters.
+    Round(Round),
+}
+
+/// All running probes of one configuration. Dropping it stops them.
+#[derive(Debug)]
+pub struct Probes {
+    net: Net,
+    inbox: Inbox,
+    looks: mpsc::Sender<Vec<Look>>,
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<Carried>,
+}
+
+impl Probes {
+    /// Starts probing all targets of a configuration. Reports carry the ids of that configuration; the channel
+    /// closes when the probes are stopped.
+    pub fn start(net: &Net, config: &Arc<Config>) -> (Self, mpsc::Receiver<Report>) {
+        Self::start_with(net, &Inbox::default(), config)
+    }
+
+    /// Does the same, and also takes in reports and alerts that arrive in `inbox`.
+    pub fn start_with(net: &Net, inbox: &Inbox, config: &Arc<Config>) -> (Self, mpsc::Receiver<Report>) {
+        Self::resume(net, inbox, config, Carried::default())
+    }
+
+    /// Continues with a new configuration; targets that did not change keep their rhythm. Discard the old receiver:
+    /// its reports may carry ids of the old configuration.
+    pub async fn replace(self, config: &Arc<Config>) -> (Self, mpsc::Receiver<Report>) {
+        let (net, inbox) = (self.net.clone(), self.inbox.clone());
+        let carried = self.finish().await;
+        Self::resume(&net, &inbox, config, carried)
+    }
+
+    /// Requests probes of targets before their turn. If too many requests are waiting, these are dropped: each
+    /// target still has its regular turn.
+    pub fn look(&self, looks: Vec<Look>) {
+        if !looks.is_empty() {
+            let _ = self.looks.try_send(looks);
+        }
+    }
+
+    /// Stops for good. When it returns, no probe is in flight and servers have released what they kept for us.
+    pub async fn stop(self) {
+        let net = self.net.clone();
+        self.finish().await;
+        net.cleanups().say(Clock.deadline(CLEANUP_MAX)).await;
+    }
+
+    fn resume(
+        net: &Net,
+        inbox: &Inbox,
+        config: &Arc<Config>,
+        carried: Carried,
+    ) -> (Self, mpsc::Receiver<Report>) {
+        let (reports, receiver) = mpsc::channel(REPORTS_MAX);
+        let (stop, stopped) = oneshot::channel();
+        let (looks, wanted) = mpsc::channel(LOOKS_MAX);
+        inbox.open(config, &reports, Clock.mono());
+        let running = Running::new(net, inbox, config, reports, carried);
+        let task = tokio::spawn(running.run(stopped, wanted));
+        (Self { net: net.clone(), inbox: inbox.clone(), looks, stop, task }, receiver)
+    }
+
+    async fn finish(self) -> Carried {
+        drop(self.stop);
+        // The task ends by itself; it can only have been aborted by a runtime that shuts down.
+        self.task.await.unwrap_or_default()
+    }
+}
+
+/// State that a new configuration takes over from the previous one, keyed by the target's description.
+#[derive(Default, Debug)]
+struct Carried {
+    phases: HashMap<String, Vec<Phase>>,
+    linearizable: HashMap<String, Linearizable>,
+}
+
+#[derive(Debug)]
+struct Target {
+    what: What,
+    timeout: Duration,
+    /// Connections that one probe of this target holds open.
+    weight: usize,
+}
+
+#[derive(Clone, Debug)]
+enum What {
+    Check(CheckId),
+    Group(GroupId, Arc<Mutex<Linear>>),
+}
+
+/// State of a group's linearizable probe, which has its own time budget and pace.
+#[derive(Default, Debug)]
+struct Linear {
+    under_way: bool,
+    newest: Option<Linearizable>,
+    /// The member that was probed last.
+    turn: usize,
+    /// Members that answered in the last round, and at which the probe can pass.
+    answered: Vec<usize>,
+}
+
+impl Linear {
+    /// Picks the next member in turn among those that answer: only for a member that answers local queries does it
+    /// mean something if the linearizable probe hangs.
+    fn next(&mut self, members: usize) -> usize {
+        let candidates: Vec<usize> = match self.answered.is_empty() {
+            true => (0..members).collect(),
+            false => self.answered.clone(),
+        };
+        self.turn = *candidates.iter().find(|member| **member > self.turn).unwrap_or(&candidates[0]);
+        self.turn
+    }
+}
+
+fn lock(linear: &Mutex<Linear>) -> std::sync::MutexGuard<'_, Linear> {
+    linear.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+struct Running {
+    net: Net,
+    inbox: Inbox,
+    config: Arc<Config>,
+    reports: mpsc::Sender<Report>,
+    targets: Vec<Target>,
+    table: Timetable,
+    rng: fastrand::Rng,
+    /// Each task returns how long its target took to answer, if it did.
+    probing: JoinSet<Option<Duration>>,
+    slots: HashMap<Id, Slot>,
+    /// When the timetable was last examined.
+    looked: Mono,
+    in_flight: usize,
+    shown: Gauge,
+    /// The limit on probes in flight delays a probe that is due. The metric counts each such period once.
+    held_up: bool,
+    linearizing: JoinSet<()>,
+}
+
+impl Running {
+    fn new(
+        net: &Net,
+        inbox: &Inbox,
+        config: &Arc<Config>,
+        reports: mpsc::Sender<Report>,
+        mut carried: Carried,
+    ) -> Self {
+        let mut rng = fastrand::Rng::new();
+        let checks = config.checks.iter().filter(|(_, check)| !matches!(check.kind, CheckKind::Cluster(_)));
+        let checks = checks.map(|(id, check)| Target {
+            what: What::Check(id),
+            timeout: check.schedule.timeout,
+            weight: 1,
+        });
+        let groups = config.groups.iter().map(|(id, group)| {
+            let newest = carried.linearizable.remove(&describe_group(config, id));
+            let linear = Linear { newest, turn: group.members.len(), ..Linear::default() };
+            Target {
+                what: What::Group(id, Arc::new(Mutex::new(linear))),
+                timeout: config.clusters[group.cluster].schedule.timeout,
+                weight: group.members.len(),
+            }
+        });
+        let targets: Vec<Target> = checks.chain(groups).collect();
+        let phases = targets.iter().map(|target| {
+            let phase = carried.phases.get_mut(&describe(config, &target.what)).and_then(Vec::pop);
+            (pace(config, &target.what), phase)
+        });
+        let table = Timetable::new(phases.collect::<Vec<_>>(), Clock.mono(), &mut rng);
+        Self {
+            net: net.clone(),
+            inbox: inbox.clone(),
+            config: Arc::clone(config),
+            reports,
+            targets,
+            table,
+            rng,
+            probing: JoinSet::new(),
+            slots: HashMap::new(),
+            looked: Clock.mono(),
+            in_flight: 0,
+            shown: gauge!("pointsman_probes_in_flight"),
+            held_up: false,
+            linearizing: JoinSet::new(),
+        }
+    }
+
+    async fn run(
+        mut self,
+        mut stopped: oneshot::Receiver<()>,
+        mut wanted: mpsc::Receiver<Vec<Look>>,
+    ) -> Carried {
+        loop {
+            self.start_due();
+            let wait = match self.table.next_due() {
+                Some(due) if !self.held_up => due.since(Clock.mono()),
+                // The next probe that ends wakes the loop.
+                _ => ROUND_MAX,
+            };
+            tokio::select! {
+                biased;
+                _ = &mut stopped => break,
+                Some(ended) = self.probing.join_next_with_id() => {
+                    self.ended(ended);
+                    while let Some(ended) = self.probing.try_join_next_with_id() {
+                        self.ended(ended);
+                    }
+                }
+                Some(looks) = wanted.recv() => self.hasten(looks),
+                Some(_) = self.linearizing.join_next() => {}
+                () = tokio::time::sleep(wait.min(ROUND_MAX)) => {}
+            }
+        }
+        self.probing.shutdown().await;
+        self.linearizing.shutdown().await;
+        self.shown.set(0.0);
+        self.carry()
+    }
+
+    fn hasten(&mut self, looks: Vec<Look>) {
+        for Look { target, at } in looks {
+            // The targets are sorted: checks by id, then groups by id.
+            let slot = match target {
+                Probed::Check(wanted) => self.targets.binary_search_by(|of| match of.what {
+                    What::Check(check) => check.cmp(&wanted),
+                    What::Group(..) => std::cmp::Ordering::Greater,
+                }),
+                Probed::Group(wanted) => self.targets.binary_search_by(|of| match of.what {
+                    What::Check(_) => std::cmp::Ordering::Less,
+                    What::Group(group, _) => group.cmp(&wanted),
+                }),
+            };
+            if let Ok(slot) = slot {
+                self.table.hasten(slot, at);
+            }
+        }
+    }
+
+    fn start_due(&mut self) {
+        let now = Clock.mono();
+        let still = now.since(std::mem::replace(&mut self.looked, now));
+        if still >= STOOD_STILL {
+            pointsman_log::warn!(
+                "this process stood still for {}: targets that report themselves have their whole ttl from now",
+                show(still)
+            );
+            self.inbox.wake(now);
+        }
+        while self.table.is_due(now) {
+            let probes_max = self.config.site.probes_max;
+            if self.in_flight >= probes_max {
+                if !self.held_up {
+                    counter!("pointsman_probe_limit_hits_total").increment(1);
+                    pointsman_log::warn!(
+                        probes_max,
+                        "as many probes are under way as may be: those that are due wait"
+                    );
+                }
+                self.held_up = true;
+                break;
+            }
+            self.held_up = false;
+            let Some(slot) = self.table.take_due(now) else { break };
+            self.start(slot, now);
+        }
+        self.shown.set(self.in_flight as f64);
+    }
+
+    fn start(&mut self, slot: Slot, now: Mono) {
+        let Target { what, timeout, weight } = &self.targets[slot];
+        self.in_flight += weight;
+        let net = self.net.from(schedule(&self.config, what).source);
+        let (config, reports) = (Arc::clone(&self.config), self.reports.clone());
+        let (what, timeout) = (what.clone(), *timeout);
+        if let What::Group(group, linear) = &what {
+            self.linearize(*group, linear);
+        }
+        let inbox = self.inbox.clone();
+        let task = match what {
+            // Judge silence as of `now`, when this process was known to be running.
+            What::Check(id) if config.checks[id].kind.is_told() => self.probing.spawn(async move {
+                if let Some(sample) = inbox.look(id, now) {
+                    deliver(&reports, Report::Sample(sample)).await;
+                }
+                None
+            }),
+            What::Check(id) => self.probing.spawn(async move {
+                let sample = super::check(&net, id, &config.checks[id].kind, timeout).await?;
+                let answered = sample.heard.then_some(sample.took);
+                deliver(&reports, Report::Sample(sample)).await;
+                answered
+            }),
+            What::Group(id, linear) => self.probing.spawn(async move {
+                let round = round(&net, &config, id, &linear, timeout).await;
+                deliver(&reports, Report::Round(round)).await;
+                None
+            }),
+        };
+        self.slots.insert(task.id(), slot);
+    }
+
+    /// Starts the linearizable probe of a group, unless one is in flight.
+    fn linearize(&mut self, group: GroupId, linear: &Arc<Mutex<Linear>>) {
+        let config = Arc::clone(&self.config);
+        let kind = &config.clusters[config.groups[group].cluster].kind;
+        if cluster::linearizable_budget(kind).is_none() {
+            return;
+        }
+        let members = config.groups[group].members.len();
+        let member = {
+            let mut linear = lock(linear);
+            if std::mem::replace(&mut linear.under_way, true) {
+                return;
+            }
+            linear.next(members)
+        };
+        let net = self.net.from(config.clusters[config.groups[group].cluster].schedule.source);
+        let (config, linear) = (Arc::clone(&self.config), Arc::clone(linear));
+        self.linearizing.spawn(async move {
+            // Clears `under_way` even if the task panics; otherwise no further probe would ever start.
+            let _over = Over(&linear);
+            let of = &config.groups[group];
+            let kind = &config.clusters[of.cluster].kind;
+            let result = cluster::linearizable(&net, kind, &of.members[member]).await;
+            lock(&linear).newest = Some(Linearizable { at: Clock.mono(), member, result });
+        });
+    }
+
+    fn ended(&mut self, ended: Result<(Id, Option<Duration>), tokio::task::JoinError>) {
+        let id = ended.as_ref().map_or_else(tokio::task::JoinError::id, |(id, _)| *id);
+        let answered = ended.as_ref().map_or(None, |(_, answered)| *answered);
+        let Some(slot) = self.slots.remove(&id) else { return };
+        let target = &self.targets[slot];
+        self.in_flight -= target.weight;
+        self.held_up = false;
+        self.table.done(slot, answered, Clock.mono(), &mut self.rng);
+        if let Err(why) = ended {
+            let words = "the probe broke off: this is a defect of the daemon";
+            pointsman_log::error!(%why, target = describe(&self.config, &target.what), words);
+            if let What::Check(check) = target.what {
+                let finding = Finding::Unknown(words.to_owned());
+                let sample = Sample { check, finding, heard: false, dated: false, took: Duration::ZERO };
+                let _ = self.reports.try_send(Report::Sample(sample));
+            }
+        }
+    }
+
+    fn carry(&self) -> Carried {
+        let mut carried = Carried::default();
+        for (slot, target) in self.targets.iter().enumerate() {
+            let described = describe(&self.config, &target.what);
+            if let What::Group(_, linear) = &target.what
+                && let Some(newest) = lock(linear).newest.clone()
+            {
+                carried.linearizable.insert(described.clone(), newest);
+            }
+            carried.phases.entry(described).or_default().push(self.table.phase(slot));
+        }
+        carried
+    }
+}
+
+/// Marks the linearizable probe of a group as ended when dropped.
+struct Over<'a>(&'a Mutex<Linear>);
+
+impl Drop for Over<'_> {
+    fn drop(&mut self) {
+        lock(self.0).under_way = false;
+    }
+}
+
+/// Queries every voter of a group once.
+async fn round(net: &Net, config: &Config, id: GroupId, linear: &Mutex<Linear>, timeout: Duration) -> Round {
+    let started = Clock.mono();
+    let group = &config.groups[id];
+    let views = cluster::views(net, &config.clusters[group.cluster], group, timeout).await;
+    let took = Clock.mono().since(started);
+    lock(linear).answered = views
+        .iter()
+        .enumerate()
+        .filter(|(_, view)| match view {
+            NodeView::Answered(Facts::Raft(facts)) => !facts.cannot_prove,
+            view => matches!(view, NodeView::Answered(_)),
+        })
+        .map(|(position, _)| position)
+        .collect();
+    let patience = Clock.deadline(took.clamp(*LINEARIZABLE_WAIT.start(), *LINEARIZABLE_WAIT.end()));
+    while lock(linear).under_way && !patience.over() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let linearizable = lock(linear).newest.clone();
+    Round { group: id, views, linearizable, took }
+}
+
+/// Sends a report; drops it if the channel stays full for too long.
+async fn deliver(reports: &mpsc::Sender<Report>, report: Report) {
+    // Try without a timer first: there is nearly always room.
+    let Err(TrySendError::Full(report)) = reports.try_send(report) else { return };
+    if reports.send_timeout(report, REPORT_WAIT_MAX).await.is_err() && !reports.is_closed() {
+        counter!("pointsman_probe_reports_dropped_total").increment(1);
+        pointsman_log::warn!(
+            "the report of a probe was dropped: nobody took it for {}",
+            show(REPORT_WAIT_MAX)
+        );
+    }
+}
+
+fn schedule(config: &Config, what: &What) -> Schedule {
+    match what {
+        What::Check(id) => config.checks[*id].schedule,
+        What::Group(id, _) => config.clusters[config.groups[*id].cluster].schedule,
+    }
+}
+
+fn pace(config: &Config, what: &What) -> Pace {
+    let schedule = schedule(config, what);
+    let (unanswered, at_once) = match what {
+        What::Check(check) if schedule.is_eager() && config.checks[*check].kind.stands_two() => {
+            (schedule.timeout / 2, schedule.fall.min(BESIDE_MAX))
+        }
+        What::Check(_) => (Duration::ZERO, 1),
+        // A round waits for the slowest member. A second round may start meanwhile, so that a decisive one is not
+        // delayed.
+        What::Group(..) => (Duration::ZERO, 2),
+    };
+    Pace { interval: schedule.interval, jitter: schedule.jitter.of(schedule.interval), unanswered, at_once }
+}
+
+/// Describes a target by its content, independent of its name and id.
+fn describe(config: &Config, what: &What) -> String {
+    match what {
+        What::Check(id) => format!("{:?}", config.checks[*id].kind),
+        What::Group(id, _) => describe_group(config, *id),
+    }
+}
+
+fn describe_group(config: &Config, id: GroupId) -> String {
+    let group = &config.groups[id];
+    let endpoints: Vec<String> = group.members.iter().map(|member| member.endpoint.to_string()).collect();
+    format!("{} {}", config.clusters[group.cluster].kind.word(), endpoints.join(" "))
+}

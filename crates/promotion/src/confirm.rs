@@ -1,0 +1,114 @@
+//! Checks whether an earlier attempt, whose outcome is unknown, has completed its stage. The plans change nothing.
+
+use pointsman_workflow::Retry;
+
+use super::demote::{self, is_target};
+use super::history::{Surplus, surplus};
+use super::request::{Case, Seen};
+use super::snapshot::{Role, ServerId, State};
+use super::verdict::{Awaited, How, Plan, Verdict};
+
+pub(super) fn writer(case: Case<'_>) -> Result<Verdict, Verdict> {
+    let candidate @ (id, state) = case.candidate()?;
+    let name = case.name(id);
+    idle(case, candidate)?;
+    if state.role == Role::Writer {
+        return promoted(case, candidate);
+    }
+    if !state.is_primary() && state.chosen {
+        let why = format!("{name} was told to become the writer, and Patroni has yet to promote it");
+        return Err(Verdict::Wait { awaited: Awaited::EarlierAttempt, why });
+    }
+    if case.request.patient {
+        let why = format!("{name} may still be promoted by an earlier attempt");
+        return Err(Verdict::Wait { awaited: Awaited::EarlierAttempt, why });
+    }
+    let stands = if state.is_primary() { "accepts no writes yet" } else { "is still a standby" };
+    let fence = state.record.as_ref().filter(|record| record.is_fence()).map_or_else(String::new, |fence| {
+        let (region, since) = (&fence.region, fence.since);
+        format!("; applications are without a writer: {region} was fenced at {since}, and the next attempt continues")
+    });
+    Err(Verdict::refuse(format!("{name} {stands}{fence}"), Retry::Backoff))
+}
+
+/// Checks whether a server that accepts writes has got everything that belongs to a promotion.
+pub(super) fn promoted(case: Case<'_>, writer @ (id, state): Seen<'_>) -> Result<Verdict, Verdict> {
+    let name = case.name(id);
+    let unfinished =
+        |what: &str| Err(Verdict::refuse(format!("{name} is a primary, but {what}"), Retry::Backoff));
+    let Some(record) = &state.record else { return unfinished("it has no fence record yet") };
+    if record.key != case.request.key && record.token > case.request.token {
+        return Err(Verdict::Stale(format!("{name} was taken over by {} ({})", record.key, record.token)));
+    }
+    if record.key != case.request.key || record.is_fence() {
+        return unfinished("its fence record does not show the promotion yet");
+    }
+    if !state.shut_out.is_empty() {
+        return unfinished(&format!("{} cannot log in yet", state.shut_out.join(", ")));
+    }
+    if !record.notes.written {
+        return unfinished("no commit has been acknowledged there yet");
+    }
+    let mut plan = Plan { writer: Some(id), how: How::Earlier, loss: record.notes.loss, ..Plan::default() };
+    if case.op().spanning_patroni().is_none() {
+        plan.unfenced = unfenced(case, state);
+        for other in case.others(id) {
+            follows(case, other, writer)?;
+            demote::rejoin(case, other, Some(writer), &mut plan);
+        }
+    }
+    Ok(Verdict::Already(plan.into()))
+}
+
+pub(super) fn reader(case: Case<'_>) -> Result<Verdict, Verdict> {
+    if let Some((id, absence)) = case.snapshot.absent().find(|(id, _)| is_target(case, *id)) {
+        return Err(case.unreachable(id, absence));
+    }
+    let writer = demote::writer(case);
+    let mut plan = Plan { writer: writer.map(|(id, _)| id), ..Plan::default() };
+    plan.remarks.push(format!("no application can write in {}", case.op().region));
+    for target @ (id, state) in case.snapshot.reachable().filter(|(id, _)| is_target(case, *id)) {
+        idle(case, target)?;
+        if state.role == Role::Writer {
+            let why = format!("{} accepts writes and is not fenced", case.name(id));
+            return Err(Verdict::refuse(why, Retry::Backoff));
+        }
+        let writer = writer.filter(|(_, writer)| writer.role == Role::Writer);
+        writer.map_or(Ok(()), |writer| follows(case, target, writer))?;
+        demote::rejoin(case, target, writer, &mut plan);
+    }
+    Ok(Verdict::Already(plan.into()))
+}
+
+/// The servers that the promotion in a server's record could not fence.
+pub(super) fn unfenced(case: Case<'_>, writer: &State) -> Vec<ServerId> {
+    let Some(record) = &writer.record else { return Vec::new() };
+    let is_named = |id: &ServerId| match &record.notes.unfenced {
+        Some(servers) => servers.contains(&case.op().nodes[*id].target.address.to_string()),
+        None => record.owed.as_deref() == Some(case.region(*id)),
+    };
+    let mut servers: Vec<ServerId> = (0..case.op().nodes.len()).filter(is_named).collect();
+    if case.op().patroni.is_some() {
+        servers.dedup_by_key(|id| case.region(*id));
+    }
+    servers
+}
+
+fn idle(case: Case<'_>, (id, state): Seen<'_>) -> Result<(), Verdict> {
+    let why = format!("{}: a session of an earlier attempt is still at work", case.name(id));
+    if state.busy { Err(Verdict::Wait { awaited: Awaited::EarlierAttempt, why }) } else { Ok(()) }
+}
+
+/// With a user for replication, the last step of both roles lets MySQL servers follow the writer.
+fn follows(case: Case<'_>, (id, state): Seen<'_>, (writer, writers): Seen<'_>) -> Result<(), Verdict> {
+    let is_meant_to = case.op().mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
+    let does = state.stalled.is_none()
+        && case.snapshot.upstream(state).is_some_and(|(upstream, _)| upstream == writer);
+    if !is_meant_to || does || state.lacks_own(writers) || surplus(state, writers) != Surplus::None {
+        return Ok(());
+    }
+    Err(Verdict::refuse(
+        format!("{} does not follow {} yet", case.name(id), case.name(writer)),
+        Retry::Backoff,
+    ))
+}

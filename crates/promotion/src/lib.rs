@@ -1,0 +1,85 @@
+//! The rules for moving a database's writer, for every database product.
+//!
+//! ```text
+//!  Snapshot ─┐            ┌─► Go(plan), Already(plan)
+//!            ├─► assess ──┼─► Ask(hazards)
+//!  Request ──┘            └─► Wait, Refuse, Unreachable, Stale
+//! ```
+//!
+//! A [`Snapshot`] holds what all servers reported. A [`Request`] holds the policy, the recorded history and the
+//! operator's approval. Moves, readiness tests and the simulator call [`assess`] and decide nothing themselves.
+//!
+//! A plan that takes something from a server ends with [`Step::Recheck`]. The caller then observes all servers again,
+//! and asks again with the steps that it has done. Only the second plan promotes, so every rule holds twice: before the
+//! fence, and immediately before the promotion.
+
+mod confirm;
+mod demote;
+mod give_back;
+mod history;
+mod loss;
+mod members;
+mod promote;
+mod question;
+mod ready;
+mod record;
+mod request;
+mod snapshot;
+mod switchover;
+#[cfg(test)]
+mod tests;
+mod unseen;
+mod verdict;
+
+pub use give_back::{give_back, shut_out};
+pub use loss::{Counted, Loss, amount};
+pub use members::{Members, is_true_in_python};
+pub use ready::readiness;
+pub use record::{Notes, Record, Stage, execution_of};
+pub use request::Request;
+pub use snapshot::{Absence, Concern, Defect, Log, Role, Server, ServerId, Snapshot, State, Stream, lsn};
+pub use verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
+
+use pointsman_workflow::{Act, DatabaseRole, Retry};
+use request::Case;
+
+/// Decides what an attempt does next.
+pub fn assess(snapshot: &Snapshot, request: &Request<'_>) -> Verdict {
+    decide(Case { snapshot, request }).unwrap_or_else(|verdict| verdict)
+}
+
+fn decide(case: Case<'_>) -> Result<Verdict, Verdict> {
+    let op = case.op();
+    if op.candidate().is_none() {
+        return Err(Verdict::refuse(format!("`{}` has no node in {}", op.cluster, op.region), Retry::Never));
+    }
+    if case.request.act == Act::Apply {
+        superseded(case.snapshot, case.request).map_or(Ok(()), Err)?;
+    }
+    match (op.role, case.request.act) {
+        (DatabaseRole::Bootstrap, _) => {
+            Err(Verdict::refuse(format!("`{}` is not a Galera cluster", op.cluster), Retry::Never))
+        }
+        _ if op.spanning_patroni().is_some() => switchover::assess(case),
+        (DatabaseRole::Writer, Act::Apply) => promote::assess(case),
+        (DatabaseRole::Reader, Act::Apply) => demote::assess(case),
+        (DatabaseRole::Writer, Act::Observe) => confirm::writer(case),
+        (DatabaseRole::Reader, Act::Observe) => confirm::reader(case),
+    }
+}
+
+/// The verdict if a server has recorded a newer token. An attempt asks this before it takes any lock.
+pub fn superseded(snapshot: &Snapshot, request: &Request<'_>) -> Option<Verdict> {
+    let case = Case { snapshot, request };
+    snapshot.reachable().find_map(|(id, state)| {
+        let token =
+            state.record.as_ref().map(|record| record.token).filter(|token| *token > request.token)?;
+        let name = case.name(id);
+        Some(Verdict::Stale(format!("{name} has seen {token}: another attempt owns `pointsman.fence` there")))
+    })
+}
+
+/// The server that a `writer` stage promotes, if it answers. An attempt locks it before it trusts its snapshot.
+pub fn candidate(snapshot: &Snapshot, request: &Request<'_>) -> Option<ServerId> {
+    Case { snapshot, request }.candidate().ok().map(|(id, _)| id)
+}

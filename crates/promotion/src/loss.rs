@@ -1,0 +1,217 @@
+//! What a promotion loses: an estimate while the old writer is away, and the count once it can be read.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Timestamp, show_span};
+use pointsman_cluster::{LogGap, LogMark, WriterLog};
+use pointsman_config::{Lag, LagUnit, MaximumLag};
+use pointsman_workflow::TookOver;
+use serde::{Deserialize, Serialize};
+
+use super::request::Case;
+use super::snapshot::{Log, State, lsn};
+
+/// What the new writer lacks, at least.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Loss {
+    lack: LogGap,
+    /// The old writer's last known position.
+    known: u64,
+    /// When it was at that position.
+    at: Timestamp,
+}
+
+/// What is known of a loss.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Estimate {
+    /// The lower bound.
+    pub at_least: Option<Loss>,
+    /// Why far more than that may be lost.
+    pub doubt: Option<Doubt>,
+}
+
+/// Why the evidence does not bound a loss.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Doubt {
+    /// Another server was the writer later, and the candidate never followed it.
+    NeverFollowed,
+    /// An earlier move fenced the writer, and may have promoted a server that does not answer.
+    UnfinishedMove,
+    /// Two servers have accepted writes, and the candidate has the history of only one.
+    Usurped,
+    /// No position of the last writer is known.
+    NoPosition,
+    /// The writer's log went backwards, and the standbys have not followed it since.
+    Rewound,
+    /// Nothing observed the writer for this long before it was found to be lost.
+    Unobserved(Duration),
+}
+
+impl Loss {
+    /// What a server that has the log up to `received` lacks of it.
+    pub(super) fn since(log: &WriterLog, received: u64) -> Self {
+        let last = log.last();
+        Self { lack: log.lacked_by(received), known: last.position, at: last.at }
+    }
+
+    /// The amount, in the unit of the log.
+    pub fn amount(&self) -> u64 {
+        self.lack.bytes
+    }
+
+    /// Whether it is more than may be lost without an approval.
+    pub(super) fn exceeds(&self, most: MaximumLag) -> bool {
+        self.lack.bytes > most.log || self.lack.behind > most.time
+    }
+
+    fn age(&self, now: Timestamp) -> Duration {
+        whole_seconds(Duration::try_from(now.duration_since(self.at)).unwrap_or_default())
+    }
+
+    /// A description for operators; `new` is the name of the new writer.
+    pub fn describe(&self, unit: LagUnit, new: &str, now: Timestamp) -> String {
+        let LogGap { bytes, behind } = self.lack;
+        let (behind, age) = (show_span(whole_seconds(behind)), show_span(self.age(now)));
+        let (lost, position) = match unit {
+            LagUnit::Bytes => {
+                let size = if bytes < 10_240 { String::new() } else { format!(" ({})", Lag::Bytes(bytes)) };
+                (format!("{bytes} bytes{size} of the old writer's log"), lsn(self.known))
+            }
+            _ => (format!("{} of the old writer", amount(bytes, unit)), amount(self.known, unit)),
+        };
+        format!(
+            "at least {lost} are lost, and {new} is at least {behind} behind; the old writer's last known position, \
+             {position}, is {age} old, and later commits are unknown"
+        )
+    }
+
+    /// The figures, as outputs of the stage.
+    pub fn outputs(&self, unit: LagUnit, now: Timestamp) -> BTreeMap<String, String> {
+        let (lost, known, position) = match unit {
+            LagUnit::Bytes => ("lost_bytes_at_least", "old_writer_lsn", lsn(self.known)),
+            _ => ("lost_transactions_at_least", "old_writer_transactions", self.known.to_string()),
+        };
+        BTreeMap::from([
+            (lost.to_owned(), self.lack.bytes.to_string()),
+            ("lost_seconds_at_least".to_owned(), self.lack.behind.as_secs().to_string()),
+            (known.to_owned(), position),
+            (format!("{known}_age_seconds"), self.age(now).as_secs().to_string()),
+        ])
+    }
+}
+
+/// Estimates what is lost if `candidate` becomes the writer. `position`: how much of the log is not lost.
+pub(super) fn estimate(case: Case<'_>, candidate: &State, timeline: u32, position: u64) -> Estimate {
+    let system = match candidate.log {
+        Log::Wal { system, .. } => system,
+        Log::Gtids { .. } => 0,
+    };
+    let recorded = case.op().writer_log.as_deref().filter(|log| log.system == system);
+    if case.is_outdated(candidate) {
+        let newer = recorded.filter(|log| log.timeline > timeline);
+        return Estimate {
+            at_least: newer.map(|log| Loss::since(log, position)),
+            doubt: Some(Doubt::NeverFollowed),
+        };
+    }
+    let recorded = recorded.filter(|log| log.timeline == timeline);
+    let now = case.snapshot.at;
+    let before = |age: Duration| now.saturating_sub(age).unwrap_or(now);
+    let standbys = case.snapshot.reachable().map(|(_, state)| state);
+    let standbys = standbys.filter(|state| !state.is_primary() && state.timeline() == timeline);
+    let standbys = standbys.filter(|state| super::history::by_promotion(state, candidate).is_eq());
+    // What one standby hears from another says nothing about the writer.
+    let streams = standbys.clone().filter(|state| case.snapshot.upstream(state).is_none());
+    let heard: Vec<LogMark> = streams
+        .filter_map(|state| {
+            let stream = state.stream.as_ref()?;
+            Some(LogMark { position: stream.position?, at: before(stream.silent_for?) })
+        })
+        .collect();
+    let first = || heard.first().map(|mark| WriterLog::new(system, timeline, *mark));
+    let Some(mut log) = recorded.cloned().or_else(first) else {
+        return Estimate { at_least: None, doubt: Some(Doubt::NoPosition) };
+    };
+    heard.iter().for_each(|mark| log.note(*mark));
+    // The writer has got at least as far as any standby, at an unknown time.
+    for standby in standbys.clone() {
+        log.note(LogMark { position: standby.log.position(), at: log.last().at });
+    }
+
+    // With several servers away, the sender of a stream may be a standby.
+    let from_writer = heard.iter().map(|mark| mark.at).filter(|_| case.snapshot.absent().count() == 1);
+    let newest = standbys.filter_map(|state| state.last_commit).map(before).chain(from_writer).max();
+    let by_stream =
+        newest.map(|at| Duration::try_from(case.request.began.duration_since(at)).unwrap_or_default());
+    let unobserved = recorded
+        .map(|log| log.unobserved(case.request.began))
+        .into_iter()
+        .chain(by_stream)
+        .min()
+        .unwrap_or(Duration::MAX);
+    let doubt = match log.was_rewound() {
+        true => Some(Doubt::Rewound),
+        false => (unobserved > case.op().maximum_lag.time).then_some(Doubt::Unobserved(unobserved)),
+    };
+    Estimate { at_least: Some(Loss::since(&log, position)), doubt }
+}
+
+/// The commits of a replaced server that the writer lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Counted {
+    /// Their number.
+    pub transactions: u64,
+    /// PostgreSQL: the length of the log that holds them.
+    pub bytes: Option<u64>,
+    /// Whether that is all; otherwise it is a lower bound.
+    pub exact: bool,
+}
+
+impl Counted {
+    /// Marks a count by transaction ids as a lower bound, unless the server continues the log of the cut. A server on
+    /// another timeline, or a primary that was restored, has given the same ids to other transactions.
+    ///
+    /// `has_all_ids`: the server has used every transaction id within the cut.
+    #[must_use]
+    pub fn by_ids(self, cut: &TookOver, timeline: u32, is_primary: bool, has_all_ids: bool) -> Self {
+        let continues = cut.timeline.is_none_or(|own| own == timeline) && (has_all_ids || !is_primary);
+        Self { exact: self.exact && continues, ..self }
+    }
+
+    /// Whether the server may be overwritten without a loss.
+    pub fn is_nothing(self) -> bool {
+        self.transactions == 0 && self.exact
+    }
+
+    /// A description for operators.
+    pub fn describe(self, server: &str, writer: &str) -> String {
+        if self.is_nothing() {
+            return format!("nothing that {server} had committed is missing in {writer}");
+        }
+        let count = match (self.exact, self.transactions) {
+            (true, count) => amount(count, LagUnit::Entries),
+            (false, 0) => "an unknown number of transactions".to_owned(),
+            (false, count) => format!("at least {}", amount(count, LagUnit::Entries)),
+        };
+        format!(
+            "{count} that {server} had committed {} missing in {writer}{}; {server} may hold the only copy, so save \
+             what you need before you change its data",
+            if self.transactions == 1 { "is" } else { "are" },
+            self.bytes.map_or_else(String::new, |bytes| format!(", in {bytes} bytes of its log")),
+        )
+    }
+}
+
+/// A length of log with its unit.
+pub fn amount(count: u64, unit: LagUnit) -> String {
+    match (count, unit) {
+        (_, LagUnit::Bytes) => format!("{count} bytes"),
+        (1, _) => "1 transaction".to_owned(),
+        _ => format!("{count} transactions"),
+    }
+}
+
+pub(super) fn whole_seconds(span: Duration) -> Duration {
+    Duration::from_secs(span.as_secs())
+}

@@ -1,0 +1,526 @@
+//! Role `writer`: decides whether the candidate may become the writer, and how.
+//!
+//! 1. [`Lineup::of`] places every reachable server in relation to the candidate's history.
+//! 2. [`Unseen::assess`] weighs the servers that do not answer, unless the current writer is known.
+//! 3. Defects refuse, hazards ask, and what remains is a plan.
+
+use std::cmp::Ordering;
+
+use pointsman_cluster::WriterLog;
+use pointsman_config::LagUnit;
+use pointsman_workflow::{DatabaseOp, Hazard, Retry};
+
+use super::history::{Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus};
+use super::loss::{Estimate, estimate};
+use super::request::{Case, Request, Seen, none_of};
+use super::snapshot::{Concern, Log, Role, ServerId, State};
+use super::unseen::Unseen;
+use super::verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
+use super::{amount, confirm, demote, question};
+
+/// The reachable servers, as they relate to the candidate.
+struct Lineup<'a> {
+    case: Case<'a>,
+    candidate: Seen<'a>,
+    /// The primary whose log the candidate has or replicates.
+    source: Option<Seen<'a>>,
+    /// Servers with commits that the candidate lacks and will not get.
+    ahead: Vec<(Seen<'a>, Surplus)>,
+}
+
+/// How a server's history relates to the candidate's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Relation {
+    /// A recorded promotion in the candidate's history has replaced it. That promotion stands.
+    Replaced,
+    /// The candidate's timeline has branched off from it, without a record.
+    Older,
+    /// It has the same history.
+    Peer,
+    /// It has a promotion or a timeline that the candidate has not followed.
+    Newer,
+}
+
+fn relation(server: &State, candidate: &State) -> Relation {
+    match (by_promotion(server, candidate), server.timeline().cmp(&candidate.timeline())) {
+        (Ordering::Less, timelines) if may_have_received(server, candidate) => match timelines {
+            Ordering::Less => Relation::Older,
+            Ordering::Equal => Relation::Peer,
+            Ordering::Greater => Relation::Newer,
+        },
+        (Ordering::Less, _) => Relation::Replaced,
+        (Ordering::Greater, _) if lags_behind(candidate, server) => Relation::Peer,
+        (Ordering::Equal, Ordering::Less) => Relation::Older,
+        (Ordering::Equal, Ordering::Equal) => Relation::Peer,
+        (Ordering::Greater, _) | (Ordering::Equal, Ordering::Greater) => Relation::Newer,
+    }
+}
+
+pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
+    let candidate = case.candidate()?;
+    one_cluster(case, candidate)?;
+    no_gap(case, candidate)?;
+    let lineup = Lineup::of(case, candidate)?;
+    let unseen = lineup.unseen()?;
+    none_of(lineup.defects())?;
+    lineup.fences_hold()?;
+    lineup.replicates()?;
+
+    unseen.listen(case)?;
+    let mut hazards = unseen.hazards.clone();
+    hazards.extend(lineup.ahead.iter().map(|((id, state), surplus)| {
+        // An approval for an amount that is still growing would never cover the next observation.
+        let is_final = !case.snapshot.gains_commits((*id, state)) && !unseen.writer_is_alive();
+        let by = if let (Surplus::Known(by), true) = (surplus, is_final) { Some(*by) } else { None };
+        Hazard::Ahead { server: case.address(*id), by }
+    }));
+    if case.needs_approval(&hazards) {
+        // The question mentions connected standbys, so an approval also ends the wait for them.
+        hazards.extend((!unseen.connected.is_empty()).then_some(Hazard::StillConnected));
+        hazards.sort();
+        hazards.dedup();
+        return Err(Verdict::Ask {
+            question: question::promotion(case, candidate, &unseen, &lineup.ahead),
+            hazards,
+        });
+    }
+    unseen.outlast(case)?;
+    lineup.plan(&unseen)
+}
+
+/// What a move to another server would meet among the servers that answer.
+pub(super) enum Prospect {
+    /// It keeps all of their commits.
+    Complete,
+    /// It loses commits of the servers with these names.
+    Loses(String),
+    /// It is refused or has to wait, for this reason.
+    Blocked(String),
+}
+
+/// Applies the rules to a new execution that would promote `other`.
+pub(super) fn prospect(case: Case<'_>, other: Seen<'_>) -> Prospect {
+    let op = DatabaseOp { region: case.region(other.0).to_owned(), ..case.op().clone() };
+    let request = Request { op: &op, key: "", done: &[], ..case.request.clone() };
+    let case = Case { snapshot: case.snapshot, request: &request };
+    let ahead = || {
+        no_gap(case, other)?;
+        let lineup = Lineup::of(case, other)?;
+        none_of(lineup.defects())?;
+        lineup.replicates()?;
+        Ok(lineup.ahead.iter().map(|((id, _), _)| case.name(*id)).collect::<Vec<_>>())
+    };
+    match ahead() {
+        Ok(names) if names.is_empty() => Prospect::Complete,
+        Ok(names) => Prospect::Loses(names.join(" or ")),
+        Err(Verdict::Refuse(refusals)) => {
+            Prospect::Blocked(refusals.iter().map(ToString::to_string).collect::<Vec<_>>().join(". "))
+        }
+        Err(Verdict::Wait { why, .. }) => Prospect::Blocked(why),
+        Err(_) => Prospect::Blocked("`pointsman workflow ready` shows why".to_owned()),
+    }
+}
+
+/// Refuses servers that cannot belong to one cluster.
+fn one_cluster(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict> {
+    let new = case.name(id);
+    for (other, state) in case.others(id) {
+        let name = case.name(other);
+        let why = match (&candidate.log, &state.log) {
+            (Log::Wal { system: own, .. }, Log::Wal { system, .. }) if own != system => format!(
+                "{new} and {name} belong to different database systems ({own} and {system}): {new} is no standby of \
+                 {name}"
+            ),
+            (Log::Gtids { executed: own, .. }, Log::Gtids { executed, .. }) if !own.is_like(executed) => {
+                format!("{new} and {name} are different products, which do not replicate by GTID")
+            }
+            _ => continue,
+        };
+        return Err(Verdict::refuse(why, Retry::Never));
+    }
+    // A proxy that leads to the writer from both addresses would have it fenced and promoted at once.
+    for (one, state) in case.snapshot.reachable().filter(|(_, state)| matches!(state.log, Log::Gtids { .. }))
+    {
+        if let Some((other, _)) = case.others(one).find(|(_, other)| other.names == state.names) {
+            let why = format!(
+                "{} ({}) and {} ({}) are the same server, or have the same server_id or UUID: write each server's \
+                 own host and port into `mysql:`",
+                case.region(one),
+                case.address(one),
+                case.region(other),
+                case.address(other)
+            );
+            return Err(Verdict::refuse(why, Retry::Backoff));
+        }
+    }
+    none_of(case.snapshot.reachable().flat_map(|server| case.defects(server, &[Concern::Cluster])).collect())
+}
+
+/// Refuses a replica whose position hides that it lacks transactions.
+fn no_gap(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict> {
+    let has_more = |(_, other): &Seen<'_>| !candidate.is_primary() && candidate.lacks_own(other);
+    let Some((other, _)) = case.others(id).find(has_more) else { return Ok(()) };
+    let (new, other) = (case.name(id), case.name(other));
+    let why = format!(
+        "{other} has transactions that {new} once committed and has lost, and replication skips them because they \
+         carry its server_id: rebuild {new} as a copy of the writer"
+    );
+    Err(Verdict::refuse(why, Retry::Never))
+}
+
+impl<'a> Lineup<'a> {
+    fn of(case: Case<'a>, candidate: Seen<'a>) -> Result<Self, Verdict> {
+        let (id, own) = candidate;
+        let peers =
+            case.others(id).filter(|(_, state)| state.is_primary() && relation(state, own) == Relation::Peer);
+        let source = newest(peers).filter(|_| !own.is_primary());
+        let mut lineup = Self { case, candidate, source, ahead: Vec::new() };
+        if let Some((writer, _)) = source.filter(|(writer, _)| case.is_own(*writer)) {
+            let why = format!(
+                "{} is the writer, and this execution was planned with another server there: cancel it, and run the \
+                 workflow again",
+                case.name(writer)
+            );
+            return Err(Verdict::refuse(why, Retry::Never));
+        }
+        for server in case.others(id) {
+            let surplus = match source.is_some_and(|(source, _)| source == server.0) {
+                true => lineup.weigh_source(server)?,
+                false => lineup.weigh(server)?,
+            };
+            lineup.ahead.extend(surplus.map(|surplus| (server, surplus)));
+        }
+        Ok(lineup)
+    }
+
+    /// What the candidate cannot get from its source by replication; `None` if there is nothing.
+    fn weigh_source(&self, (id, source): Seen<'_>) -> Result<Option<Surplus>, Verdict> {
+        let (case, own) = (self.case, self.candidate.1);
+        let (errant, lacks) = (surplus(own, source), surplus(source, own));
+        if errant != Surplus::None && source.role == Role::Writer {
+            let (new, old) = (case.name(self.candidate.0), case.name(id));
+            let errant = match errant {
+                Surplus::Known(errant) => amount(errant, case.op().unit()),
+                Surplus::None | Surplus::Unknown => "commits".to_owned(),
+            };
+            let why = format!(
+                "{new} has {errant} that {old} lacks, and {old} accepts writes: either {old} was restored or lost \
+                 the end of its log, or somebody wrote to {new}. Each may hold the only copy of some commits. To \
+                 promote {new} anyway, stop the server in {old} and retry"
+            );
+            return Err(Verdict::refuse(why, Retry::Never));
+        }
+        Ok((lacks == Surplus::Unknown || (errant != Surplus::None && lacks != Surplus::None))
+            .then_some(lacks))
+    }
+
+    /// What is lost with any other server; `None` if nothing is.
+    fn weigh(&self, (id, server): Seen<'_>) -> Result<Option<Surplus>, Verdict> {
+        let (case, own) = (self.case, self.candidate.1);
+        // The primary that holds the candidate's history, and whether applications are meant to write there.
+        let head = if own.is_primary() { Some(own) } else { self.source.map(|(_, source)| source) };
+        let head_writes = head.is_some_and(|head| head.role == Role::Writer || case.has_fenced_writer(head));
+        let writes = server.role == Role::Writer;
+        let beyond = match self.may_have_overwritten_log((id, server)) {
+            true => Surplus::Unknown,
+            false => head.map_or(Surplus::Unknown, |head| surplus(server, head)).min(surplus(server, own)),
+        };
+        // A primary that is behind its standby was restored, and has overwritten an unknown part.
+        let is_overwritten = matches!((beyond, &own.log), (Surplus::Known(_), Log::Wal { .. }))
+            && !server.is_primary()
+            && head.is_some_and(|head| head.timeline() == server.timeline());
+        let beyond = if is_overwritten { Surplus::Unknown } else { beyond };
+        // Positions on different histories cannot show that nothing is lost.
+        let diverged = if beyond == Surplus::None && matches!(own.log, Log::Wal { .. }) {
+            Surplus::Unknown
+        } else {
+            beyond
+        };
+        let refuse = |why: String, retry| Err(Verdict::refuse(why, retry));
+        let (new, name) = (case.name(self.candidate.0), case.name(id));
+        let apart = || {
+            let why = format!(
+                "{name} takes writes (timeline {}), and {new} does not follow it (timeline {}), so they would be \
+                 lost: let {new} replicate from {name}, or stop the server in {name} and retry",
+                server.timeline(),
+                own.timeline()
+            );
+            refuse(why, Retry::Backoff)
+        };
+        match relation(server, own) {
+            Relation::Replaced => {
+                let has_successor = match head {
+                    Some(head) => head.role == Role::Writer || !case.has_foreign_fence(head),
+                    None => !case.all_answer() && server.timeline() < own.timeline(),
+                };
+                match (writes && !has_successor, own.is_primary()) {
+                    (false, _) => Ok(None),
+                    (true, true) => Ok(Some(diverged)),
+                    (true, false) => apart(),
+                }
+            }
+            Relation::Newer if by_promotion(server, own).is_gt() && (writes || !head_writes) => refuse(
+                format!(
+                    "{name} has a later promotion in its history, which {new} has not followed (timelines {} and \
+                     {}): {new} must replicate from the current writer before it can take over",
+                    server.timeline(),
+                    own.timeline()
+                ),
+                if own.is_primary() { Retry::Never } else { Retry::Backoff },
+            ),
+            _ if writes && !own.is_primary() => apart(),
+            Relation::Peer if writes && own.role != Role::Writer => apart(),
+            Relation::Newer => Ok(Some(diverged).filter(|more| writes || *more != Surplus::None)),
+            Relation::Older | Relation::Peer => {
+                Ok(Some(beyond).filter(|more| writes || *more != Surplus::None))
+            }
+        }
+    }
+
+    /// Whether a PostgreSQL standby may hold a part of the log that the writer has lost and written again. Both parts
+    /// then have the same timeline and the same positions.
+    fn may_have_overwritten_log(&self, standby @ (_, state): Seen<'_>) -> bool {
+        let log = self.case.op().writer_log.as_deref();
+        let (head, heads) = self.source.unwrap_or(self.candidate);
+        // The daemon watches only one log, so it misses a rewind while another server has a later timeline.
+        let is_doubtful = |log: &WriterLog| {
+            (log.was_rewound() && log.timeline >= state.timeline())
+                || (heads.is_primary() && log.timeline > heads.timeline())
+        };
+        matches!(state.log, Log::Wal { .. })
+            && !state.is_primary()
+            && log.is_some_and(is_doubtful)
+            && [standby, self.candidate].into_iter().any(|one| self.case.detachment(one, head).is_some())
+    }
+
+    /// Whether this execution has promoted the candidate and recorded that.
+    fn is_completed(&self) -> bool {
+        let own = self.candidate.1;
+        let record = own.record.as_ref().filter(|record| !record.is_fence() && self.case.wrote(record));
+        own.is_primary() && record.is_some_and(|record| record.region == self.case.op().region)
+    }
+
+    /// The current writer, if it answers and is another server than the candidate.
+    fn writer(&self) -> Option<Seen<'a>> {
+        let (case, (id, own)) = (self.case, self.candidate);
+        let fenced_for_it = |(_, state): &Seen<'_>| case.has_fenced_writer(state) && has_all_of(own, state);
+        match self.source {
+            Some(source) => {
+                // A candidate with commits that the source lacks may have got them from a server that does not answer.
+                let is_only_origin = case.all_answer() || surplus(own, source.1) == Surplus::None;
+                Some(source).filter(|source| is_only_origin && case.is_current_writer(*source))
+            }
+            None if !case.all_answer() && case.is_usurper(self.candidate) => None,
+            None => case.others(id).find(fenced_for_it).filter(|_| own.is_primary()),
+        }
+    }
+
+    fn unseen(&self) -> Result<Unseen<'a>, Verdict> {
+        let (case, own) = (self.case, self.candidate.1);
+        let source = self.source.map(|(_, source)| source);
+        if self.is_completed() || self.writer().is_some() || (case.all_answer() && own.role == Role::Writer) {
+            return Ok(Unseen::default());
+        }
+        if !case.all_answer() {
+            return Unseen::assess(case, self.candidate, self.source);
+        }
+        // Every server answers, so nothing more can be saved. But a writer that restarted may have lost commits.
+        let position = own.log.position().max(source.map_or(0, |source| source.log.position()));
+        let known = estimate(case, own, own.timeline(), position).at_least.filter(|loss| loss.amount() > 0);
+        let exceeding = known.filter(|loss| loss.exceeds(case.op().maximum_lag));
+        Ok(Unseen {
+            estimate: known.map(|loss| Estimate { at_least: Some(loss), doubt: None }),
+            hazards: Vec::from_iter(exceeding.map(|loss| Hazard::Loss { at_least: Some(loss.amount()) })),
+            ..Unseen::default()
+        })
+    }
+
+    fn is_ahead(&self, id: ServerId) -> bool {
+        self.ahead.iter().any(|((ahead, _), _)| *ahead == id)
+    }
+
+    /// The source, if the candidate takes over all of its commits.
+    fn handover(&self) -> Option<Seen<'a>> {
+        self.source.filter(|(id, _)| !self.is_ahead(*id))
+    }
+
+    /// The source, if the candidate has yet to get some of its commits, or may have to.
+    fn pending(&self) -> Option<Seen<'a>> {
+        self.handover().filter(|(_, source)| !has_all_of(self.candidate.1, source))
+    }
+
+    fn primaries(&self) -> impl Iterator<Item = Seen<'a>> {
+        self.case.others(self.candidate.0).filter(|(_, state)| state.is_primary())
+    }
+
+    fn defects(&self) -> Vec<Refusal> {
+        let case = self.case;
+        let mut refusals = case.defects(self.candidate, &[Concern::Access, Concern::Promotion]);
+        let pending = self.pending().map(|(id, _)| id);
+        for server in
+            self.primaries().filter(|(id, state)| state.role == Role::Writer || pending == Some(*id))
+        {
+            refusals.extend(case.defects(server, &[Concern::Access, Concern::Fence]));
+        }
+        // While the writer works, a move that could not end well is not worth the outage.
+        if let Some(writer) = self.handover().filter(|source| case.is_current_writer(*source)) {
+            refusals.extend(
+                [writer, self.candidate].into_iter().flat_map(|one| case.defects(one, &[Concern::Handover])),
+            );
+        }
+        refusals
+    }
+
+    /// Refuses if anything was written, or can be, on a server that this attempt has fenced.
+    fn fences_hold(&self) -> Result<(), Verdict> {
+        let was_fenced = |id: ServerId| {
+            self.case
+                .request
+                .done
+                .iter()
+                .any(|step| matches!(step, Step::Fence { server, .. } if *server == id))
+        };
+        for (id, state) in self.primaries().filter(|(id, _)| was_fenced(*id)) {
+            let (name, is_source) =
+                (self.case.name(id), self.handover().is_some_and(|(source, _)| source == id));
+            let why = match state.late_commits {
+                _ if state.role == Role::Writer => format!("{name}: somebody has let applications in again"),
+                late @ 1.. if is_source => format!(
+                    "{name} has committed {} after its fence: a privileged user or a scheduled job writes there. \
+                     Stop it, or later commits would be lost",
+                    amount(late, LagUnit::Entries)
+                ),
+                _ if is_source && self.pending().is_some() => {
+                    format!("{} has not replayed the fence of {name}", self.case.name(self.candidate.0))
+                }
+                _ => continue,
+            };
+            return Err(Verdict::refuse(why, Retry::Backoff));
+        }
+        Ok(())
+    }
+
+    /// Waits until the candidate, and every standby between it and its source, replicates.
+    fn replicates(&self) -> Result<(), Verdict> {
+        let Some((source, _)) = self.pending() else { return Ok(()) };
+        match self.case.detachment(self.candidate, source) {
+            None => Ok(()),
+            Some((id, why)) => Err(Verdict::Wait {
+                awaited: Awaited::Stream(id),
+                why: format!(
+                    "{} receives nothing from {}: {why}",
+                    self.case.name(id),
+                    self.case.name(source)
+                ),
+            }),
+        }
+    }
+
+    fn plan(&self, unseen: &Unseen<'_>) -> Result<Verdict, Verdict> {
+        let (case, (id, own)) = (self.case, self.candidate);
+        let preparation = self.preparation(unseen);
+        let mut plan = Plan {
+            writer: Some(id),
+            how: self.how(),
+            unfenced: unseen.owed(case),
+            loss: unseen.estimate.and_then(|estimate| estimate.at_least),
+            ..Plan::default()
+        };
+        if case.request.done.contains(&Step::Recheck) {
+            // What takes something from another server must have been done before this snapshot.
+            let is_new = |step: &Step| match step {
+                Step::Fence { server, .. } => !(case.request.done.iter())
+                    .any(|done| matches!(done, Step::Fence { server: fenced, .. } if fenced == server)),
+                Step::StopByGuard(_) | Step::Bar(_) => !case.request.done.contains(step),
+                _ => false,
+            };
+            if let Some(Step::Fence { server, .. } | Step::StopByGuard(server) | Step::Bar(server)) =
+                preparation.iter().find(|step| is_new(step))
+            {
+                let why =
+                    format!("{} has changed during the attempt: it is fenced first", case.name(*server));
+                return Err(Verdict::refuse(why, Retry::Backoff));
+            }
+        } else if !preparation.is_empty() {
+            plan.steps = preparation.into_iter().chain([Step::Recheck]).collect();
+            return Ok(Verdict::Go(plan.into()));
+        }
+
+        let is_new = !self.is_completed() || !self.ahead.is_empty();
+        if own.role != Role::Writer {
+            plan.steps.push(Step::AllowWriter);
+        }
+        if !own.is_primary() {
+            plan.steps.extend([Step::Replay(id), Step::Promote]);
+        }
+        let number =
+            1 + case.snapshot.reachable().map(|(_, state)| state.timeline()).max().unwrap_or_default();
+        let number = number.max(case.op().writer_log.as_ref().map_or(0, |log| log.timeline + 1));
+        let after = own.promotion().unwrap_or_default();
+        plan.steps.push(Step::Admit(if is_new {
+            Admission::New { number, after }
+        } else {
+            Admission::Repeated
+        }));
+        if self.is_completed() {
+            plan.unfenced = confirm::unfenced(case, own);
+            let is_absent = |id: &ServerId| {
+                case.snapshot.absent().any(|(absent, _)| case.address(absent) == case.address(*id))
+            };
+            plan.unfenced.retain(is_absent);
+            plan.loss = own.record.as_ref().and_then(|record| record.notes.loss);
+        }
+        for (other, state) in case.others(id) {
+            if !is_new {
+                demote::rejoin(case, (other, state), Some(self.candidate), &mut plan);
+            } else if self.is_ahead(other) || matches!(state.log, Log::Gtids { .. }) {
+                plan.steps.push(Step::Count { server: other, against: None });
+            } else if relation(state, own) != Relation::Replaced {
+                plan.steps.push(Step::Follow(other));
+            } else if state.is_primary() {
+                // An earlier promotion has replaced it, and counts its commits.
+                demote::rejoin(case, (other, state), self.source.or(Some(self.candidate)), &mut plan);
+            }
+        }
+        let new = case.name(id);
+        let accepted =
+            self.ahead.iter().map(|(server, surplus)| question::more(case, *server, *surplus, &new));
+        plan.remarks.extend(accepted.map(|what| format!("approved: {what}")));
+        if unseen.estimate.is_some_and(|estimate| estimate.doubt.is_some()) {
+            plan.remarks.push("approved: an unknown number of commits are lost".to_owned());
+        }
+        Ok(if own.role == Role::Writer { Verdict::Already(plan.into()) } else { Verdict::Go(plan.into()) })
+    }
+
+    /// The steps before the last check. None if the candidate is the only possible writer already.
+    fn preparation(&self, unseen: &Unseen<'_>) -> Vec<Step> {
+        let (case, (id, own)) = (self.case, self.candidate);
+        let pending = self.pending().map(|(source, _)| source);
+        let mut steps = Vec::new();
+        if own.role != Role::Writer {
+            steps.push(Step::AllowWriter);
+        }
+        // Once the writer is fenced, every second of catching up is a second without a writer.
+        steps.extend(pending.map(Step::CatchUp).or((!own.is_primary()).then_some(Step::Replay(id))));
+        steps.extend(self.primaries().map(|(server, state)| {
+            let is_pending = pending == Some(server);
+            // On a MySQL server that may have lost the end of its log, a record would reuse a GTID.
+            let record = is_pending && (state.role == Role::Writer || matches!(state.log, Log::Wal { .. }));
+            Step::Fence { server, record, was_writer: is_pending && case.is_current_writer((server, state)) }
+        }));
+        steps.extend(pending.map(Step::Replay));
+        steps.extend(unseen.guard_steps(case));
+        steps
+    }
+
+    fn how(&self) -> How {
+        let own = self.candidate.1;
+        let is_proven = |(_, writer): Seen<'_>| has_all_of(own, writer);
+        match own.record.as_ref() {
+            Some(record) if self.is_completed() && record.key == self.case.request.key => How::Earlier,
+            _ if self.ahead.is_empty() && self.writer().is_some_and(is_proven) => How::Handover,
+            _ if own.is_primary() => How::Unchanged,
+            _ => How::Takeover,
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! The text of a question: everything that is known about the hazards of a change.
+
+use std::time::Duration;
+
+use pointsman_base::show_span;
+
+use super::history::Surplus;
+use super::loss::{Doubt, Estimate, amount, whole_seconds};
+use super::promote::{self, Prospect};
+use super::request::{Case, Seen};
+use super::snapshot::{Log, Role, ServerId, State, Stream, lsn};
+use super::unseen::Unseen;
+
+/// The question before a promotion. `ahead`: the reachable servers with commits that the candidate lacks.
+pub(super) fn promotion(
+    case: Case<'_>,
+    (id, candidate): Seen<'_>,
+    unseen: &Unseen<'_>,
+    ahead: &[(Seen<'_>, Surplus)],
+) -> String {
+    let new = case.name(id);
+    let mut text = suspects(case, &new, unseen);
+    text.extend(unseen.connected.iter().map(|(id, connected)| stream(case, *id, connected)));
+    if let Some(fence) = candidate.record.as_ref().filter(|record| record.is_fence()) {
+        let (region, since, key) = (&fence.region, fence.since, &fence.key);
+        text.push(format!("The last record on {new} says that {region} was fenced at {since}, by {key}."));
+    }
+    text.extend(unseen.estimate.iter().flat_map(|estimate| loss(case, &new, estimate)));
+    text.extend(ahead.iter().map(|(server, surplus)| format!("{}.", more(case, *server, *surplus, &new))));
+    let is_better = |((other, state), surplus): &&(Seen<'_>, Surplus)| {
+        state.role == Role::Standby && matches!(surplus, Surplus::Known(_)) && !case.is_own(*other)
+    };
+    let best = ahead.iter().filter(is_better).max_by_key(|(_, surplus)| *surplus);
+    text.extend(best.map(|(other, _)| alternative(case, *other)));
+    text.push(standing(case, &new, candidate));
+    text.push(format!("Make {new} the writer of `{}`?", case.op().cluster));
+    text.join(" ")
+}
+
+/// What a move to a standby with more commits would do instead. It is recommended only if it is possible, and loses
+/// nothing that another reachable server has.
+fn alternative(case: Case<'_>, standby @ (id, _): Seen<'_>) -> String {
+    let (name, region) = (case.name(id), case.region(id));
+    let command = format!("cancel this execution and run the workflow with `--to {region}`");
+    match promote::prospect(case, standby) {
+        Prospect::Complete => format!("To keep the commits of {name}, {command}."),
+        Prospect::Loses(others) => format!(
+            "A move to {name} would lose the commits that only {others} has, so either choice loses commits. To \
+             choose {name}, {command}."
+        ),
+        Prospect::Blocked(why) => format!("A move to {name} is not possible now ({why})."),
+    }
+}
+
+fn suspects(case: Case<'_>, new: &str, unseen: &Unseen<'_>) -> Vec<String> {
+    let absent = || case.snapshot.absent().filter(|(id, _)| unseen.suspects.contains(id));
+    let mut text: Vec<String> = absent()
+        .map(|(id, absence)| format!("{} cannot be reached to be fenced: {}.", case.name(id), absence.why))
+        .collect();
+    let Some((first, _)) = absent().next() else { return text };
+    text.push(match unseen.guarded && !absent().any(|(id, _)| case.is_own(id)) {
+        true => format!("Its guard stops it before {new} is promoted."),
+        false => {
+            "If it is alive, applications that reach it can write there until it is fenced, and what they \
+                  write is lost."
+                .to_owned()
+        }
+    });
+    if absent().any(|(id, _)| case.region(id) != case.region(first)) {
+        text.push(
+            "Servers in more than one region cannot be reached: this site itself may be cut off.".to_owned(),
+        );
+    }
+    text
+}
+
+/// What a standby hears from a server that this site cannot reach.
+pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
+    let connected = format!("{} is still connected to the old writer", case.name(id));
+    let last = match stream.silent_for {
+        Some(silent) => format!("{} ago", show_span(whole_seconds(silent))),
+        None => "at a time that only a member of pg_monitor can see".to_owned(),
+    };
+    let (setting, timeout) = (stream.setting, show_span(stream.timeout));
+    match stream.closes_in() {
+        _ if stream.is_alive() => format!(
+            "{connected} and receives messages, the last one {last}: the old writer is alive, and only this site \
+             cannot reach it."
+        ),
+        Some(left) => format!(
+            "{connected} and received its last message {last}; it gives up in {} ({setting} is {timeout}).",
+            show_span(whole_seconds(left) + Duration::from_secs(1))
+        ),
+        None => format!(
+            "{connected} and received its last message {last}; {setting} is 0 there, so the connection stays open \
+             even if the writer is dead."
+        ),
+    }
+}
+
+fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
+    let (op, mut text) = (case.op(), Vec::new());
+    let time = show_span(op.maximum_lag.time);
+    if let Some(doubt) = estimate.doubt {
+        let why = match doubt {
+            Doubt::NeverFollowed => {
+                format!("{new} never followed the last writer, and lacks everything that was committed there")
+            }
+            Doubt::UnfinishedMove => {
+                format!(
+                    "an earlier move may have promoted an unreachable server, which {new} has not followed"
+                )
+            }
+            Doubt::Usurped => {
+                format!("a server that does not answer has accepted writes, and {new} has another history")
+            }
+            Doubt::NoPosition => "no position of the old writer's log is known".to_owned(),
+            Doubt::Rewound => format!("the writer's log went backwards, and {new} may not have followed it"),
+            Doubt::Unobserved(Duration::MAX) => "this site has never observed the old writer".to_owned(),
+            Doubt::Unobserved(span) => format!(
+                "the old writer was not observed for {}, and may have accepted writes in that time \
+                 (maximum_lag_time_on_failover is {time})",
+                show_span(whole_seconds(span))
+            ),
+        };
+        text.push(format!("The loss is unknown: {why}."));
+    }
+    if let Some(loss) = estimate.at_least {
+        text.push(format!("If {new} is promoted, {}.", loss.describe(op.unit(), new, case.snapshot.at)));
+        if loss.exceeds(op.maximum_lag) {
+            text.push(format!(
+                "That exceeds what may be lost without an approval (maximum_lag_on_failover is {}, \
+                 maximum_lag_time_on_failover is {time}).",
+                op.maximum_lag.size(op.unit())
+            ));
+        }
+    }
+    text
+}
+
+/// What a reachable server has that `new` lacks.
+pub(super) fn more(case: Case<'_>, (id, state): Seen<'_>, surplus: Surplus, new: &str) -> String {
+    let name = case.name(id);
+    let has = match (surplus, &state.log) {
+        (Surplus::None, _) => format!("{name} does not replicate to {new}"),
+        (Surplus::Known(more), Log::Wal { .. }) => format!("{name} has {more} bytes of log that {new} lacks"),
+        (Surplus::Known(more), _) => {
+            format!("{name} has {} that {new} lacks", amount(more, case.op().unit()))
+        }
+        (Surplus::Unknown, log) => format!(
+            "{name} (timeline {}, position {}) has diverged from {new} at an unknown point",
+            state.timeline(),
+            lsn(log.position())
+        ),
+    };
+    match state.role {
+        Role::Writer if state.has_unfinished_fence() => format!(
+            "{has}: the commits in that part are lost. Its fence was interrupted, so sessions that are still open can \
+             commit more"
+        ),
+        Role::Writer => format!("{has}, and accepts writes: all that it commits until it is fenced is lost"),
+        _ if case.snapshot.gains_commits((id, state)) => {
+            format!(
+                "{has}: the commits in that part are lost, as are all that it still receives from its writer"
+            )
+        }
+        Role::Fenced | Role::Standby => format!("{has}: the commits in that part are lost"),
+    }
+}
+
+/// How far the candidate is.
+fn standing(case: Case<'_>, new: &str, candidate: &State) -> String {
+    let (waiting, position) = match &candidate.log {
+        Log::Wal { received, replayed, timeline, .. } => {
+            (received.saturating_sub(*replayed), format!("timeline {timeline}, position {}", lsn(*received)))
+        }
+        Log::Gtids { executed, received } => (executed.lacks(received), received.to_string()),
+    };
+    let state = match (candidate.role, waiting) {
+        (Role::Writer, _) if candidate.has_unfinished_fence() => {
+            "has a fence that was interrupted".to_owned()
+        }
+        (Role::Writer, _) => "accepts writes already".to_owned(),
+        (Role::Fenced, _) => "follows no server and accepts no writes".to_owned(),
+        (Role::Standby, 0) => "has replayed everything it received".to_owned(),
+        (Role::Standby, _) => {
+            format!("has yet to replay {} that it received", amount(waiting, case.op().unit()))
+        }
+    };
+    let commit = candidate
+        .last_commit
+        .map(|age| format!("; its last commit is {} old", show_span(whole_seconds(age))));
+    let stalled = candidate.stalled.as_ref().map(|why| format!("; {why}"));
+    format!("{new} {state} ({position}){}{}.", commit.unwrap_or_default(), stalled.unwrap_or_default())
+}

@@ -1,0 +1,209 @@
+//! Whether the writer could be moved now: the verdict of a move to each region, and what a failure would meet.
+
+use std::time::Duration;
+
+use pointsman_base::{Token, show_span};
+use pointsman_config::{Lag, LagUnit};
+use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, Finding};
+
+use super::history::newest_primary;
+use super::request::{Case, Request, Seen};
+use super::snapshot::{Concern, Defect, Log, Role, ServerId, Snapshot, Stream};
+use super::verdict::{Refusal, Verdict};
+use super::{amount, assess};
+
+/// A standby that waits longer than this for a silent writer delays a failover needlessly.
+const TIMEOUT_ADVISED: Duration = Duration::from_secs(10);
+/// A standby that delays its replay by more than this may not replay a fence within an attempt.
+const DELAY_MAX: Duration = Duration::from_secs(10);
+
+impl Stream {
+    /// The defect if the timeout of standby `name` would hold up a failover, and the advised value.
+    pub fn slow_timeout(&self, name: &str) -> Option<(Defect, Duration)> {
+        let (setting, timeout) = (self.setting, show_span(self.timeout));
+        let defect = if self.timeout.is_zero() {
+            let what = format!(
+                "{name} never gives up on a silent writer, so an operator is asked each time: {setting} is 0 there"
+            );
+            Defect::new(Concern::Readiness, what)
+        } else if self.timeout > TIMEOUT_ADVISED {
+            let what = format!(
+                "a promotion past a writer that falls silent waits until {name} gives up on it, for up to {timeout}: {setting}"
+            );
+            Defect::new(Concern::Note, what)
+        } else {
+            return None;
+        };
+        Some((defect, TIMEOUT_ADVISED))
+    }
+}
+
+impl Defect {
+    /// The defect if standby `name` delays its replay on purpose.
+    pub fn of_delay(name: &str, delay: Duration, setting: &str) -> Option<Self> {
+        let what = format!(
+            "{name} replays the log {} late, and a promotion waits for it: {setting}",
+            show_span(delay)
+        );
+        (!delay.is_zero())
+            .then(|| Self::new(if delay > DELAY_MAX { Concern::Readiness } else { Concern::Note }, what))
+    }
+}
+
+/// Everything that would stop a move, and what a move would leave behind.
+///
+/// `earlier` was taken shortly before `snapshot`. Lag is measured against it, so that what a busy writer commits
+/// between two queries does not count.
+pub fn readiness(snapshot: &Snapshot, earlier: &Snapshot, op: &DatabaseOp) -> Vec<Finding> {
+    let request = trial(op, snapshot);
+    let case = Case { snapshot, request: &request };
+    let mut found = Findings::default();
+    for (id, absence) in snapshot.absent() {
+        found.add(Finding::stops(format!("{} cannot be inspected: {}", case.name(id), absence.why)));
+    }
+    let writer = newest_primary(snapshot).filter(|(_, state)| state.role == Role::Writer);
+    if writer.is_none() && case.all_answer() {
+        found.add(Finding::stops("no server is the writer"));
+    }
+    let spans = op.spanning_patroni().is_some();
+    if let Some(writer) = writer {
+        let concerns =
+            [Concern::Cluster, Concern::Access, Concern::Fence, Concern::Handover, Concern::Readiness];
+        found.refusals(case.defects(writer, &concerns[..if spans { 3 } else { 5 }]), true, None);
+    }
+    let writer_region = writer.map(|(id, _)| case.region(id));
+    for server @ (id, state) in
+        snapshot.reachable().filter(|(id, _)| writer.is_none_or(|(writer, _)| writer != *id))
+    {
+        let region = case.region(id);
+        // The other servers of a region take over only if its candidate cannot.
+        let stops = writer_region != Some(region) && candidate(case, region) == Some(id);
+        let to = Some(region.to_owned());
+        found.refusals(case.defects(server, &[Concern::Cluster]), true, None);
+        found.refusals(case.defects(server, &[Concern::Access]), stops, to.clone());
+        if stops {
+            found.verdict(move_to(snapshot, op, id), &case.name(id), to.clone());
+        }
+        if spans {
+            continue;
+        }
+        let concerns = [Concern::Promotion, Concern::Handover, Concern::Readiness];
+        found.refusals(
+            case.defects(server, &concerns[if state.is_primary() { 2 } else { 0 }..]),
+            stops,
+            to.clone(),
+        );
+        let lag = writer.and_then(|(writer, _)| lag(case, server, &earlier.state(writer)?.log));
+        let stalled = state.stalled.as_ref().filter(|_| !stops);
+        let stalled = stalled.map(|why| format!("{} does not replicate: {why}", case.name(id)));
+        for what in lag.into_iter().chain(stalled) {
+            found.add(Finding { stops, to: to.clone(), ..Finding::advice(what) });
+        }
+    }
+    for server in snapshot.reachable() {
+        found.refusals(case.defects(server, &[Concern::Note]), false, None);
+    }
+    if let Some(what) = left_standbys(case, writer) {
+        found.add(Finding::advice(what));
+    }
+    found.0
+}
+
+/// A request that no record supersedes, and that nobody has approved.
+fn trial<'a>(op: &'a DatabaseOp, snapshot: &Snapshot) -> Request<'a> {
+    Request {
+        op,
+        act: Act::Apply,
+        key: "",
+        token: Token { epoch: u64::MAX, index: u64::MAX },
+        approval: Approval::None,
+        began: snapshot.at,
+        done: &[],
+        patient: false,
+    }
+}
+
+/// The server of a region that an execution would choose now: the first standby that replicates and can be promoted.
+fn candidate(case: Case<'_>, region: &str) -> Option<ServerId> {
+    let servers = case.snapshot.reachable().filter(|(id, _)| case.region(*id) == region);
+    let rank = |(id, state): &Seen<'_>| {
+        let is_unfit = state.defects.iter().any(|defect| defect.concern == Concern::Promotion);
+        (state.is_primary(), is_unfit, state.stalled.is_some(), *id)
+    };
+    servers.min_by_key(rank).map(|(id, _)| id)
+}
+
+/// The verdict of a move to this server.
+fn move_to(snapshot: &Snapshot, op: &DatabaseOp, id: ServerId) -> Verdict {
+    let mut op = DatabaseOp { role: DatabaseRole::Writer, region: op.nodes[id].region.clone(), ..op.clone() };
+    let mut snapshot = snapshot.clone();
+    let first = op.nodes.iter().position(|node| node.region == op.region).unwrap_or(id);
+    op.nodes.swap(first, id);
+    snapshot.servers.swap(first, id);
+    assess(&snapshot, &trial(&op, &snapshot))
+}
+
+fn lag(case: Case<'_>, (id, standby): Seen<'_>, writer: &Log) -> Option<String> {
+    let op = case.op();
+    let behind = writer.position().saturating_sub(standby.log.position());
+    let size =
+        if op.unit() == LagUnit::Bytes { Lag::Bytes(behind).to_string() } else { amount(behind, op.unit()) };
+    (!standby.is_primary() && behind > op.maximum_lag.log).then(|| {
+        format!(
+            "{} is {size} behind: if the writer were lost now, an operator would be asked (maximum_lag_on_failover)",
+            case.name(id)
+        )
+    })
+}
+
+/// The standbys that a move leaves at the old writer.
+fn left_standbys(case: Case<'_>, writer: Option<Seen<'_>>) -> Option<String> {
+    let (op, (writer, _)) = (case.op(), writer?);
+    let is_repointed =
+        op.spanning_patroni().is_some() || op.mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
+    let direct = case.others(writer).filter(|(_, state)| {
+        !state.is_primary() && case.snapshot.upstream(state).is_none_or(|(upstream, _)| upstream == writer)
+    });
+    let names: Vec<String> = direct.map(|(id, _)| case.name(id)).collect();
+    (!is_repointed && names.len() > 1).then(|| {
+        format!(
+            "{} replicate from {}: after a move to one of them the other standbys cannot follow the new writer until \
+             you repoint them{}",
+            names.join(" and "),
+            case.name(writer),
+            if op.mysql.is_some() { "" } else { ", and may need pg_rewind" }
+        )
+    })
+}
+
+/// Findings, each listed once.
+#[derive(Default)]
+struct Findings(Vec<Finding>);
+
+impl Findings {
+    fn add(&mut self, finding: Finding) {
+        match self.0.iter_mut().find(|known| known.what == finding.what) {
+            Some(known) if known.to != finding.to && finding.stops => (known.stops, known.to) = (true, None),
+            Some(_) => {}
+            None => self.0.push(finding),
+        }
+    }
+
+    fn refusals(&mut self, refusals: Vec<Refusal>, stops: bool, to: Option<String>) {
+        for Refusal { what, fix, .. } in refusals {
+            self.add(Finding { stops, to: to.clone(), ..Finding::advice(what).cure(fix) });
+        }
+    }
+
+    fn verdict(&mut self, verdict: Verdict, name: &str, to: Option<String>) {
+        let what = match verdict {
+            Verdict::Go(_) | Verdict::Already(_) => return,
+            Verdict::Refuse(refusals) => return self.refusals(refusals, true, to),
+            Verdict::Ask { question, .. } => {
+                format!("a move to {name} would wait for an approval: {question}")
+            }
+            Verdict::Wait { why, .. } | Verdict::Unreachable(why) | Verdict::Stale(why) => why,
+        };
+        self.add(Finding { to, ..Finding::stops(what) });
+    }
+}

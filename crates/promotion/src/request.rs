@@ -1,0 +1,158 @@
+//! What an attempt is asked to do, and the look-ups that all rules share.
+
+use std::cmp::Reverse;
+
+use pointsman_base::{Timestamp, Token};
+use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, Retry, Statement};
+
+use super::record::Record;
+use super::snapshot::{Absence, Concern, Defect, Role, ServerId, Snapshot, State};
+use super::verdict::{Refusal, Step, Verdict};
+
+/// One attempt of a stage or an obligation.
+#[derive(Clone, Debug)]
+pub struct Request<'a> {
+    /// The role and the region, the policy, and the history that the daemon has recorded.
+    pub op: &'a DatabaseOp,
+    /// Whether to act, or to check whether an earlier attempt has.
+    pub act: Act,
+    /// The idempotency key of the stage.
+    pub key: &'a str,
+    /// The fencing token.
+    pub token: Token,
+    /// What an operator has approved.
+    pub approval: Approval<'a>,
+    /// When the attempt began.
+    pub began: Timestamp,
+    /// The steps that it has performed.
+    pub done: &'a [Step],
+    /// Whether it still has time to wait for something that may never happen.
+    pub patient: bool,
+}
+
+/// A snapshot and a request.
+#[derive(Clone, Copy)]
+pub(super) struct Case<'a> {
+    pub snapshot: &'a Snapshot,
+    pub request: &'a Request<'a>,
+}
+
+/// A server that answers.
+pub(super) type Seen<'a> = (ServerId, &'a State);
+
+impl<'a> Case<'a> {
+    pub fn op(self) -> &'a DatabaseOp {
+        self.request.op
+    }
+
+    pub fn region(self, id: ServerId) -> &'a str {
+        &self.op().nodes[id].region
+    }
+
+    /// What operators call a server.
+    pub fn name(self, id: ServerId) -> String {
+        match self.op().patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions) {
+            true => self.region(id).to_owned(),
+            false => self.op().name_of(&self.op().nodes[id]),
+        }
+    }
+
+    /// What hazards call a server. Under Patroni any server of a region may stand for it.
+    pub fn address(self, id: ServerId) -> String {
+        match self.op().patroni {
+            Some(_) => self.region(id).to_owned(),
+            None => self.op().nodes[id].target.address.to_string(),
+        }
+    }
+
+    /// Whether a server lies in the region that the call is about.
+    pub fn is_own(self, id: ServerId) -> bool {
+        self.region(id) == self.op().region
+    }
+
+    /// Whether this execution has written a record.
+    pub fn wrote(self, record: &Record) -> bool {
+        record.is_of(self.request.key)
+    }
+
+    pub fn all_answer(self) -> bool {
+        self.snapshot.absent().next().is_none()
+    }
+
+    /// All other servers that answer.
+    pub fn others(self, id: ServerId) -> impl Iterator<Item = Seen<'a>> + Clone {
+        self.snapshot.reachable().filter(move |(other, _)| *other != id)
+    }
+
+    /// The server to promote: the one that the plan has fixed, or the one that Patroni has chosen in the region.
+    pub fn candidate(self) -> Result<Seen<'a>, Verdict> {
+        let op = self.op();
+        let is_meant =
+            |id: ServerId| self.is_own(id) && (op.patroni.is_some() || op.candidate() == Some(&op.nodes[id]));
+        if let Some((id, absence)) = self.snapshot.absent().find(|(id, _)| is_meant(*id)) {
+            return Err(self.unreachable(id, absence));
+        }
+        let answering = self.snapshot.reachable().filter(|(id, _)| is_meant(*id));
+        answering
+            .max_by_key(|(id, state)| {
+                (state.is_primary(), state.timeline(), state.log.position(), Reverse(*id))
+            })
+            .ok_or_else(|| {
+                Verdict::refuse(format!("{} has no server that answers", op.region), Retry::Backoff)
+            })
+    }
+
+    /// The verdict if a server that the call is about does not answer.
+    pub fn unreachable(self, id: ServerId, absence: &Absence) -> Verdict {
+        let why = format!("{}: {}", self.name(id), absence.why);
+        match absence.denied || absence.garbled {
+            true => Verdict::refuse(why, Retry::Backoff),
+            false => Verdict::Unreachable(why),
+        }
+    }
+
+    /// Whether the daemon has recorded a writer that came after this server's history.
+    pub fn is_outdated(self, state: &State) -> bool {
+        let op = self.op();
+        op.promoted.is_some_and(|promotion| state.predates(promotion))
+            || op.writer_log.as_ref().is_some_and(|log| {
+                let claims_role = state.role == Role::Writer || self.has_fenced_writer(state);
+                log.timeline > state.timeline()
+                    || (claims_role && log.timeline == state.timeline() && log.is_of_other_than(&state.names))
+            })
+    }
+
+    /// Whether an operator has yet to accept any of these hazards.
+    pub fn needs_approval(self, hazards: &[Hazard]) -> bool {
+        !hazards.iter().all(|hazard| self.request.approval.covers(hazard))
+    }
+
+    /// The defects of a server with any of these concerns.
+    pub fn defects(self, (id, state): Seen<'_>, concerns: &[Concern]) -> Vec<Refusal> {
+        let defects = state.defects.iter().filter(|defect| concerns.contains(&defect.concern));
+        defects.map(|defect| self.refusal(id, defect)).collect()
+    }
+
+    fn refusal(self, id: ServerId, defect: &Defect) -> Refusal {
+        let op = self.op();
+        let writer = super::history::newest_primary(self.snapshot).filter(|_| defect.fix_on_writer);
+        let at = &op.nodes[writer.map_or(id, |(writer, _)| writer)];
+        let statement = |sql: &String| Statement {
+            region: at.region.clone(),
+            address: at.target.address.to_string(),
+            // A privilege may concern this server's own database.
+            database: if op.mysql.is_some() { String::new() } else { op.nodes[id].target.database.clone() },
+            sql: sql.clone(),
+        };
+        Refusal {
+            what: defect.what.clone(),
+            fix: defect.fix.iter().map(statement).collect(),
+            retry: defect.retry,
+        }
+    }
+}
+
+/// Refuses if there is any reason to.
+pub(super) fn none_of(refusals: Vec<Refusal>) -> Result<(), Verdict> {
+    if refusals.is_empty() { Ok(()) } else { Err(Verdict::Refuse(refusals)) }
+}

@@ -1,0 +1,328 @@
+//! What the servers of a database reported at one time, as plain data.
+
+use std::time::Duration;
+
+use pointsman_base::{Timestamp, Token};
+use pointsman_cluster::GtidSet;
+use pointsman_workflow::{Retry, TookOver};
+
+use super::members::Members;
+use super::record::{Record, Stage};
+
+/// The position of a server in [`pointsman_workflow::DatabaseOp::nodes`] and in [`Snapshot::servers`].
+pub type ServerId = usize;
+
+/// All servers of a database.
+///
+/// Standbys are read before primaries, so a standby never has anything that its primary committed after it was read.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    /// One entry for each configured server.
+    pub servers: Vec<Server>,
+    /// A Patroni cluster in each region: the regions without a leader, each named by one of its servers. They may get
+    /// a writer at any time, and count as absent even if that server answers.
+    pub leaderless: Vec<(ServerId, Absence)>,
+    /// One Patroni cluster over all regions: its members, or why Patroni does not list them.
+    pub members: Option<Result<Members, String>>,
+    /// When it was taken.
+    pub at: Timestamp,
+}
+
+/// One configured server.
+#[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all of them answer")]
+pub enum Server {
+    /// It answers.
+    Answers(State),
+    /// It does not answer.
+    Absent(Absence),
+    /// Another server of its region stands for it, because Patroni runs them.
+    Passive,
+}
+
+/// Why a server does not answer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Absence {
+    /// The failure, for operators.
+    pub why: String,
+    /// It refused the connection or was silent. Otherwise the fault may be at this site.
+    pub down: bool,
+    /// It refused the login, so it is alive.
+    pub denied: bool,
+    /// It sent an answer that makes no sense.
+    pub garbled: bool,
+    /// Every server of its region has a guard.
+    pub guarded: bool,
+}
+
+/// What a server is to applications.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Role {
+    /// It accepts their writes.
+    Writer,
+    /// It follows no other server, and accepts none: it was fenced, or it started read-only.
+    Fenced,
+    /// It follows another server, or is set up to.
+    Standby,
+}
+
+/// What a server reports about itself.
+#[derive(Clone, Debug)]
+pub struct State {
+    /// Its role.
+    pub role: Role,
+    /// The names by which a [`Stream`] or Patroni can refer to it.
+    pub names: Vec<String>,
+    /// Its log.
+    pub log: Log,
+    /// Its fence record.
+    pub record: Option<Record>,
+    /// Standby: its connection to the server that sends it the log.
+    pub stream: Option<Stream>,
+    /// Standby: why it does not replicate; `None` if it does.
+    pub stalled: Option<String>,
+    /// Standby: the age of the last commit that it has replayed.
+    pub last_commit: Option<Duration>,
+    /// PostgreSQL: the roles that a fence has shut out.
+    pub shut_out: Vec<String>,
+    /// The number of transactions that were committed after the fence in its record.
+    pub late_commits: u64,
+    /// A session of another attempt holds its lock.
+    pub busy: bool,
+    /// Patroni's leader key is held by this server, or Patroni was told to promote it.
+    pub chosen: bool,
+    /// What is wrong with its privileges, settings and sessions.
+    pub defects: Vec<Defect>,
+}
+
+/// The log of a server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Log {
+    /// PostgreSQL's write-ahead log. Positions can be compared only within one timeline.
+    Wal {
+        /// The system identifier, which a primary shares with its standbys.
+        system: u64,
+        /// The newest timeline that it has.
+        timeline: u32,
+        /// How far it has the log on disk.
+        received: u64,
+        /// How far it has replayed the log.
+        replayed: u64,
+        /// Primary: where its timeline began, if it has not restarted since.
+        forked_at: Option<u64>,
+    },
+    /// The transactions of MySQL or MariaDB.
+    Gtids {
+        /// Those that it has applied or committed.
+        executed: GtidSet,
+        /// These, and those that it has received and not yet applied.
+        received: GtidSet,
+    },
+}
+
+/// A standby's connection to the server that sends it the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Stream {
+    /// One of the sender's [`State::names`]; `None` if it is not visible.
+    pub from: Option<String>,
+    /// The sender's position, as of its last message.
+    pub position: Option<u64>,
+    /// The age of the last message; `None` if it is not visible.
+    pub silent_for: Option<Duration>,
+    /// A message has arrived since the stage first saw this connection.
+    pub active: bool,
+    /// The standby closes the connection after this long without a message; zero: never.
+    pub timeout: Duration,
+    /// The name of the setting for `timeout`.
+    pub setting: &'static str,
+}
+
+/// Something that is wrong with a server's privileges, settings or sessions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Defect {
+    /// When it matters.
+    pub concern: Concern,
+    /// What is wrong, for operators.
+    pub what: String,
+    /// The SQL statements that fix it.
+    pub fix: Vec<String>,
+    /// The statements are run on the writer, and reach this server by replication.
+    pub fix_on_writer: bool,
+    /// Whether another attempt can succeed without a change of the configuration.
+    pub retry: Retry,
+}
+
+/// When a defect matters.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Concern {
+    /// It prevents every move.
+    Cluster,
+    /// The server can be neither fenced nor promoted.
+    Access,
+    /// The server cannot be fenced.
+    Fence,
+    /// The server cannot be promoted.
+    Promotion,
+    /// A planned move from or to this server would lose commits, or leave nobody able to write.
+    Handover,
+    /// A move is possible, but the cluster is not ready for a failure.
+    Readiness,
+    /// It is only reported.
+    Note,
+}
+
+impl Defect {
+    /// A defect that an operator can fix while the stage retries.
+    pub fn new(concern: Concern, what: String) -> Self {
+        Self { concern, what, fix: Vec::new(), fix_on_writer: false, retry: Retry::Backoff }
+    }
+
+    /// Adds statements that fix it on this server.
+    #[must_use]
+    pub fn fix(self, statements: impl IntoIterator<Item = String>) -> Self {
+        Self { fix: statements.into_iter().collect(), ..self }
+    }
+
+    /// Adds a statement that fixes it on the writer.
+    #[must_use]
+    pub fn fix_on_writer(self, statement: String) -> Self {
+        Self { fix: vec![statement], fix_on_writer: true, ..self }
+    }
+
+    /// Marks it as one that retrying cannot help.
+    #[must_use]
+    pub fn permanent(self) -> Self {
+        Self { retry: Retry::Never, ..self }
+    }
+}
+
+impl Snapshot {
+    /// A snapshot of servers that Patroni does not run.
+    pub fn new(servers: Vec<Server>, at: Timestamp) -> Self {
+        Self { servers, leaderless: Vec::new(), members: None, at }
+    }
+
+    /// The state of a server, if it answers.
+    pub fn state(&self, id: ServerId) -> Option<&State> {
+        match self.servers.get(id)? {
+            Server::Answers(state) => Some(state),
+            Server::Absent(_) | Server::Passive => None,
+        }
+    }
+
+    /// The servers that answer.
+    pub fn reachable(&self) -> impl Iterator<Item = (ServerId, &State)> + Clone {
+        (0..self.servers.len()).filter_map(|id| Some((id, self.state(id)?)))
+    }
+
+    /// The servers that do not answer.
+    pub fn absent(&self) -> impl Iterator<Item = (ServerId, &Absence)> + Clone {
+        let silent = self.servers.iter().enumerate().filter_map(|(id, server)| match server {
+            Server::Absent(absence) => Some((id, absence)),
+            Server::Answers(_) | Server::Passive => None,
+        });
+        silent.chain(self.leaderless.iter().map(|(id, absence)| (*id, absence)))
+    }
+
+    /// The server that a standby is connected to, if that is known and answers.
+    pub fn upstream(&self, standby: &State) -> Option<(ServerId, &State)> {
+        let from = standby.stream.as_ref()?.from.as_ref()?;
+        self.reachable().find(|(_, state)| state.names.contains(from))
+    }
+
+    /// Whether a server accepts writes, or replicates from one that does.
+    pub fn gains_commits(&self, server: (ServerId, &State)) -> bool {
+        self.chain(server).any(|(_, state)| state.role == Role::Writer)
+    }
+
+    /// A server, and those through which it gets the log, as far as they are known. A circle is cut short.
+    pub fn chain<'a>(&'a self, server: (ServerId, &'a State)) -> impl Iterator<Item = (ServerId, &'a State)> {
+        std::iter::successors(Some(server), |(_, standby)| self.upstream(standby))
+            .take(self.servers.len() + 1)
+    }
+}
+
+impl State {
+    /// A server with this role and log, and nothing else to report.
+    pub fn new(role: Role, log: Log) -> Self {
+        Self {
+            role,
+            names: Vec::new(),
+            log,
+            record: None,
+            stream: None,
+            stalled: None,
+            last_commit: None,
+            shut_out: Vec::new(),
+            late_commits: 0,
+            busy: false,
+            chosen: false,
+            defects: Vec::new(),
+        }
+    }
+
+    /// Whether it follows no other server.
+    pub fn is_primary(&self) -> bool {
+        self.role != Role::Standby
+    }
+
+    /// Whether a fence has taken logins and was interrupted before its proof. The server counts as a writer, because
+    /// sessions may be left.
+    pub fn has_unfinished_fence(&self) -> bool {
+        self.role == Role::Writer
+            && !self.shut_out.is_empty()
+            && self.record.as_ref().is_some_and(|record| record.stage == Stage::Fencing)
+    }
+
+    /// Its timeline. MySQL has none, so the fence record counts the promotions.
+    pub fn timeline(&self) -> u32 {
+        match self.log {
+            Log::Wal { timeline, .. } => timeline,
+            Log::Gtids { .. } => self.record.as_ref().map_or(0, |record| record.timeline),
+        }
+    }
+
+    /// The token of the last promotion in its history; see [`Record::promotion`]. The lowest token if there was none.
+    pub fn promotion(&self) -> Option<Token> {
+        self.record.as_ref().map_or(Some(Token::default()), Record::promotion)
+    }
+
+    /// Whether `other` has commits of this server that replication will not bring back.
+    pub fn lacks_own(&self, other: &Self) -> bool {
+        let (Log::Gtids { executed, .. }, Log::Gtids { executed: others, .. }) = (&self.log, &other.log)
+        else {
+            return false;
+        };
+        self.names.iter().any(|id| executed.lacks_own(id, others))
+    }
+
+    /// Whether its history certainly lacks the promotion with this token.
+    pub fn predates(&self, promotion: Token) -> bool {
+        match (self.promotion(), &self.record) {
+            (Some(own), _) => own < promotion,
+            // The last promotion came before the fence.
+            (None, record) => record.as_ref().is_some_and(|fence| fence.token <= promotion),
+        }
+    }
+}
+
+impl Log {
+    /// How far the server has the log, in bytes or transactions.
+    pub fn position(&self) -> u64 {
+        match self {
+            Self::Wal { received, .. } => *received,
+            Self::Gtids { received, .. } => received.count(),
+        }
+    }
+
+    /// The log as something to count losses against, if it names every transaction.
+    pub fn as_cut(&self) -> Option<TookOver> {
+        let Self::Gtids { executed, .. } = self else { return None };
+        Some(TookOver { position: executed.count(), snapshot: executed.to_string(), ..TookOver::default() })
+    }
+}
+
+/// A position in the write-ahead log, as PostgreSQL displays it.
+pub fn lsn(position: u64) -> String {
+    format!("{:X}/{:X}", position >> 32, position & u64::from(u32::MAX))
+}

@@ -1,0 +1,123 @@
+//! One Patroni cluster that spans regions.
+//!
+//! Patroni's leader key keeps a second writer out, and Patroni replaces a lost writer. Pointsman waits until a leader
+//! answers, and asks it to hand over if it lies in another region. Patroni shuts the leader down first, so no commit is
+//! lost. No fence is owed, because Patroni may give the role back to the region before the fence is up.
+
+use pointsman_workflow::{Act, DatabaseRole, Retry};
+
+use super::confirm;
+use super::loss::Loss;
+use super::members::{Member, Next};
+use super::request::{Case, Seen, none_of};
+use super::snapshot::{Concern, Log, Role};
+use super::verdict::{Admission, Awaited, How, Plan, Step, Verdict};
+
+pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
+    if case.op().role == DatabaseRole::Reader {
+        return reader(case);
+    }
+    let own = || case.snapshot.reachable().filter(|(id, _)| case.is_own(*id));
+    if own().next().is_none() {
+        case.candidate()?;
+    }
+    let members = match &case.snapshot.members {
+        Some(Ok(members)) => members,
+        Some(Err(why)) => {
+            return Err(Verdict::Unreachable(format!("Patroni does not list its members: {why}")));
+        }
+        None => return Err(Verdict::Unreachable("Patroni was not asked for its members".to_owned())),
+    };
+    let server = |member: &Member| own().find(|(_, state)| state.names.contains(&member.place()));
+    let wait = |why: String| Err(Verdict::Wait { awaited: Awaited::Patroni, why });
+    let asked = case.request.done.iter().any(|step| matches!(step, Step::Switchover { .. }));
+    match members.next(&case.op().region, |member| server(member).is_some()) {
+        Next::Leads(member) => match server(member).filter(|(_, state)| state.is_primary()) {
+            Some(leader) if case.request.act == Act::Observe => confirm::promoted(case, leader),
+            Some(leader) => admit(case, leader, member, asked),
+            None => wait(format!("Patroni has yet to promote {}", member.name)),
+        },
+        Next::Wait => wait(
+            "Patroni has no leader; `patronictl list` shows its members, and `patronictl failover` promotes one that lags"
+                .to_owned(),
+        ),
+        Next::Not(why) => Err(Verdict::refuse(why, Retry::Backoff)),
+        Next::Switch { leader, .. } if asked => wait(format!("{} leads", leader.name)),
+        Next::Switch { leader, .. } if case.request.act == Act::Observe => {
+            Err(Verdict::refuse(format!("{} leads, in another region", leader.name), Retry::Backoff))
+        }
+        Next::Switch { leader, candidate } => {
+            let Some((old, new)) = leader_elsewhere(case).zip(server(candidate)) else {
+                return wait(format!("{} still has the leader key; Patroni replaces a lost leader after its `ttl`", leader.name));
+            };
+            none_of([old, new].into_iter().flat_map(|one| case.defects(one, &[Concern::Access, Concern::Promotion])).collect())?;
+            if let Some(why) = &new.1.stalled {
+                let why = format!("{} receives nothing from {}: {why}", candidate.name, leader.name);
+                return Err(Verdict::Wait { awaited: Awaited::Stream(new.0), why });
+            }
+            let names = (leader.name.clone(), candidate.name.clone());
+            let steps = vec![Step::CatchUp(old.0), Step::Switchover { leader: old.0, names }, Step::Recheck];
+            Ok(Verdict::Go(Plan { steps, writer: Some(new.0), how: How::Handover, ..Plan::default() }.into()))
+        }
+    }
+}
+
+/// The primary in another region that holds the leader key.
+fn leader_elsewhere(case: Case<'_>) -> Option<Seen<'_>> {
+    let leaders = case
+        .snapshot
+        .reachable()
+        .filter(|(id, state)| state.is_primary() && state.chosen && !case.is_own(*id));
+    leaders.max_by_key(|(_, state)| state.timeline())
+}
+
+fn admit(
+    case: Case<'_>,
+    leader @ (id, state): Seen<'_>,
+    member: &Member,
+    asked: bool,
+) -> Result<Verdict, Verdict> {
+    none_of(case.defects(leader, &[Concern::Access]))?;
+    let before = case.op().writer_log.as_deref().filter(|log| !asked && log.timeline + 1 == state.timeline());
+    let loss = match (before, &state.log) {
+        (Some(log), Log::Wal { forked_at: Some(fork), .. }) => Some(Loss::since(log, *fork)),
+        _ => None,
+    };
+    let how = if asked { "Patroni has switched over to" } else { "Patroni had chosen" };
+    let admission = Admission::New { number: state.timeline(), after: state.promotion().unwrap_or_default() };
+    Ok(Verdict::Already(Box::new(Plan {
+        steps: vec![Step::Admit(admission)],
+        writer: Some(id),
+        how: if asked { How::Handover } else { How::Unchanged },
+        loss,
+        remarks: vec![format!("{how} {}, on timeline {}", member.name, state.timeline())],
+        ..Plan::default()
+    })))
+}
+
+/// Role `reader`: another region must have the leader. A primary that runs on without its Patroni is fenced.
+fn reader(case: Case<'_>) -> Result<Verdict, Verdict> {
+    let region = &case.op().region;
+    let own = || case.snapshot.reachable().filter(|(id, state)| case.is_own(*id) && state.is_primary());
+    let leader = leader_elsewhere(case)
+        .filter(|(_, leader)| own().all(|(_, own)| own.timeline() <= leader.timeline()));
+    let Some((leader, _)) = leader else {
+        return Err(Verdict::refuse(format!("Patroni has no leader outside {region}"), Retry::Backoff));
+    };
+    let mut plan = Plan { writer: Some(leader), ..Plan::default() };
+    plan.remarks.push(format!("Patroni's leader is in {}", case.region(leader)));
+    for server @ (id, _) in own().filter(|(_, state)| state.role == Role::Writer) {
+        if case.request.act == Act::Observe {
+            return Err(Verdict::refuse(
+                format!("{} accepts writes and is not fenced", case.name(id)),
+                Retry::Backoff,
+            ));
+        }
+        none_of(case.defects(server, &[Concern::Access, Concern::Fence]))?;
+        plan.steps.push(Step::Fence { server: id, record: false, was_writer: false });
+    }
+    let absent = case.snapshot.absent().filter(|(id, _)| case.is_own(*id));
+    plan.remarks
+        .extend(absent.map(|(id, _)| format!("{} does not answer, and is left to Patroni", case.name(id))));
+    Ok(if plan.steps.is_empty() { Verdict::Already(plan.into()) } else { Verdict::Go(plan.into()) })
+}

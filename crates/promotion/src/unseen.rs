@@ -1,0 +1,199 @@
+//! The hazards of promoting while the last writer may be among the servers that do not answer.
+//!
+//! `unreachable_writer: promote` accepts in advance that one unreachable region may still have a writer, and a loss
+//! within the bounds. An operator decides about everything else.
+//!
+//! Standbys show whether such a writer is alive. A PostgreSQL standby asks a silent writer for a reply after half of
+//! its timeout, and MySQL's writer sends a heartbeat then. The writer counts as dead only when all standbys have closed
+//! their connections.
+
+use std::time::Duration;
+
+use pointsman_config::UnreachableWriter;
+use pointsman_workflow::{Hazard, Retry};
+
+use super::loss::{Doubt, Estimate, estimate};
+use super::question;
+use super::request::{Case, Seen};
+use super::snapshot::{Log, Role, ServerId, Stream};
+use super::verdict::{Awaited, Step, Verdict};
+
+/// How long the reply of a writer that is alive may take.
+const REPLY_TIME: Duration = Duration::from_secs(2);
+
+/// What is at stake because servers do not answer.
+#[derive(Default)]
+pub(super) struct Unseen<'a> {
+    /// The servers that may be writers.
+    pub suspects: Vec<ServerId>,
+    /// Guards will stop all of them that lie in other regions.
+    pub guarded: bool,
+    /// The standbys that are connected to a server which does not answer.
+    pub connected: Vec<(ServerId, &'a Stream)>,
+    /// `None` if nothing is lost.
+    pub estimate: Option<Estimate>,
+    pub hazards: Vec<Hazard>,
+}
+
+impl Stream {
+    /// How much longer the standby keeps a silent connection; `None`: for ever.
+    pub(super) fn closes_in(&self) -> Option<Duration> {
+        (!self.timeout.is_zero()).then(|| self.timeout.saturating_sub(self.silent_for.unwrap_or_default()))
+    }
+
+    /// Whether a sender that is alive would have sent a message by now.
+    fn is_overdue(&self) -> bool {
+        self.silent_for.is_some_and(|silent| silent > self.timeout / 2 + REPLY_TIME)
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        self.active && !self.is_overdue()
+    }
+}
+
+impl<'a> Unseen<'a> {
+    /// `source`: the primary whose log the candidate has, if it answers. It is not known to be the last writer.
+    pub fn assess(case: Case<'a>, candidate: Seen<'a>, source: Option<Seen<'_>>) -> Result<Self, Verdict> {
+        let (op, absent) = (case.op(), case.snapshot.absent());
+        if let Some((id, absence)) = absent.clone().find(|(_, absence)| absence.denied) {
+            let why = format!("{} may be the writer and cannot be fenced: {}", case.name(id), absence.why);
+            return Err(Verdict::refuse(why, Retry::Backoff));
+        }
+        let (within, elsewhere): (Vec<_>, Vec<_>) = absent.clone().partition(|(id, _)| case.is_own(*id));
+        if let ([(id, absence), ..], []) = (within.as_slice(), elsewhere.as_slice())
+            && !candidate.1.is_primary()
+            && (source.is_none() || case.is_outdated(candidate.1))
+        {
+            let why = format!(
+                "{} may be the writer and does not answer ({}), and the role moves only between regions: move it to \
+                 another region, or remove that server from the configuration if it is gone for good",
+                case.name(*id),
+                absence.why
+            );
+            return Err(Verdict::refuse(why, Retry::Backoff));
+        }
+
+        let guarded = !elsewhere.is_empty() && elsewhere.iter().all(|(_, absence)| absence.guarded);
+        let accepted = op.unreachable_writer == UnreachableWriter::Promote
+            && elsewhere
+                .iter()
+                .all(|(id, absence)| absence.down && case.region(*id) == case.region(elsewhere[0].0));
+        let mut unseen = Self {
+            suspects: absent.clone().map(|(id, _)| id).collect(),
+            guarded,
+            connected: connected(case),
+            estimate: loss(case, candidate, source),
+            hazards: Vec::new(),
+        };
+        if !within.is_empty() || !(guarded || accepted) {
+            unseen.hazards.extend(absent.map(|(id, _)| Hazard::Unfenced { server: case.address(id) }));
+        }
+        let alive = unseen.writer_is_alive();
+        if alive {
+            unseen.hazards.push(Hazard::WriterAlive);
+        } else if !guarded && unseen.connected.iter().any(|(_, stream)| stream.closes_in().is_none()) {
+            unseen.hazards.push(Hazard::StillConnected);
+        }
+        match unseen.estimate {
+            Some(Estimate { doubt: Some(_), .. }) => unseen.hazards.push(Hazard::UnknownLoss),
+            Some(Estimate { at_least: Some(loss), .. }) if loss.exceeds(op.maximum_lag) => {
+                unseen.hazards.push(Hazard::Loss { at_least: (!alive).then_some(loss.amount()) });
+            }
+            _ => {}
+        }
+        Ok(unseen)
+    }
+
+    /// The servers that are owed a fence. While the current writer answers, the others are its standbys, unless the
+    /// daemon has lost sight of a server that accepted writes.
+    pub fn owed(&self, case: Case<'_>) -> Vec<ServerId> {
+        match case.op().writer_log.as_ref().is_some_and(|log| log.has_rival()) {
+            true => case.snapshot.absent().map(|(id, _)| id).collect(),
+            false => self.suspects.clone(),
+        }
+    }
+
+    pub fn writer_is_alive(&self) -> bool {
+        self.connected.iter().any(|(_, stream)| stream.is_alive())
+    }
+
+    /// Waits while a message may yet show that the writer is alive.
+    pub fn listen(&self, case: Case<'_>) -> Result<(), Verdict> {
+        let streams = || self.connected.iter().map(|(_, stream)| stream);
+        let is_clear = streams().any(|stream| stream.is_alive() || stream.closes_in().is_none())
+            || streams().all(|stream| stream.is_overdue());
+        match is_clear || !case.request.patient {
+            true => Ok(()),
+            false => Err(self.wait(case, Awaited::SignOfLife)),
+        }
+    }
+
+    /// Waits until no standby is connected to the writer, unless a guard stops it or an operator has accepted that.
+    pub fn outlast(&self, case: Case<'_>) -> Result<(), Verdict> {
+        let longest = self.connected.iter().filter_map(|(_, stream)| stream.closes_in()).max();
+        match longest.filter(|_| !self.guarded && !case.request.approval.covers(&Hazard::StillConnected)) {
+            Some(longest) => Err(self.wait(case, Awaited::Disconnect(longest))),
+            None => Ok(()),
+        }
+    }
+
+    fn wait(&self, case: Case<'_>, awaited: Awaited) -> Verdict {
+        let each: Vec<_> =
+            self.connected.iter().map(|(id, stream)| question::stream(case, *id, stream)).collect();
+        let why =
+            format!("nobody is promoted while a standby is connected to the old writer: {}", each.join(" "));
+        Verdict::Wait { awaited, why }
+    }
+
+    /// One step for each other region with a suspect. A guard that was shut down cleanly is unknown to etcd and
+    /// returns with its server, so a region without known guards is barred too.
+    pub fn guard_steps(&self, case: Case<'_>) -> Vec<Step> {
+        let mut regions: Vec<ServerId> =
+            self.suspects.iter().copied().filter(|id| !case.is_own(*id)).collect();
+        regions.dedup_by_key(|id| case.region(*id));
+        regions.into_iter().map(if self.guarded { Step::StopByGuard } else { Step::Bar }).collect()
+    }
+}
+
+fn connected(case: Case<'_>) -> Vec<(ServerId, &Stream)> {
+    let standbys = case.snapshot.reachable().filter(|(_, state)| case.snapshot.upstream(state).is_none());
+    standbys.filter_map(|(id, state)| Some((id, state.stream.as_ref()?))).collect()
+}
+
+fn loss(case: Case<'_>, own @ (_, candidate): Seen<'_>, source: Option<Seen<'_>>) -> Option<Estimate> {
+    let is_usurped = case.is_usurper(source.unwrap_or(own));
+    let source = source.map(|(_, source)| source);
+    let (timeline, position) = (candidate.timeline(), candidate.log.position());
+    let is_recorded =
+        candidate.record.as_ref().is_some_and(|record| !record.is_fence() && record.timeline == timeline);
+    let mut estimate = match candidate.log {
+        // It was promoted by hand, or by an attempt that ended before its record.
+        Log::Wal { forked_at: Some(fork), .. } if candidate.is_primary() && !is_recorded => {
+            estimate(case, candidate, timeline.saturating_sub(1), fork)
+        }
+        _ if candidate.role == Role::Writer && !case.is_outdated(candidate) => {
+            Estimate { at_least: None, doubt: None }
+        }
+        _ => estimate(
+            case,
+            candidate,
+            timeline,
+            position.max(source.map_or(0, |source| source.log.position())),
+        ),
+    };
+    let is_contested =
+        case.op().writer_log.as_ref().is_some_and(|log| log.is_contested()) && !candidate.is_primary();
+    if is_contested || (is_usurped && (source.is_some() || estimate.at_least.is_none())) {
+        estimate.doubt.get_or_insert(Doubt::Usurped);
+    }
+    // A fence proves nothing about a server that the same move may have promoted.
+    let fences =
+        [Some(candidate), source].into_iter().flatten().filter(|state| case.has_foreign_fence(state));
+    let is_open = fences
+        .filter_map(|state| state.record.as_ref())
+        .any(|fence| case.snapshot.absent().any(|(id, _)| case.region(id) != fence.region));
+    if is_open && estimate.doubt != Some(Doubt::NeverFollowed) {
+        estimate.doubt = Some(Doubt::UnfinishedMove);
+    }
+    (estimate.at_least.is_some() || estimate.doubt.is_some()).then_some(estimate)
+}

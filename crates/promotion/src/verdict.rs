@@ -1,0 +1,173 @@
+//! What the rules decide.
+
+use std::time::Duration;
+
+use pointsman_base::Token;
+use pointsman_workflow::{Hazard, Retry, Statement, TookOver};
+
+use super::loss::Loss;
+use super::snapshot::ServerId;
+
+/// What an attempt does next.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Verdict {
+    /// Perform these steps.
+    Go(Box<Plan>),
+    /// The server has the role already. The steps complete and prove that.
+    Already(Box<Plan>),
+    /// An operator must accept these hazards.
+    Ask {
+        /// The question, with all that is known.
+        question: String,
+        /// Every hazard of the move, including those that were approved before.
+        hazards: Vec<Hazard>,
+    },
+    /// Observe again shortly. If the attempt runs out of time, `why` is the reason.
+    Wait {
+        /// What is awaited.
+        awaited: Awaited,
+        /// The reason, for operators.
+        why: String,
+    },
+    /// The change could not end well, for each of these reasons.
+    Refuse(Vec<Refusal>),
+    /// The server that the call is about does not answer.
+    Unreachable(String),
+    /// A newer attempt has acted.
+    Stale(String),
+}
+
+/// What an attempt waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Awaited {
+    /// This standby must replicate from the writer.
+    Stream(ServerId),
+    /// A message that would show an unreachable writer to be alive. When the time is up, the attempt asks again with
+    /// [`super::Request::patient`] unset.
+    SignOfLife,
+    /// Standbys must close their connections to an unreachable writer, which takes this long.
+    Disconnect(Duration),
+    /// Patroni must choose or promote a leader.
+    Patroni,
+    /// An earlier attempt may still take effect.
+    EarlierAttempt,
+}
+
+/// One reason why a change is refused.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Refusal {
+    /// The reason, for operators.
+    pub what: String,
+    /// The SQL statements that fix it.
+    pub fix: Vec<Statement>,
+    /// Whether another attempt can succeed.
+    pub retry: Retry,
+}
+
+/// One change, or one wait.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Step {
+    /// Make sure that no guard would stop the new writer.
+    AllowWriter,
+    /// Wait briefly until the new writer has replayed what this server has now. Nothing is fenced yet.
+    CatchUp(ServerId),
+    /// Make sure that no application can write at a server.
+    Fence {
+        /// The server.
+        server: ServerId,
+        /// Write a new fence record even if the fence is up, because the next writer will replicate it.
+        record: bool,
+        /// The server is the current writer.
+        was_writer: bool,
+    },
+    /// Wait until the new writer has replayed all that this server has.
+    Replay(ServerId),
+    /// Forbid this server's region to have the writer, and wait until its guards have stopped it.
+    StopByGuard(ServerId),
+    /// Forbid this server's region to have the writer, if the cluster has guards.
+    Bar(ServerId),
+    /// Ask Patroni to hand the role from the leader to the new writer.
+    Switchover {
+        /// The leader.
+        leader: ServerId,
+        /// Patroni's names of the leader and of the new writer.
+        names: (String, String),
+    },
+    /// Observe all servers and assess them again.
+    Recheck,
+    /// End the new writer's replication.
+    Promote,
+    /// Record the promotion, let applications write, and prove that they can.
+    Admit(Admission),
+    /// Count the commits of a server that the writer lacks. If there are none, continue as for [`Step::Follow`].
+    Count {
+        /// The server.
+        server: ServerId,
+        /// What the writer has; `None`: what it had at the promotion of this plan.
+        against: Option<TookOver>,
+    },
+    /// Make a server that has nothing of its own follow the writer, or say how to.
+    Follow(ServerId),
+}
+
+/// What is recorded with a promotion.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Admission {
+    /// An earlier attempt has recorded it.
+    Repeated,
+    /// It is a new promotion, with this attempt's token.
+    New {
+        /// MySQL: its number.
+        number: u32,
+        /// The last promotion in the new writer's history so far.
+        after: Token,
+    },
+}
+
+/// How the server came to its role.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum How {
+    /// It takes over from a fenced writer, whose fence it has replayed: no commit is lost.
+    Handover,
+    /// It takes over without that proof.
+    Takeover,
+    /// An earlier attempt of this stage has promoted it.
+    Earlier,
+    /// It had the role before.
+    #[default]
+    Unchanged,
+}
+
+/// The steps of an attempt, and what the attempt reports.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Plan {
+    /// The steps, in order.
+    pub steps: Vec<Step>,
+    /// The server that is or becomes the writer, if it answers.
+    pub writer: Option<ServerId>,
+    /// How it came to that role.
+    pub how: How,
+    /// Servers that may be writers and cannot be reached. Each is owed a fence.
+    pub unfenced: Vec<ServerId>,
+    /// The estimated loss.
+    pub loss: Option<Loss>,
+    /// Sentences for the report.
+    pub remarks: Vec<String>,
+}
+
+impl Verdict {
+    pub(super) fn refuse(what: String, retry: Retry) -> Self {
+        Self::Refuse(vec![Refusal { what, fix: Vec::new(), retry }])
+    }
+}
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.what)?;
+        if let Some(Statement { region, address, database, .. }) = self.fix.first() {
+            let database = if database.is_empty() { String::new() } else { format!(", database {database}") };
+            write!(f, "; on {region} ({address}{database}):")?;
+        }
+        self.fix.iter().try_for_each(|statement| write!(f, " {}", statement.sql))
+    }
+}

@@ -1,0 +1,331 @@
+//! The health of a region, from the checks of its layers, bottom-up. The first layer that does not pass is the
+//! reason: a failure in a higher layer is believable only if the lower layers pass.
+
+use std::time::Duration;
+
+use pointsman_base::{CheckId, Health, Mono, Named};
+use pointsman_cluster::{LagHistory, Standing};
+use pointsman_config::{Check, CheckKind, Lag, LagBound, Layer, Layers, Schedule, SilentMeans};
+use pointsman_health::{Finding, Sample, Verdict, Window};
+
+use super::Tally;
+
+/// The state of one check: the window of its newest results, and for a cluster also the grade of its standing.
+#[derive(Clone, Debug)]
+pub struct CheckState {
+    window: Window,
+    /// Damps changes between `quorum` (passes) and `degraded` (fails), as the window does for changes between pass
+    /// and fail. Set for clusters only.
+    grade: Option<Window>,
+    /// When the check last failed, its group of voters was lost as a whole, and not only this region's part of it.
+    group_lost: bool,
+    /// How far a cluster with a `lag` bound has been behind.
+    keeping: LagHistory,
+}
+
+/// The part of a check's state that can change its region's health, without what a cluster adds. The rest is text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Bearing {
+    verdict: Verdict,
+    could_change_in: Duration,
+    wavers: bool,
+    seen: bool,
+}
+
+impl CheckState {
+    /// The state before the first result.
+    pub fn new(check: &Check) -> Self {
+        let window = Window::new(&check.schedule);
+        let grade = matches!(check.kind, CheckKind::Cluster(_)).then(|| window.clone());
+        Self { window, grade, group_lost: false, keeping: LagHistory::default() }
+    }
+
+    /// Presumes a verdict that an earlier process knew, until this process has measured the check.
+    pub fn presume(&mut self, pass: bool) {
+        self.window.presume(pass);
+        if !pass {
+            self.keeping = LagHistory::behind();
+        }
+    }
+
+    /// Takes in a probe's result; returns whether the verdict changed.
+    pub fn sample(&mut self, sample: &Sample, now: Mono) -> bool {
+        self.window.take(&sample.finding, now)
+    }
+
+    /// Takes in how the region stands in a group of voters, and how far it is behind if that is bounded; returns
+    /// whether the verdict or the grade changed.
+    pub fn standing(
+        &mut self,
+        standing: Standing,
+        reason: &str,
+        silent_means: SilentMeans,
+        group_lost: bool,
+        lag: Option<(LagBound, Option<Lag>)>,
+        now: Mono,
+    ) -> bool {
+        let words = reason.to_owned();
+        let finding = match standing {
+            Standing::Quorum | Standing::Degraded => Finding::Pass(words),
+            Standing::Recovering => Finding::Hold(words),
+            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain => Finding::Fail(words),
+            Standing::Unreachable if silent_means == SilentMeans::NoQuorum => Finding::Fail(words),
+            Standing::Electing | Standing::Unreachable | Standing::Unknown => Finding::Unknown(words),
+        };
+        let finding = match lag {
+            Some((bound, lag)) => self.keeping.weigh(finding, bound, lag, now),
+            None => finding,
+        };
+        let before = self.grade.as_ref().map(Window::verdict);
+        if let Some(grade) = &mut self.grade {
+            match standing {
+                Standing::Quorum => drop(grade.take(&Finding::Pass(reason.to_owned()), now)),
+                Standing::Degraded => drop(grade.take(&Finding::Fail(reason.to_owned()), now)),
+                _ => {}
+            }
+        }
+        // While the region catches up or cannot be measured, the reason of its last failure still holds.
+        if matches!(finding, Finding::Fail(_)) {
+            self.group_lost = group_lost;
+        }
+        self.window.take(&finding, now) || self.grade.as_ref().map(Window::verdict) != before
+    }
+
+    /// The verdict on the newest results.
+    pub fn verdict(&self) -> Verdict {
+        self.window.verdict()
+    }
+
+    /// Whether the cluster still has its quorum but cannot afford to lose one more voter.
+    pub fn degraded(&self) -> bool {
+        self.grade.as_ref().is_some_and(|grade| grade.verdict() == Verdict::Fail)
+    }
+
+    /// How soon to probe again, if a few more results would change the verdict; else `None`.
+    pub fn again_in(&self) -> Option<Duration> {
+        let grade = self.grade.as_ref().and_then(Window::again_in);
+        self.window.again_in().into_iter().chain(grade).min()
+    }
+
+    /// The window behind the verdict.
+    pub fn window(&self) -> &Window {
+        &self.window
+    }
+
+    /// The part of the state that can change the region's health.
+    pub fn bearing(&self) -> Bearing {
+        Bearing {
+            verdict: self.verdict(),
+            could_change_in: self.window.could_change_in(),
+            wavers: self.window.wavers(),
+            seen: self.window.seen(),
+        }
+    }
+
+    /// Reason for the verdict, or for the grade if the cluster is degraded.
+    pub fn reason(&self) -> &str {
+        match &self.grade {
+            Some(grade) if self.degraded() && self.verdict() == Verdict::Pass => grade.reason(),
+            _ => self.window.reason(),
+        }
+    }
+
+    /// Keeps the verdict under a new schedule.
+    pub fn rescheduled(self, schedule: &Schedule) -> Self {
+        Self {
+            window: self.window.rescheduled(schedule),
+            grade: self.grade.map(|grade| grade.rescheduled(schedule)),
+            ..self
+        }
+    }
+}
+
+/// The reason for a region's health. It is logged, counted, journaled and shown.
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct Why {
+    /// The first layer that does not pass; none if all do.
+    pub layer: Option<Layer>,
+    /// The check of that layer that is to blame.
+    pub check: Option<String>,
+    /// What was seen, as text for operators.
+    pub words: String,
+    /// A group of voters that spans regions is lost as a whole. No region's role may change because of it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cluster_loss: bool,
+}
+
+impl std::fmt::Display for Why {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.check {
+            Some(check) => write!(f, "{check}: {}", self.words),
+            None => f.write_str(&self.words),
+        }
+    }
+}
+
+/// The health of a region, as assessed from its layers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Assessment {
+    /// `Unknown` if a layer could not be measured.
+    pub health: Health,
+    /// Reason for this health.
+    pub why: Why,
+}
+
+/// Assesses the layers of a region, or those that a service has of its own in a region.
+///
+/// `reach` comes before `quorum`: if the region cannot be reached, silent voters say nothing about their quorum, so
+/// the region is unreachable. If it is unknown whether it can be reached, its health is unknown, because the failures
+/// above may have the same cause.
+pub fn assess(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Assessment {
+    let mut degraded = None;
+    for (layer, spec) in layers {
+        let tally = Tally::of(spec, |check| checks[check].verdict());
+        let first = |wanted: Verdict| spec.deciding().find(|id| checks[*id].verdict() == wanted);
+        let why = |id: CheckId| Why {
+            layer: Some(*layer),
+            check: Some(checks.name(id).to_string()),
+            words: checks[id].reason().to_owned(),
+            cluster_loss: false,
+        };
+        // In a vote, the first check that failed is named, with the count.
+        let blame = |id: CheckId| match spec.needs_all() {
+            true => why(id),
+            false => {
+                let Tally { passed, unknown, needed } = tally;
+                let unknown = if unknown > 0 { format!(", {unknown} unknown") } else { String::new() };
+                let why = why(id);
+                let words =
+                    format!("{} ({passed} of {} pass{unknown}; {needed} needed)", why.words, spec.total());
+                Why { words, ..why }
+            }
+        };
+        match tally.verdict() {
+            Verdict::Pass => {
+                // Degraded if the layer would fail without the clusters that cannot afford one more loss.
+                let firm = Tally::of(spec, |id| match checks[id].degraded() {
+                    true => Verdict::Fail,
+                    false => checks[id].verdict(),
+                });
+                if firm.passed < firm.needed {
+                    let first = spec.deciding().find(|id| checks[*id].degraded());
+                    degraded = degraded.or_else(|| first.map(why));
+                }
+            }
+            Verdict::Unknown => {
+                let id = first(Verdict::Unknown).expect("something unknown decides");
+                return Assessment { health: Health::Unknown, why: blame(id) };
+            }
+            Verdict::Fail => {
+                let id = first(Verdict::Fail).expect("something has failed");
+                let health = match layer {
+                    Layer::Reach | Layer::Service => Health::Unreachable,
+                    Layer::Quorum => Health::NoQuorum,
+                    // The region still serves, but with old data.
+                    Layer::Replication => Health::Degraded,
+                };
+                // If one check is enough to fail the layer, only the first failure counts; in a vote, any group that
+                // is lost as a whole may have tipped it.
+                let lost = match spec.needs_all() {
+                    true => checks[id].group_lost,
+                    false => spec
+                        .deciding()
+                        .any(|id| checks[id].verdict() == Verdict::Fail && checks[id].group_lost),
+                };
+                return Assessment { health, why: Why { cluster_loss: lost, ..blame(id) } };
+            }
+        }
+    }
+    match degraded {
+        Some(why) => Assessment { health: Health::Degraded, why },
+        None if layers.values().all(|layer| layer.votes.is_empty()) => Assessment {
+            health: Health::Unknown,
+            why: Why { words: "no checks decide".to_owned(), ..Why::default() },
+        },
+        None => Assessment {
+            health: Health::Healthy,
+            why: Why { words: "every layer passes".to_owned(), ..Why::default() },
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pointsman_config::{HostPort, LayerChecks, TcpCheck};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Assesses layers of checks, given as one letter each: `p`asses, `f`ails, `?` unknown.
+    fn health(layers: &[(Layer, &str, u64)]) -> (Health, String) {
+        let schedule = Schedule { interval: SECOND, timeout: SECOND, rise: 1, fall: 1, ..Schedule::DEFAULT };
+        let mut checks = Named::default();
+        let mut bound = Layers::new();
+        for (layer, letters, needed) in layers {
+            let mut votes = Vec::new();
+            for letter in letters.chars() {
+                let address = HostPort { host: "a".to_owned(), port: 1 };
+                let check = Check {
+                    region: Some(pointsman_base::RegionId(0)),
+                    layer: *layer,
+                    monitoring_only: false,
+                    kind: CheckKind::Tcp(TcpCheck { address, send: Vec::new(), expect: None, tls: None }),
+                    schedule,
+                };
+                let mut state = CheckState::new(&check);
+                let words = format!("{letter} seen");
+                let finding = match letter {
+                    'p' => Finding::Pass(words),
+                    'f' => Finding::Fail(words),
+                    _ => Finding::Unknown(words),
+                };
+                let id = CheckId(checks.len() as u32);
+                state.sample(
+                    &Sample { check: id, finding, heard: true, dated: false, took: SECOND },
+                    Mono::default(),
+                );
+                votes.push((checks.push(&format!("{}-{}", layer.word(), votes.len()), state).unwrap(), 1));
+            }
+            let checks = votes.iter().map(|(check, _)| *check).collect();
+            bound.insert(*layer, LayerChecks { checks, votes, needed: *needed });
+        }
+        let Assessment { health, why } = assess(&bound, &checks);
+        (health, why.to_string())
+    }
+
+    use Layer::{Quorum, Reach, Replication, Service};
+
+    #[test]
+    fn the_lowest_layer_that_fails_is_the_reason() {
+        let said = |layers: &[(Layer, &str, u64)]| health(layers);
+        // If the region is unreachable, silent voters are no lost quorum.
+        assert_eq!(
+            said(&[(Reach, "f", 1), (Quorum, "f", 1)]),
+            (Health::Unreachable, "reach-0: f seen".to_owned())
+        );
+        assert_eq!(
+            said(&[(Reach, "?", 1), (Quorum, "f", 1)]).0,
+            Health::Unknown,
+            "it may be unreachable: not to be told"
+        );
+        assert_eq!(said(&[(Reach, "p", 1), (Quorum, "f", 1)]).0, Health::NoQuorum);
+        assert_eq!(said(&[(Reach, "p", 1), (Service, "p", 1), (Replication, "f", 1)]).0, Health::Degraded);
+        assert_eq!(said(&[(Reach, "", 0)]), (Health::Unknown, "no checks decide".to_owned()));
+    }
+
+    #[test]
+    fn a_vote_is_told_with_its_count() {
+        assert_eq!(health(&[(Service, "pff", 1)]).0, Health::Healthy);
+        assert_eq!(
+            health(&[(Service, "pff", 2)]),
+            (Health::Unreachable, "service-1: f seen (1 of 3 pass; 2 needed)".to_owned())
+        );
+        assert_eq!(
+            health(&[(Service, "p?f", 2)]),
+            (Health::Unknown, "service-1: ? seen (1 of 3 pass, 1 unknown; 2 needed)".to_owned())
+        );
+        assert_eq!(health(&[(Service, "p?f", 1)]).0, Health::Healthy, "whatever the unknown one is");
+        assert_eq!(health(&[(Service, "?ff", 2)]).0, Health::Unreachable, "whatever the unknown one is");
+    }
+}

@@ -1,0 +1,107 @@
+//! Which clients of a service its policy treats alike, by network and location.
+
+use std::sync::Arc;
+
+use pointsman_base::{Named, Prefix, ServiceId};
+use pointsman_config::{Policy, Service, StickyPrefix};
+use pointsman_geo::{Class, Classes, ClassesError, Facts, World};
+
+use super::{Choice, Tree};
+
+/// The class of clients about whom nothing is known.
+pub const UNKNOWN: u16 = 0;
+
+/// The classes of a service's clients, and its policy for each. Services with the same policy share one `Audience`.
+#[derive(Debug)]
+pub struct Audience {
+    /// Maps client addresses to classes; `None` if all clients are of one class.
+    classes: Option<Classes>,
+    /// The policy of each class; the first is for clients about whom nothing is known.
+    trees: Vec<Tree>,
+    /// For each class, how many leading bits of an address count as one client under a `sticky` policy; empty if no
+    /// class has one.
+    bound: Vec<StickyPrefix>,
+}
+
+impl Audience {
+    /// Sorts the clients of one service into classes.
+    ///
+    /// # Errors
+    /// There would be too many classes.
+    pub fn new(service: &Service, world: &World) -> Result<Self, ClassesError> {
+        if !service.policy.asks_where() {
+            return Ok(Self::of(None, vec![Tree::of(service, &Facts::default())]));
+        }
+        let (classes, trees) = Classes::build(world, |facts| Tree::of(service, facts))?;
+        Ok(Self::of(Some(classes).filter(|_| trees.len() > 1), trees))
+    }
+
+    fn of(classes: Option<Classes>, trees: Vec<Tree>) -> Self {
+        let mut bound: Vec<_> = trees.iter().map(Tree::sticky_prefix).collect();
+        if bound.iter().all(|prefix| *prefix == StickyPrefix::NONE) {
+            bound = Vec::new();
+        }
+        Self { classes, trees, bound }
+    }
+
+    /// The audience of a service without any data on where clients are.
+    pub fn unlocated(service: &Service) -> Arc<Self> {
+        Arc::new(Self::of(None, vec![Tree::of(service, &Facts::default())]))
+    }
+
+    /// The audiences of all services, in their order.
+    ///
+    /// # Errors
+    /// The first service with too many classes of clients.
+    pub fn of_all(
+        services: &Named<ServiceId, Service>,
+        world: &World,
+    ) -> Result<Vec<Arc<Self>>, (ServiceId, ClassesError)> {
+        let mut known: Vec<(&Policy, u64, Arc<Self>)> = Vec::new();
+        let each = services.iter().map(|(id, service)| {
+            // Only classes are worth sharing: nothing else takes long to build.
+            if !service.policy.asks_where() {
+                return Ok(Self::unlocated(service));
+            }
+            let same = |(policy, salt, _): &&(&Policy, u64, Arc<Self>)| {
+                **policy == service.policy && (*salt == service.salt || !draws_by_service(policy))
+            };
+            if let Some((_, _, audience)) = known.iter().find(same) {
+                return Ok(Arc::clone(audience));
+            }
+            let audience = Arc::new(Self::new(service, world).map_err(|why| (id, why))?);
+            known.push((&service.policy, service.salt, Arc::clone(&audience)));
+            Ok(audience)
+        });
+        each.collect()
+    }
+
+    /// The class of a client. Its ECS scope covers at least the prefix that `sticky` uses, even while only one region
+    /// is left to choose: resolvers would keep that answer for the wider scope.
+    #[inline]
+    pub fn class_of(&self, client: &Prefix) -> Class {
+        let class = match &self.classes {
+            None => Class { number: UNKNOWN, scope: 0 },
+            Some(classes) => classes.lookup(client),
+        };
+        let bound = self.bound.get(usize::from(class.number)).map_or(0, |prefix| prefix.bits(client));
+        Class { scope: class.scope.max(bound), ..class }
+    }
+
+    /// Whether an answer of this choice holds only within the scope of a client's class. Otherwise it holds for all
+    /// clients.
+    pub fn narrows(&self, choice: &Choice) -> bool {
+        !choice.classes.is_empty() || !self.bound.is_empty()
+    }
+
+    /// The policy of each class.
+    pub fn trees(&self) -> &[Tree] {
+        &self.trees
+    }
+}
+
+/// Whether a `sticky` policy without a salt of its own uses the service's, so that equal policies bind clients
+/// differently.
+fn draws_by_service(policy: &Policy) -> bool {
+    matches!(policy, Policy::Sticky(sticky) if sticky.salt.is_none()) || policy.parts().any(draws_by_service)
+}

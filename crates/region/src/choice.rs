@@ -1,0 +1,207 @@
+//! What a service answers at present.
+
+use pointsman_base::RegionId;
+use pointsman_config::StickyPrefix;
+
+use super::choose::Rule;
+
+/// What a service answers at present, decided from health, duty and dials.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Choice {
+    /// The different answers to different clients, each once; there is at least one.
+    pub outcomes: Vec<Outcome>,
+    /// For each class of clients, the position of its outcome in `outcomes`; empty if there is only one outcome.
+    pub classes: Vec<u16>,
+    /// For how long a cache may keep the answer, in seconds.
+    pub ttl: u32,
+}
+
+/// The answer to some classes of clients, and the rule that led to it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Outcome {
+    /// Whose records are answered.
+    pub pick: Pick,
+    /// The rule that decided.
+    pub rule: Rule,
+}
+
+/// Whose records are answered. One pick serves all record types: a type that the picked region does not have is
+/// NODATA, never another region's.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Pick {
+    /// One region, drawn at random by these shares. Shares are above zero, and there is at least one.
+    One(Vec<(RegionId, u32)>),
+    /// The records of all these regions together; there is at least one.
+    All(Vec<RegionId>),
+    /// One of these picks, drawn at random by weight, where not all are single regions.
+    Lot(Vec<(Pick, u32)>),
+    /// One of several picks, always the same one for each client; there are at least two.
+    Sticky(Sticky),
+    /// No records, because the all-down policy says so.
+    Nodata,
+    /// SERVFAIL, because the all-down policy says so.
+    Servfail,
+}
+
+/// A weighted choice that gives each client the same result every time.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Sticky {
+    /// What clients are bound to: the hash of its name, its weight, and its pick. Weights are above zero.
+    pub among: Vec<(u64, u32, Pick)>,
+    /// How many leading bits of an address count as one client.
+    pub prefix: StickyPrefix,
+    /// Hashed along with the client, so that services bind clients differently.
+    pub salt: u64,
+}
+
+impl Choice {
+    /// The same pick for all clients, by the policy.
+    pub fn of(pick: Pick, ttl: u32) -> Self {
+        Self { outcomes: vec![Outcome { pick, rule: Rule::POLICY }], classes: Vec::new(), ttl }
+    }
+
+    /// Whether both give all clients the same answers, even if the rules differ.
+    pub fn answers_like(&self, other: &Self) -> bool {
+        self.ttl == other.ttl
+            && self.classes == other.classes
+            && self.outcomes.len() == other.outcomes.len()
+            && self.outcomes.iter().zip(&other.outcomes).all(|(mine, theirs)| mine.pick == theirs.pick)
+    }
+
+    /// The outcome for a class of clients.
+    pub fn outcome(&self, class: u16) -> Option<&Outcome> {
+        let position = self.classes.get(usize::from(class)).copied().unwrap_or_default();
+        self.outcomes.get(usize::from(position))
+    }
+
+    /// Whether any client may get this region's records.
+    pub fn has(&self, region: RegionId) -> bool {
+        self.outcomes.iter().any(|outcome| outcome.pick.has(region))
+    }
+
+    /// The regions whose records some client may get, each once.
+    pub fn regions(&self) -> Vec<RegionId> {
+        let mut regions = Vec::new();
+        self.each_region(&mut |region| {
+            if !regions.contains(&region) {
+                regions.push(region);
+            }
+        });
+        regions
+    }
+
+    /// Calls `show` for each of those regions, for some perhaps more than once.
+    pub fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
+        self.outcomes.iter().for_each(|outcome| outcome.pick.each_region(show));
+    }
+}
+
+impl Pick {
+    /// This region alone.
+    pub fn certain(region: RegionId) -> Self {
+        Self::One(vec![(region, 1)])
+    }
+
+    /// One of these at random, in the simplest form. Shares must be above zero; `None` if `parts` is empty.
+    pub fn lot(mut parts: Vec<(Pick, u32)>) -> Option<Self> {
+        if parts.len() == 1 {
+            return parts.pop().map(|(pick, _)| pick);
+        }
+        let mut shares: Vec<(RegionId, u32)> = Vec::with_capacity(parts.len());
+        for (pick, share) in &parts {
+            let Some(region) = pick.only() else { return Some(Self::Lot(parts)) };
+            match shares.iter_mut().find(|(there, _)| *there == region) {
+                Some((_, sum)) => *sum = sum.saturating_add(*share),
+                None => shares.push((region, *share)),
+            }
+        }
+        (!shares.is_empty()).then_some(Self::One(shares))
+    }
+
+    /// One of these, always the same for each client, in the simplest form; `None` if there are none.
+    pub fn sticky(mut sticky: Sticky) -> Option<Self> {
+        let first = sticky.among.first().map(|(_, _, pick)| pick)?;
+        match sticky.among.iter().all(|(_, _, pick)| pick == first) {
+            true => sticky.among.pop().map(|(_, _, pick)| pick),
+            false => Some(Self::Sticky(sticky)),
+        }
+    }
+
+    /// The region, if there is only one.
+    pub fn only(&self) -> Option<RegionId> {
+        match self {
+            Self::One(shares) if shares.len() == 1 => Some(shares[0].0),
+            Self::All(regions) if regions.len() == 1 => Some(regions[0]),
+            _ => None,
+        }
+    }
+
+    /// Whether this region's records may be answered.
+    pub fn has(&self, region: RegionId) -> bool {
+        match self {
+            Self::One(shares) => shares.iter().any(|(id, _)| *id == region),
+            Self::All(regions) => regions.contains(&region),
+            Self::Lot(parts) => parts.iter().any(|(pick, _)| pick.has(region)),
+            Self::Sticky(sticky) => sticky.among.iter().any(|(_, _, pick)| pick.has(region)),
+            Self::Nodata | Self::Servfail => false,
+        }
+    }
+
+    /// The regions whose records may be answered, each once.
+    pub fn regions(&self) -> Vec<RegionId> {
+        let mut regions = Vec::new();
+        self.each_region(&mut |region| {
+            if !regions.contains(&region) {
+                regions.push(region);
+            }
+        });
+        regions
+    }
+
+    /// Calls `show` for each region whose records may be answered, for some perhaps more than once. Allocates
+    /// nothing, since every flip calls this for every service.
+    pub fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
+        match self {
+            Self::One(parts) => parts.iter().for_each(|(region, _)| show(*region)),
+            Self::All(regions) => regions.iter().for_each(|region| show(*region)),
+            Self::Lot(parts) => parts.iter().for_each(|(pick, _)| pick.each_region(show)),
+            Self::Sticky(sticky) => sticky.among.iter().for_each(|(_, _, pick)| pick.each_region(show)),
+            Self::Nodata | Self::Servfail => {}
+        }
+    }
+
+    /// The share of clients that each region gets, each once, in the order of the pick. Regions that are answered
+    /// together each get all clients.
+    pub fn shares(&self) -> Vec<(RegionId, f64)> {
+        let mut shares: Vec<(RegionId, f64)> = Vec::new();
+        self.add_shares(1.0, &mut shares);
+        shares
+    }
+
+    fn add_shares(&self, of: f64, shares: &mut Vec<(RegionId, f64)>) {
+        let mut add = |region: RegionId, share: f64| match shares.iter_mut().find(|(id, _)| *id == region) {
+            Some((_, sum)) => *sum += share,
+            None => shares.push((region, share)),
+        };
+        match self {
+            Self::One(parts) => {
+                let total: f64 = parts.iter().map(|(_, share)| f64::from(*share)).sum();
+                parts.iter().for_each(|(region, share)| add(*region, of * f64::from(*share) / total));
+            }
+            Self::All(regions) => regions.iter().for_each(|region| add(*region, of)),
+            Self::Lot(parts) => {
+                let total: f64 = parts.iter().map(|(_, share)| f64::from(*share)).sum();
+                parts
+                    .iter()
+                    .for_each(|(pick, share)| pick.add_shares(of * f64::from(*share) / total, shares));
+            }
+            Self::Sticky(sticky) => {
+                let total: f64 = sticky.among.iter().map(|(_, weight, _)| f64::from(*weight)).sum();
+                for (_, weight, pick) in &sticky.among {
+                    pick.add_shares(of * f64::from(*weight) / total, shares);
+                }
+            }
+            Self::Nodata | Self::Servfail => {}
+        }
+    }
+}

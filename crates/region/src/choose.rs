@@ -1,0 +1,617 @@
+//! Decides what a service answers, from health, dials and its policy.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use pointsman_base::{Expiry, Health, Mono, Named, RegionId, Token};
+use pointsman_config::{AllDown, Failback, Region, Service, SwitchedBy};
+
+use super::choice::{Outcome, Sticky};
+use super::{Choice, Eligibility, Membership, Pick, Tree};
+
+/// The inputs of a choice.
+#[derive(Debug)]
+pub struct Scene<'a> {
+    /// All regions; used for their names.
+    pub regions: &'a Named<RegionId, Region>,
+    /// Health and operators' orders, for each region.
+    pub eligibility: &'a Named<RegionId, Eligibility>,
+    /// Whether each region of the policy is a member of the service at present.
+    pub members: &'a BTreeMap<RegionId, Membership>,
+    /// The shares that a workflow or an operator has set; `None` if none were.
+    pub dial: Option<&'a Dial>,
+    /// What the service answered last.
+    pub serving: Serving<'a>,
+    /// A workflow that will dial this service is running.
+    pub change_ahead: bool,
+    /// The present time.
+    pub now: Mono,
+}
+
+/// What the service answered last.
+#[derive(Clone, Copy, Debug)]
+pub enum Serving<'a> {
+    /// This choice, with the same classes of clients.
+    Choice(&'a Choice),
+    /// Some of these regions; the classes of clients were different ones.
+    Regions(&'a [RegionId]),
+}
+
+impl Serving<'_> {
+    /// Whether this class of clients was led to this region.
+    fn has(&self, class: usize, region: RegionId) -> bool {
+        match self {
+            Self::Choice(choice) => {
+                choice.outcome(class as u16).is_some_and(|outcome| outcome.pick.has(region))
+            }
+            Self::Regions(regions) => regions.contains(&region),
+        }
+    }
+}
+
+/// The shares of traffic that a workflow or an operator has set.
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct Dial {
+    /// Region names and their shares; a region that is not listed gets none.
+    pub shares: BTreeMap<String, u32>,
+    /// The token of the call that set the dial; calls with an older token are refused.
+    pub token: Token,
+    /// Who set the dial: an execution and its stage, or an operator.
+    pub by: String,
+    /// Reason given for the dial.
+    pub reason: String,
+    /// When the dial ends and the policy decides again; `None`: once an operator releases it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<Expiry>,
+}
+
+impl Dial {
+    /// This dial without any share, so that the policy decides. The token stays, so that an older call is still
+    /// refused.
+    #[must_use]
+    pub fn released(&self) -> Self {
+        Self { shares: BTreeMap::new(), expires: None, ..self.clone() }
+    }
+
+    /// The share of a region; 0 if it is not listed.
+    pub fn share(&self, region: &str) -> u32 {
+        self.shares.get(region).copied().unwrap_or(0)
+    }
+}
+
+/// The rule that a choice came from.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Rule {
+    /// The dial, for a service that a workflow switches; before the first dial, its policy's first choice.
+    Dial {
+        /// A dial has been set.
+        dialled: bool,
+    },
+    /// The policy, among regions that may serve.
+    Policy {
+        /// Which group of regions it chose from.
+        among: Among,
+        /// A dial sets the shares among those regions.
+        dialled: bool,
+    },
+    /// No region is fit, so `all_down` decides.
+    AllDown,
+}
+
+impl Rule {
+    /// The policy chooses among member regions, without a dial.
+    pub const POLICY: Self = Self::Policy { among: Among::Members, dialled: false };
+}
+
+/// The group of regions that a policy chooses from. Each group is used only if the ones before it give nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Among {
+    /// Regions that have their place in the service.
+    Members,
+    /// Healthy regions that wait for failback.
+    Waiting,
+    /// Degraded regions.
+    Degraded,
+}
+
+/// The share of a region that gets all clients before the first dial.
+const WHOLE: u32 = 100;
+/// With more classes than this, equal outcomes are found by hash instead of by a linear search.
+const FEW: usize = 16;
+
+/// Decides what a service answers. `trees`: its policy for each class of clients.
+pub fn choose(service: &Service, trees: &[Tree], scene: &Scene<'_>) -> Choice {
+    let mut outcomes: Vec<Outcome> = Vec::with_capacity(1);
+    let mut known: HashMap<Outcome, u16> = HashMap::new();
+    let mut classes = Vec::with_capacity(if trees.len() > 1 { trees.len() } else { 0 });
+    for (class, tree) in trees.iter().enumerate() {
+        let outcome = decide(service, tree, class, scene);
+        let there = match trees.len() {
+            0..=FEW => outcomes.iter().position(|there| *there == outcome).map(|at| at as u16),
+            _ => known.get(&outcome).copied(),
+        };
+        let position = there.unwrap_or_else(|| {
+            if trees.len() > FEW {
+                known.insert(outcome.clone(), outcomes.len() as u16);
+            }
+            outcomes.push(outcome);
+            (outcomes.len() - 1) as u16
+        });
+        if trees.len() > 1 {
+            classes.push(position);
+        }
+    }
+    if outcomes.len() == 1 {
+        classes.clear();
+    }
+    let mut choice = Choice { outcomes, classes, ttl: 0 };
+    choice.ttl = ttl(service, scene, &choice);
+    choice
+}
+
+fn decide(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) -> Outcome {
+    let (pick, rule) = match service.switched_by {
+        SwitchedBy::Workflow => by_dial(service, tree, scene),
+        SwitchedBy::Health => by_health(service, tree, class, scene),
+    };
+    Outcome { pick, rule }
+}
+
+/// What a policy prefers if every region is fit: the answer of a workflow-switched service before its first dial.
+/// Regions that the policy would answer together are drawn at random instead, as a dial does; of `several`, the first
+/// is answered.
+pub fn initial(tree: &Tree) -> Pick {
+    if let Tree::Several { of, .. } = tree {
+        return initial(of);
+    }
+    match tree.prefer(&|_| true, &|_| true) {
+        Some(Pick::All(regions)) => Pick::One(regions.into_iter().map(|region| (region, WHOLE)).collect()),
+        Some(pick) => pick.only().map_or(pick, |region| Pick::One(vec![(region, WHOLE)])),
+        None => Pick::Servfail,
+    }
+}
+
+/// Answers follow the dial alone: a healthy standby must never get clients before a workflow has promoted it.
+fn by_dial(service: &Service, tree: &Tree, scene: &Scene<'_>) -> (Pick, Rule) {
+    match dialled(&service.regions, tree, scene, |_| true) {
+        Some(pick) => (pick, Rule::Dial { dialled: true }),
+        None => (initial(tree), Rule::Dial { dialled: false }),
+    }
+}
+
+/// The dial's shares above zero, among those of `regions` that `may` serve; `None` if none is left. If the policy
+/// itself is sticky, each client keeps drawing the same region.
+fn dialled(
+    regions: &[RegionId],
+    tree: &Tree,
+    scene: &Scene<'_>,
+    may: impl Fn(RegionId) -> bool,
+) -> Option<Pick> {
+    let dial = scene.dial?;
+    let mut shares = Vec::new();
+    for region in regions {
+        let share = dial.share(scene.regions.name(*region));
+        if share > 0 && may(*region) {
+            shares.push((*region, share));
+        }
+    }
+    if shares.is_empty() {
+        return None;
+    }
+    if let Tree::Sticky { among, prefix, salt } = tree {
+        let label = |region: RegionId| {
+            among.iter().find(|(_, _, part)| *part == Tree::Region(region)).map(|(label, ..)| *label)
+        };
+        let bound =
+            shares.iter().map(|(region, share)| Some((label(*region)?, *share, Pick::certain(*region))));
+        if let Some(among) = bound.collect() {
+            return Pick::sticky(Sticky { among, prefix: *prefix, salt: *salt });
+        }
+    }
+    Some(Pick::One(shares))
+}
+
+/// Answers follow health, among the member regions. If the policy has none of them for a client, it chooses among
+/// regions that wait for failback, then among degraded ones, and only then does `all_down` decide.
+fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) -> (Pick, Rule) {
+    let mut own = None;
+    for among in [Among::Members, Among::Waiting, Among::Degraded] {
+        let may = |region: RegionId| match among {
+            Among::Members => scene.members.get(&region).is_none_or(Membership::is_in),
+            Among::Waiting => scene.eligibility[region].fully_fit(),
+            Among::Degraded => scene.eligibility[region].fit(),
+        };
+        // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists. The same holds
+        // for one that waits for failback, or else a flapping region would move all clients on every flap.
+        let stays = |region: RegionId| {
+            let proven = among == Among::Members && scene.eligibility[region].known != Some(Health::Degraded);
+            proven || scene.serving.has(class, region)
+        };
+        // For a service that follows health, a dial only changes shares: it never empties the answer, and never leads
+        // clients to a region that their policy does not have.
+        if scene.dial.is_some() {
+            let own = own.get_or_insert_with(|| tree.regions());
+            if let Some(pick) = dialled(own, tree, scene, may) {
+                return (pick, Rule::Policy { among, dialled: true });
+            }
+        }
+        if let Some(pick) = tree.prefer(&may, &stays) {
+            return (pick, Rule::Policy { among, dialled: false });
+        }
+    }
+    (all_down(service, scene, tree.regions()), Rule::AllDown)
+}
+
+impl Tree {
+    /// The policy's pick among regions that `may` serve; `None` if there are none. Regions for which `stays` is false
+    /// are passed over in a failover list as long as it has something better.
+    ///
+    /// Weight 0 is a last resort of the whole policy, and not only of the weighted part that it is in: the rest of a
+    /// failover list and the next geo rule come first, and a weight of 0 nested in another comes last.
+    fn prefer(&self, may: &impl Fn(RegionId) -> bool, stays: &impl Fn(RegionId) -> bool) -> Option<Pick> {
+        self.grasp(0, may, stays).or_else(|| {
+            let most = self.preferences().last().map_or(0, |(_, zeros)| *zeros);
+            (1..=most).find_map(|zeros| self.grasp(zeros, may, stays))
+        })
+    }
+
+    /// The same, counting only regions behind at most `zeros` nested weights of 0.
+    pub(super) fn grasp(
+        &self,
+        zeros: usize,
+        may: &impl Fn(RegionId) -> bool,
+        stays: &impl Fn(RegionId) -> bool,
+    ) -> Option<Pick> {
+        let weighted = |weight: u32, part: &Self| match weight {
+            0 => part.grasp(zeros.checked_sub(1)?, may, stays),
+            _ => part.grasp(zeros, may, stays),
+        };
+        match self {
+            Self::Region(region) => may(*region).then(|| Pick::certain(*region)),
+            Self::First(parts) => {
+                let mut second = None;
+                for part in parts {
+                    match part {
+                        Self::Region(region) if !may(*region) => {}
+                        Self::Region(region) if stays(*region) => return Some(Pick::certain(*region)),
+                        part => {
+                            let Some(pick) = part.grasp(zeros, may, stays) else { continue };
+                            let mut any_stays = false;
+                            pick.each_region(&mut |region| any_stays |= stays(region));
+                            if any_stays {
+                                return Some(pick);
+                            }
+                            second.get_or_insert(pick);
+                        }
+                    }
+                }
+                second
+            }
+            Self::Lot(parts) => {
+                let fit = parts.iter().filter_map(|(weight, part)| Some((weighted(*weight, part)?, *weight)));
+                Pick::lot(weighed(fit.collect(), |(_, weight)| weight))
+            }
+            Self::Sticky { among, prefix, salt } => {
+                let fit = among
+                    .iter()
+                    .filter_map(|(label, weight, part)| Some((*label, *weight, weighted(*weight, part)?)));
+                let among = weighed(fit.collect(), |(_, weight, _)| weight);
+                Pick::sticky(Sticky { among, prefix: *prefix, salt: *salt })
+            }
+            Self::Several { count, of } => of.several(*count, zeros, may, stays),
+            Self::All(parts) => {
+                let mut regions = Vec::new();
+                for region in parts
+                    .iter()
+                    .filter_map(|part| part.grasp(zeros, may, stays))
+                    .flat_map(|pick| pick.regions())
+                {
+                    if !regions.contains(&region) {
+                        regions.push(region);
+                    }
+                }
+                (!regions.is_empty()).then_some(Pick::All(regions))
+            }
+        }
+    }
+}
+
+/// Keeps the parts with a weight above 0. If there are none, all parts get the same weight.
+fn weighed<P>(mut parts: Vec<P>, weight: impl Fn(&mut P) -> &mut u32) -> Vec<P> {
+    if parts.iter_mut().any(|part| *weight(part) > 0) {
+        parts.retain_mut(|part| *weight(part) > 0);
+    } else {
+        parts.iter_mut().for_each(|part| *weight(part) = 1);
+    }
+    parts
+}
+
+/// The regions to answer when none is fit. Drained and quarantined regions are left out as long as any other is left.
+/// A drained one comes first then, because a quarantined one may hold a second writer.
+pub fn last_resort(mut regions: Vec<RegionId>, eligibility: &Named<RegionId, Eligibility>) -> Vec<RegionId> {
+    let barred = |region: &RegionId| (eligibility[*region].quarantined, eligibility[*region].drained);
+    let least = regions.iter().map(barred).min();
+    regions.retain(|region| Some(barred(region)) == least);
+    regions
+}
+
+/// The answer when no region is fit.
+fn all_down(service: &Service, scene: &Scene<'_>, regions: Vec<RegionId>) -> Pick {
+    let among = last_resort(regions, scene.eligibility);
+    match service.all_down {
+        AllDown::ServeAll => Pick::All(among),
+        AllDown::ServeFirst => Pick::One(among.first().map(|region| (*region, 1)).into_iter().collect()),
+        AllDown::Nodata => Pick::Nodata,
+        AllDown::Servfail => Pick::Servfail,
+    }
+}
+
+/// The TTL is the time in which the answer cannot change, within the service's bounds. So a cache that honours it
+/// never adds more delay than detection itself takes. (gdnsd's monitors work this way.)
+fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
+    let mut soonest = Duration::MAX;
+    if scene.change_ahead {
+        soonest = Duration::ZERO;
+    } else {
+        for region in &service.regions {
+            let eligibility = &scene.eligibility[*region];
+            let change = match scene.members.get(region) {
+                _ if choice.has(*region) => eligibility.could_change_in,
+                Some(member @ Membership::Out { .. }) if service.switched_by == SwitchedBy::Health => {
+                    match (member.returns_in(service.failback, scene.now), service.failback) {
+                        (Some(left), _) => left,
+                        (None, Failback::Auto { after }) => eligibility.could_change_in.saturating_add(after),
+                        (None, Failback::Manual) => Duration::MAX,
+                    }
+                }
+                // It is a member already and another region is preferred: its changes do not matter.
+                _ => Duration::MAX,
+            };
+            soonest = soonest.min(change);
+        }
+    }
+    soonest.clamp(service.ttl.min, service.ttl.max).as_secs() as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use pointsman_base::{SourceSpan, SourceText};
+    use pointsman_config::{Objectives, Policy, Records, StickyPrefix, TtlBounds};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const A: RegionId = RegionId(0);
+    const B: RegionId = RegionId(1);
+    const C: RegionId = RegionId(2);
+
+    fn service(policy: Policy, switched_by: SwitchedBy) -> Service {
+        Service {
+            names: Vec::new(),
+            answers: [A, B, C].map(|region| (region, Records::default())).into(),
+            aliases: BTreeMap::new(),
+            regions: policy.regions(),
+            layers: BTreeMap::new(),
+            nearest: Vec::new(),
+            rules: Vec::new(),
+            policy,
+            ecs: true,
+            salt: 0,
+            switched_by,
+            ttl: TtlBounds { min: 5 * SECOND, max: 60 * SECOND },
+            all_down: AllDown::ServeAll,
+            failback: Failback::Auto { after: 30 * SECOND },
+            objectives: Objectives::default(),
+            place: SourceSpan::whole(&SourceText::new("", "")),
+        }
+    }
+
+    /// Chooses among three regions, given as one letter each: `h`ealthy, `d`egraded, `n`o quorum, `u`nknown but last
+    /// known healthy, `w`aiting for failback, `D`egraded and out, `q`uarantined, `?` never measured.
+    fn try_it(service: &Service, states: &str, dial: Option<&Dial>, serving: &[RegionId]) -> (Outcome, u32) {
+        let mut regions = Named::default();
+        let mut eligibility = Named::default();
+        let mut members = BTreeMap::new();
+        for (id, (name, state)) in [A, B, C].into_iter().zip(["a", "b", "c"].into_iter().zip(states.chars()))
+        {
+            let place = SourceSpan::whole(&SourceText::new("", ""));
+            let region = Region {
+                location: None,
+                capacity: None,
+                capacity_hook: None,
+                kubernetes: None,
+                layers: pointsman_config::Layers::new(),
+                place,
+            };
+            regions.push(name, region).ok();
+            let known = match state {
+                'h' | 'u' | 'w' | 'q' | 'x' => Some(Health::Healthy),
+                'd' | 'D' => Some(Health::Degraded),
+                '?' => None,
+                _ => Some(Health::NoQuorum),
+            };
+            let own = Eligibility {
+                known,
+                unmeasured: matches!(state, 'u' | '?'),
+                drained: state == 'x',
+                forced: false,
+                held: false,
+                quarantined: state == 'q',
+                could_change_in: 10 * SECOND,
+            };
+            eligibility.push(name, own).ok();
+            let fit_since = (state == 'w').then_some(Mono(SECOND));
+            let out = Membership::Out { had_place: true, fit_since, released: false };
+            members.insert(id, if "hdu?".contains(state) { Membership::In } else { out });
+        }
+        let scene = Scene {
+            regions: &regions,
+            eligibility: &eligibility,
+            members: &members,
+            dial,
+            serving: Serving::Regions(serving),
+            change_ahead: false,
+            now: Mono(11 * SECOND),
+        };
+        let tree = Tree::of(service, &pointsman_geo::Facts::default());
+        let choice = choose(service, &[tree], &scene);
+        (choice.outcomes[0].clone(), choice.ttl)
+    }
+
+    fn list() -> Policy {
+        Policy::Failover([A, B, C].map(Policy::Region).into())
+    }
+
+    fn weights(weights: [u32; 3]) -> Policy {
+        Policy::Weighted(weights.into_iter().zip([A, B, C].map(Policy::Region)).collect())
+    }
+
+    fn failover(states: &str, serving: &[RegionId]) -> Vec<RegionId> {
+        let service = service(list(), SwitchedBy::Health);
+        try_it(&service, states, None, serving).0.pick.regions()
+    }
+
+    #[test]
+    fn failover_takes_the_first_that_has_its_place() {
+        assert_eq!(failover("hhh", &[]), [A]);
+        assert_eq!(failover("nhh", &[A]), [B]);
+        assert_eq!(failover("nnh", &[A]), [C]);
+        // An unmeasured region keeps its place, and so does one that was never measured.
+        assert_eq!(failover("uhh", &[A]), [A]);
+        assert_eq!(failover("???", &[]), [A]);
+        // While a healthy region waits for failback, another one serves.
+        assert_eq!(failover("whh", &[B]), [B]);
+        // Among regions that all wait, or are all degraded, the one that serves keeps serving.
+        assert_eq!(failover("wwn", &[B]), [B]);
+        assert_eq!(failover("DDn", &[B]), [B]);
+        assert_eq!(failover("wwn", &[C]), [A]);
+    }
+
+    #[test]
+    fn a_degraded_region_serves_on_and_is_no_target() {
+        assert_eq!(failover("dhh", &[A]), [A]);
+        assert_eq!(failover("ndh", &[A]), [C]);
+        assert_eq!(failover("ndn", &[A]), [B]);
+        assert_eq!(failover("Dhh", &[B]), [B]);
+    }
+
+    #[test]
+    fn never_empty() {
+        assert_eq!(failover("nwn", &[A]), [B]);
+        assert_eq!(failover("nDn", &[A]), [B]);
+        assert_eq!(failover("nnn", &[A]), [A, B, C]);
+        // Quarantined regions are left out as long as any other is left.
+        assert_eq!(failover("qnn", &[]), [B, C]);
+        assert_eq!(failover("qqq", &[]), [A, B, C]);
+        // So are drained ones (`x`), but they come before the quarantined.
+        assert_eq!(failover("xnn", &[]), [B, C]);
+        assert_eq!(failover("xqn", &[]), [C]);
+        assert_eq!(failover("qxq", &[]), [B]);
+        // Every combination of states answers something.
+        let letters = "hdnuwDq?";
+        for (a, b, c) in letters
+            .chars()
+            .flat_map(|a| letters.chars().flat_map(move |b| letters.chars().map(move |c| (a, b, c))))
+        {
+            let states = String::from_iter([a, b, c]);
+            for policy in [list(), Policy::All([A, B, C].map(Policy::Region).into()), weights([5, 0, 1])] {
+                for switched_by in [SwitchedBy::Health, SwitchedBy::Workflow] {
+                    let dial = Dial { shares: [("b".to_owned(), 100)].into(), ..Dial::default() };
+                    for dial in [None, Some(&dial)] {
+                        let service = service(policy.clone(), switched_by);
+                        let (choice, _) = try_it(&service, &states, dial, &[]);
+                        assert!(!choice.pick.regions().is_empty(), "{states} {policy:?}");
+                        let total: u32 = match &choice.pick {
+                            Pick::One(shares) => shares.iter().map(|(_, share)| share).sum(),
+                            _ => 1,
+                        };
+                        assert!(total > 0, "{states} {policy:?}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn weights_count_among_the_fit() {
+        let service = service(weights([3, 1, 0]), SwitchedBy::Health);
+        let pick = |states: &str| try_it(&service, states, None, &[]).0.pick;
+        assert_eq!(pick("hhh"), Pick::One(vec![(A, 3), (B, 1)]));
+        assert_eq!(pick("nhh"), Pick::One(vec![(B, 1)]));
+        assert_eq!(pick("nnh"), Pick::One(vec![(C, 1)]));
+    }
+
+    #[test]
+    fn weight_0_is_the_last_resort_of_the_whole_policy() {
+        let lot = |parts: &[(u32, Policy)]| Policy::Weighted(parts.to_vec());
+        let [a, b, c] = [A, B, C].map(Policy::Region);
+        let drained = lot(&[(0, a.clone()), (100, b.clone())]);
+        let list = Policy::Failover(vec![drained.clone(), c.clone()]);
+        let pick = |policy: &Policy, states: &str, dial: Option<&Dial>| {
+            try_it(&service(policy.clone(), SwitchedBy::Health), states, dial, &[]).0.pick.regions()
+        };
+        assert_eq!(pick(&list, "hhh", None), [B]);
+        assert_eq!(pick(&list, "hnh", None), [C]);
+        assert_eq!(pick(&list, "hnn", None), [A]);
+        // A region of weight 0 comes before one that waits for failback.
+        assert_eq!(pick(&list, "hnw", None), [A]);
+        let dial = Dial { shares: [("b".to_owned(), 100)].into(), ..Dial::default() };
+        assert_eq!(pick(&list, "hhh", Some(&dial)), [B]);
+        assert_eq!(pick(&list, "hnh", Some(&dial)), [C]);
+        assert_eq!(pick(&list, "hnw", Some(&dial)), [A]);
+        // An operator may dial to a region of weight 0.
+        let dial = Dial { shares: [("a".to_owned(), 100)].into(), ..Dial::default() };
+        assert_eq!(pick(&list, "hhh", Some(&dial)), [A]);
+        // In a weighted policy, the other part gets all clients.
+        assert_eq!(pick(&lot(&[(1, drained.clone()), (1, c.clone())]), "hnh", None), [C]);
+        // A weight of 0 nested in another comes last.
+        let twice = lot(&[(0, list.clone()), (1, b.clone())]);
+        assert_eq!(pick(&twice, "hnh", None), [C]);
+        assert_eq!(pick(&twice, "hnn", None), [A]);
+        let sticky = Policy::Sticky(pointsman_config::Sticky {
+            among: vec![(0, "a".to_owned(), a), (1, "b".to_owned(), b)],
+            prefix: StickyPrefix::default(),
+            salt: None,
+        });
+        let list = Policy::Failover(vec![sticky, c]);
+        assert_eq!(pick(&list, "hnh", None), [C]);
+        assert_eq!(pick(&list, "hnn", None), [A]);
+        let mut first = service(list, SwitchedBy::Health);
+        first.all_down = AllDown::ServeFirst;
+        assert_eq!(try_it(&first, "nnn", None, &[]).0.pick.regions(), [B]);
+    }
+
+    #[test]
+    fn a_workflow_switched_service_follows_the_dial_alone() {
+        let service = service(list(), SwitchedBy::Workflow);
+        assert_eq!(try_it(&service, "nhh", None, &[]).0.pick.regions(), [A]);
+        let dial = Dial { shares: [("b".to_owned(), 100), ("a".to_owned(), 0)].into(), ..Dial::default() };
+        assert_eq!(try_it(&service, "hnh", Some(&dial), &[]).0.pick.regions(), [B]);
+        // A dial that names no known region has no effect.
+        let stranger = Dial { shares: [("z".to_owned(), 100)].into(), ..Dial::default() };
+        assert_eq!(try_it(&service, "hhh", Some(&stranger), &[]).0.pick.regions(), [A]);
+    }
+
+    #[test]
+    fn a_dial_bends_health_and_never_empties() {
+        let service = service(list(), SwitchedBy::Health);
+        let dial = Dial { shares: [("b".to_owned(), 70), ("c".to_owned(), 30)].into(), ..Dial::default() };
+        let pick = |states: &str| try_it(&service, states, Some(&dial), &[]).0.pick;
+        assert_eq!(pick("hhh"), Pick::One(vec![(B, 70), (C, 30)]));
+        assert_eq!(pick("hnh"), Pick::One(vec![(C, 30)]));
+        assert_eq!(pick("hnn"), Pick::One(vec![(A, 1)]));
+    }
+
+    #[test]
+    fn the_ttl_is_the_time_in_which_nothing_can_change() {
+        let health = service(list(), SwitchedBy::Health);
+        let ttl = |states: &str| try_it(&health, states, None, &[]).1;
+        assert_eq!(ttl("hhh"), 10, "A may break");
+        assert_eq!(ttl("whh"), 10, "A returns in 20, B may break in 10");
+        let mut slow = service(list(), SwitchedBy::Health);
+        slow.ttl = TtlBounds { min: 15 * SECOND, max: 60 * SECOND };
+        assert_eq!(try_it(&slow, "hhh", None, &[]).1, 15, "never below the minimum");
+        slow.ttl = TtlBounds { min: SECOND, max: 3 * SECOND };
+        assert_eq!(try_it(&slow, "hhh", None, &[]).1, 3, "never above the maximum");
+    }
+}

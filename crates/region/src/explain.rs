@@ -1,0 +1,207 @@
+//! Explains to operators, region by region, why a service answers what it does.
+
+use pointsman_base::{Health, RegionId};
+use pointsman_config::{AllDown, Policy, Service, SwitchedBy};
+use pointsman_geo::Facts;
+
+use super::choose::{Among, Rule, Scene};
+use super::tree::{distance, matching};
+use super::{Outcome, Pick, Tree};
+
+/// Why one region is answered or not.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Reason {
+    /// Name of the region.
+    pub region: String,
+    /// Its records are answered.
+    pub chosen: bool,
+    /// Its share, if the answer is drawn at random.
+    pub share: Option<u32>,
+    /// Explanation for operators.
+    pub words: String,
+}
+
+/// The rule that decided, as text.
+pub fn rule_words(service: &Service, scene: &Scene<'_>, rule: Rule) -> String {
+    let by = |dialled: bool| match scene.dial {
+        Some(dial) if dialled => {
+            let until = dial.expires.map(|expires| format!(" until {expires}"));
+            format!("dialled by {}{}: {}", dial.by, until.unwrap_or_default(), dial.reason)
+        }
+        Some(dial) => {
+            format!("policy {}; the regions that {} dialled cannot serve", service.policy.word(), dial.by)
+        }
+        None => format!("policy {}", service.policy.word()),
+    };
+    match rule {
+        Rule::Dial { dialled: true } => by(true),
+        Rule::Dial { dialled: false } => "not dialled yet: the policy's first choice".to_owned(),
+        Rule::Policy { among: Among::Members, dialled } => by(dialled),
+        Rule::Policy { among: Among::Waiting, dialled } => {
+            format!(
+                "no region has its place; one that waits for failback is better than none; {}",
+                by(dialled)
+            )
+        }
+        Rule::Policy { among: Among::Degraded, dialled } => {
+            format!("no region is healthy; a degraded one is better than none; {}", by(dialled))
+        }
+        Rule::AllDown => {
+            let dialled = scene.dial.map(|dial| format!("; what {} dialled waits for one that is", dial.by));
+            let word = all_down_word(service.all_down);
+            format!("no region is fit: all_down is {word}{}", dialled.unwrap_or_default())
+        }
+    }
+}
+
+fn all_down_word(policy: AllDown) -> &'static str {
+    match policy {
+        AllDown::ServeAll => "serve_all",
+        AllDown::ServeFirst => "serve_first",
+        AllDown::Nodata => "nodata",
+        AllDown::Servfail => "servfail",
+    }
+}
+
+/// The reasons for every region of the policy, in its order, for clients whose policy is this tree.
+pub fn reasons(service: &Service, tree: &Tree, scene: &Scene<'_>, outcome: &Outcome) -> Vec<Reason> {
+    let led = tree.preferences();
+    let preferred: Vec<&str> =
+        outcome.pick.regions().into_iter().map(|region| &**scene.regions.name(region)).collect();
+    let each = service.regions.iter().map(|&region| {
+        let chosen = outcome.pick.has(region);
+        let words = match service.switched_by {
+            SwitchedBy::Workflow => dial_words(scene, chosen, region),
+            SwitchedBy::Health => {
+                let zeros = led.iter().find(|(there, _)| *there == region).map(|(_, zeros)| *zeros);
+                health_words(service, scene, outcome.rule, region, chosen, zeros, &preferred)
+            }
+        };
+        Reason {
+            region: scene.regions.name(region).to_string(),
+            chosen,
+            share: share(&outcome.pick, region),
+            words,
+        }
+    });
+    each.collect()
+}
+
+/// A region's share, if the pick has shares; in percent if they are nested.
+pub fn share(pick: &Pick, region: RegionId) -> Option<u32> {
+    match pick {
+        Pick::One(shares) if shares.len() > 1 => {
+            shares.iter().find(|(id, _)| *id == region).map(|(_, share)| *share)
+        }
+        Pick::Lot(_) | Pick::Sticky(_) => {
+            let shares = pick.shares();
+            let share = shares.into_iter().find(|(id, _)| *id == region).map(|(_, share)| share);
+            share.map(|share| (share * 100.0).round().max(1.0) as u32)
+        }
+        _ => None,
+    }
+}
+
+/// How a policy gets to its regions for a client with these facts: each geo rule and each choice by distance, from
+/// the outside in. `name` gives the names of regions.
+pub fn branch<'n>(policy: &Policy, facts: &Facts, name: &impl Fn(RegionId) -> &'n str) -> Vec<String> {
+    let mut words = Vec::new();
+    describe(policy, facts, name, &mut words);
+    words
+}
+
+fn describe<'n>(
+    policy: &Policy,
+    facts: &Facts,
+    name: &impl Fn(RegionId) -> &'n str,
+    words: &mut Vec<String>,
+) {
+    match policy {
+        Policy::Geo(geo) => {
+            let holding = matching(geo, facts);
+            for rule in &holding {
+                let rule = &geo.rules[*rule];
+                words.push(format!("{} → {}", rule.who, rule.to.text(name)));
+                describe(&rule.to, facts, name, words);
+            }
+            let why = if holding.is_empty() { "no rule holds: default" } else { "else default" };
+            words.push(format!("{why} → {}", geo.default.text(name)));
+            describe(&geo.default, facts, name, words);
+        }
+        Policy::Nearest(regions) => words.push(match facts.location {
+            None => "nobody knows where the client is: regions as listed".to_owned(),
+            Some(client) => {
+                let mut far: Vec<_> =
+                    regions.iter().map(|(region, at)| (distance(client, *at), name(*region))).collect();
+                far.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+                let far: Vec<_> = far.iter().map(|(km, region)| format!("{region} {km:.0} km")).collect();
+                format!("nearest: {}", far.join(", "))
+            }
+        }),
+        policy => policy.parts().for_each(|part| describe(part, facts, name, words)),
+    }
+}
+
+fn dial_words(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
+    let eligibility = &scene.eligibility[region];
+    let mut words = match chosen {
+        true => "dialled here".to_owned(),
+        false => "dialled to 0: a workflow or an operator moves this service, health does not".to_owned(),
+    };
+    if let Some(health) = eligibility.known.filter(|health| *health != Health::Healthy) {
+        words.push_str(&format!("; it is {health}"));
+    }
+    if eligibility.quarantined {
+        words.push_str("; quarantined: it owes an obligation");
+    }
+    words
+}
+
+/// `zeros`: how many nested weights of 0 the region is behind; `None` if the policy does not lead to it.
+fn health_words(
+    service: &Service,
+    scene: &Scene<'_>,
+    rule: Rule,
+    region: RegionId,
+    chosen: bool,
+    zeros: Option<usize>,
+    preferred: &[&str],
+) -> String {
+    let eligibility = &scene.eligibility[region];
+    let health = match (eligibility.known, eligibility.unmeasured) {
+        (Some(health), false) => health.to_string(),
+        (Some(health), true) => format!("unknown, last known {health}"),
+        (None, _) => "not measured yet".to_owned(),
+    };
+    let waiting = scene
+        .members
+        .get(&region)
+        .and_then(|member| member.words(service.failback, eligibility.held, scene.now));
+    let detail = if eligibility.quarantined {
+        "quarantined: it owes an obligation".to_owned()
+    } else if eligibility.drained {
+        "drained by an operator".to_owned()
+    } else if eligibility.forced {
+        "forced by an operator".to_owned()
+    } else if chosen && rule == Rule::AllDown {
+        "answered by the all-down policy".to_owned()
+    } else if let Some(waiting) = waiting {
+        waiting
+    } else if chosen {
+        let by_weight = matches!(rule, Rule::Policy { dialled: false, .. });
+        match zeros {
+            Some(1..) if by_weight => "chosen as the last resort: its weight is 0".to_owned(),
+            _ => "chosen".to_owned(),
+        }
+    } else if scene.dial.is_some_and(|dial| dial.share(scene.regions.name(region)) == 0) {
+        "dialled to 0".to_owned()
+    } else {
+        let first = preferred.join(", ");
+        match zeros {
+            None => "fit, but the policy does not lead these clients there".to_owned(),
+            Some(0) => format!("fit, but {first} comes first"),
+            Some(_) => format!("fit, but its weight is 0: {first} comes first"),
+        }
+    };
+    format!("{health}; {detail}")
+}

@@ -1,0 +1,254 @@
+//! Whether a region has its place in a service, and how it gets it back.
+//!
+//! ```text
+//!            unfit, drained or quarantined
+//!   ┌────┐ ─────────────────────────────────► ┌─────┐
+//!   │ In │                                    │ Out │
+//!   └────┘ ◄───────────────────────────────── └─────┘
+//!            fit, and failback lets it: at once if it never had the place,
+//!            after a time without a break, or when an operator releases it
+//! ```
+
+use std::time::Duration;
+
+use pointsman_base::{Health, Mono, show_span};
+use pointsman_config::Failback;
+
+/// Whether a region is a member of a service, so that the service may send clients there.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Membership {
+    /// The region is a member.
+    In,
+    /// It has lost its place, or never had it.
+    Out {
+        /// It was a member before, so its return is a failback and follows those rules.
+        had_place: bool,
+        /// Since when it is fit again; `None` while it is not.
+        fit_since: Option<Mono>,
+        /// An operator lets it back as soon as it is fit.
+        released: bool,
+    },
+}
+
+/// What decides whether a region may be a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Eligibility {
+    /// Its last known health.
+    pub known: Option<Health>,
+    /// It cannot be measured at present.
+    pub unmeasured: bool,
+    /// An operator keeps traffic off it.
+    pub drained: bool,
+    /// An operator keeps traffic on it, whatever its health.
+    pub forced: bool,
+    /// An operator holds it out.
+    pub held: bool,
+    /// It owes an obligation and must not serve before that is fulfilled.
+    pub quarantined: bool,
+    /// The shortest time in which its health could change, if every coming result contradicted it.
+    pub could_change_in: Duration,
+}
+
+impl Eligibility {
+    /// Whether the region may serve: not drained, not quarantined, and not known to be bad unless it is forced.
+    pub fn fit(&self) -> bool {
+        !self.drained
+            && !self.quarantined
+            && (self.forced || self.known.is_none_or(|health| !health.is_bad()))
+    }
+
+    /// Whether the region is known to be healthy at present, or forced by an operator.
+    pub fn fully_fit(&self) -> bool {
+        self.fit() && (self.forced || (self.known == Some(Health::Healthy) && !self.unmeasured))
+    }
+}
+
+impl Membership {
+    /// The state at the start. A region of unknown health is a member: nothing speaks against it.
+    pub fn initial(eligibility: &Eligibility) -> Self {
+        match eligibility.fit() {
+            true => Self::In,
+            false => Self::Out { had_place: false, fit_since: None, released: false },
+        }
+    }
+
+    /// The state of a region that was out according to the store.
+    pub fn restored_out() -> Self {
+        Self::Out { had_place: true, fit_since: None, released: false }
+    }
+
+    /// Moves to the next state. `alone`: no other region of the service is fully fit, so that a degraded one may
+    /// return.
+    pub fn step(&mut self, eligibility: &Eligibility, failback: Failback, alone: bool, now: Mono) {
+        match self {
+            Self::In if !eligibility.fit() => {
+                *self = Self::Out { had_place: true, fit_since: None, released: false }
+            }
+            Self::In => {}
+            Self::Out { had_place, fit_since, released } => {
+                let may_return = eligibility.fully_fit()
+                    || (alone && eligibility.fit() && !eligibility.unmeasured && eligibility.known.is_some());
+                if !may_return {
+                    // Time without a measurement does not reset the time that the region has been fit; a known
+                    // failure does.
+                    if !eligibility.fit() || !eligibility.unmeasured {
+                        *fit_since = None;
+                    }
+                    return;
+                }
+                let fit_for = now.since(*fit_since.get_or_insert(now));
+                let back = !*had_place
+                    || eligibility.forced
+                    || (!eligibility.held
+                        && (*released
+                            || match failback {
+                                Failback::Auto { after } => fit_for >= after,
+                                Failback::Manual => false,
+                            }));
+                if back {
+                    *self = Self::In;
+                }
+            }
+        }
+    }
+
+    /// Lets the region back as soon as it is fit, by an operator's order.
+    pub fn release(&mut self) {
+        if let Self::Out { released, .. } = self {
+            *released = true;
+        }
+    }
+
+    /// Whether the region is a member.
+    pub fn is_in(&self) -> bool {
+        matches!(self, Self::In)
+    }
+
+    /// Whether the region is healthy again, and still waits for an operator or for time to pass.
+    pub fn is_held(&self) -> bool {
+        matches!(self, Self::Out { had_place: true, fit_since: Some(_), .. })
+    }
+
+    /// Whether the region was a member and lost its place. This is kept in the store.
+    pub fn had_place_and_lost_it(&self) -> bool {
+        matches!(self, Self::Out { had_place: true, .. })
+    }
+
+    /// The time from now until a fit region returns by itself; `None` if it does not.
+    pub fn returns_in(&self, failback: Failback, now: Mono) -> Option<Duration> {
+        match (self, failback) {
+            (Self::Out { fit_since: Some(since), .. }, Failback::Auto { after }) => {
+                Some(after.saturating_sub(now.since(*since)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Why the region is out, as text for operators; `None` if it is a member.
+    pub fn words(&self, failback: Failback, held: bool, now: Mono) -> Option<String> {
+        let Self::Out { fit_since, .. } = self else { return None };
+        let Some(since) = fit_since else { return Some("out until it is fit again".to_owned()) };
+        let for_ = show_span(Duration::from_secs(now.since(*since).as_secs()));
+        Some(match failback {
+            _ if held => format!("held: fit for {for_}, and an operator holds it"),
+            Failback::Auto { after } => {
+                format!("held: fit for {for_}, returns after {}", show_span(after))
+            }
+            Failback::Manual => {
+                format!("held: fit for {for_}, failback is manual; `pointsman region release` lets it back")
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn eligibility(known: Health) -> Eligibility {
+        Eligibility {
+            known: Some(known),
+            unmeasured: false,
+            drained: false,
+            forced: false,
+            held: false,
+            quarantined: false,
+            could_change_in: SECOND,
+        }
+    }
+
+    fn run(membership: &mut Membership, failback: Failback, eligibility: &[Eligibility]) -> String {
+        let mut letters = String::new();
+        for (n, eligibility) in eligibility.iter().enumerate() {
+            membership.step(eligibility, failback, false, Mono(SECOND * n as u32));
+            letters.push(if membership.is_in() {
+                'I'
+            } else if membership.is_held() {
+                'H'
+            } else {
+                'O'
+            });
+        }
+        letters
+    }
+
+    const AFTER: Failback = Failback::Auto { after: Duration::from_secs(2) };
+
+    #[test]
+    fn returns_after_a_time_without_a_break() {
+        let (good, bad) = (eligibility(Health::Healthy), eligibility(Health::NoQuorum));
+        let unmeasured = Eligibility { unmeasured: true, ..good };
+        assert_eq!(run(&mut Membership::In, AFTER, &[good, bad, good, good, good]), "IOHHI");
+        assert_eq!(run(&mut Membership::In, AFTER, &[bad, good, good, bad, good, good, good]), "OHHOHHI");
+        assert_eq!(run(&mut Membership::In, AFTER, &[bad, good, unmeasured, good, good]), "OHHII");
+        assert_eq!(run(&mut Membership::In, AFTER, &[unmeasured, unmeasured]), "II");
+    }
+
+    #[test]
+    fn a_degraded_region_keeps_its_place_and_does_not_get_it_back() {
+        let (degraded, bad) = (eligibility(Health::Degraded), eligibility(Health::Unreachable));
+        assert_eq!(
+            run(&mut Membership::In, AFTER, &[degraded, degraded, bad, degraded, degraded, degraded]),
+            "IIOOOO"
+        );
+        let mut membership = Membership::restored_out();
+        for n in 0..3 {
+            membership.step(&degraded, AFTER, true, Mono(SECOND * n));
+        }
+        assert!(membership.is_in(), "nobody better is there");
+    }
+
+    #[test]
+    fn manual_waits_for_an_operator() {
+        let good = eligibility(Health::Healthy);
+        let mut membership = Membership::restored_out();
+        assert_eq!(run(&mut membership, Failback::Manual, &[good; 9]), "HHHHHHHHH");
+        membership.release();
+        assert_eq!(run(&mut membership, Failback::Manual, &[good]), "I");
+    }
+
+    #[test]
+    fn what_never_had_its_place_does_not_fail_back() {
+        let (good, bad) = (eligibility(Health::Healthy), eligibility(Health::NoQuorum));
+        let mut membership = Membership::initial(&bad);
+        assert_eq!(run(&mut membership, Failback::Manual, &[bad, good]), "OI");
+    }
+
+    #[test]
+    fn quarantine_and_operators_come_first() {
+        let good = eligibility(Health::Healthy);
+        let quarantined = Eligibility { quarantined: true, ..good };
+        assert_eq!(run(&mut Membership::In, AFTER, &[quarantined, quarantined, good, good, good]), "OOHHI");
+        assert_eq!(
+            run(&mut Membership::In, AFTER, &[Eligibility { forced: true, ..eligibility(Health::NoQuorum) }]),
+            "I"
+        );
+        assert_eq!(run(&mut Membership::In, AFTER, &[Eligibility { drained: true, ..good }]), "O");
+        let held = Eligibility { held: true, ..good };
+        assert_eq!(run(&mut Membership::restored_out(), AFTER, &[held, held, held, held]), "HHHH");
+        let forced_and_quarantined = Eligibility { forced: true, quarantined: true, ..good };
+        assert_eq!(run(&mut Membership::In, AFTER, &[forced_and_quarantined]), "O");
+    }
+}

@@ -1,0 +1,83 @@
+//! What is unusual about an answer, for clients that ask for more than addresses.
+
+use pointsman_base::{Named, RegionId};
+
+use super::{Choice, Eligibility};
+
+/// What is unusual about a service's present answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Note {
+    /// Nothing is unusual.
+    #[default]
+    Plain,
+    /// An answered region cannot be measured at present, so its last known health holds.
+    Held,
+    /// An answered region is forced by an operator.
+    Forced,
+    /// No answered region is fit to serve, or no region is answered at all.
+    Unfit,
+}
+
+impl Note {
+    /// The note on answers that lead to these regions, whichever of them a client gets. The most serious one wins.
+    pub fn on(answered: &Choice, eligibility: &Named<RegionId, Eligibility>) -> Self {
+        let [mut fit, mut forced, mut held] = [false; 3];
+        answered.each_region(&mut |region| {
+            let eligibility = &eligibility[region];
+            fit |= eligibility.fit();
+            forced |= eligibility.forced;
+            held |= eligibility.unmeasured && eligibility.known.is_some();
+        });
+        match (fit, forced, held) {
+            (false, ..) => Self::Unfit,
+            (_, true, _) => Self::Forced,
+            (_, _, true) => Self::Held,
+            _ => Self::Plain,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use pointsman_base::Health;
+
+    use super::*;
+    use crate::Pick;
+
+    #[test]
+    fn the_weightiest_thing_is_said() {
+        let plain = Eligibility {
+            known: Some(Health::Healthy),
+            unmeasured: false,
+            drained: false,
+            forced: false,
+            held: false,
+            quarantined: false,
+            could_change_in: Duration::ZERO,
+        };
+        let mut eligibility = Named::default();
+        let [fine, lost, forced, unmeasured, unseen] = [
+            plain,
+            Eligibility { known: Some(Health::NoQuorum), ..plain },
+            Eligibility { known: Some(Health::NoQuorum), forced: true, ..plain },
+            Eligibility { unmeasured: true, ..plain },
+            Eligibility { known: None, unmeasured: true, ..plain },
+        ]
+        .map(|own| eligibility.push(&format!("region{}", eligibility.len()), own).unwrap());
+        for (answered, expected) in [
+            (&[fine][..], Note::Plain),
+            (&[fine, lost], Note::Plain),
+            (&[unseen], Note::Plain),
+            (&[fine, unmeasured], Note::Held),
+            (&[unmeasured, forced], Note::Forced),
+            (&[forced], Note::Forced),
+            (&[lost], Note::Unfit),
+            (&[], Note::Unfit),
+        ] {
+            let pick = if answered.is_empty() { Pick::Nodata } else { Pick::All(answered.to_vec()) };
+            assert_eq!(Note::on(&Choice::of(pick, 1), &eligibility), expected, "{answered:?}");
+        }
+    }
+}

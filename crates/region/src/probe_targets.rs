@@ -1,0 +1,314 @@
+//! Which probed targets can fail together, and which are independent.
+//!
+//! Whether this site itself is cut off can only be told by comparing targets that share nothing but this site's way
+//! out. The targets of one region can fail together; so can regions that are probed at one address. Each such group
+//! is a *failure domain*. Beside them are the anchors that the operator chose for this purpose.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pointsman_base::{CheckId, GroupId, Index, Mistakes, Named, RegionId, show_span};
+use pointsman_config::{CheckKind, Config, Endpoint, Schedule};
+
+use super::bounds::JITTER;
+
+/// What a target belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum TargetOwner {
+    /// The failure domain with this number.
+    FailureDomain(usize),
+    /// The site's own anchors.
+    Anchor,
+    /// Indirect reports on the failure domain with this number, which is probed directly as well: what the target
+    /// reports by itself, or what a program, a Prometheus or an Alertmanager says about it. A bad report may come
+    /// from this site's own loss, as a silence may. A good one confirms no other target's silence, because it may
+    /// have come another way or be old.
+    Indirect(usize),
+}
+
+impl TargetOwner {
+    /// Whether the target belongs to this failure domain.
+    pub fn is_of(self, domain: usize) -> bool {
+        matches!(self, Self::FailureDomain(of) | Self::Indirect(of) if of == domain)
+    }
+}
+
+/// A target that is probed regularly.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Target {
+    /// What it belongs to.
+    pub who: TargetOwner,
+    /// The longest time from one result to the next.
+    pub pace: Duration,
+    /// The longest time in which it answers when asked out of turn; if its schedule is not eager, it is asked only at
+    /// its next turn.
+    pub word: Duration,
+    /// The longest time from a loss until enough results for a verdict have come in.
+    pub patience: Duration,
+    /// Silences in a row that make it fail.
+    pub fall: u32,
+    /// Others report on the target. A bad report is no answer of its own, because the reporter may have lost the
+    /// target along with this site.
+    pub by_others: bool,
+}
+
+/// All targets of a configuration, and what each belongs to.
+#[derive(Clone, Debug, Default)]
+pub struct ProbeTargets {
+    /// The targets of checks; `None` for checks that say nothing about the way to their region.
+    pub checks: Named<CheckId, Option<Target>>,
+    /// The targets of voter groups: one for each region in which a group has members.
+    pub groups: BTreeMap<(GroupId, RegionId), Target>,
+    /// The regions of each failure domain.
+    pub domains: Vec<Vec<RegionId>>,
+    /// The failure domains that are probed directly. For the others there are only indirect reports.
+    pub asked: BTreeSet<usize>,
+    /// How many anchors there are, and how many must answer; `None` if none are configured.
+    pub anchors: Option<(usize, usize)>,
+}
+
+impl ProbeTargets {
+    /// Sorts the targets of a configuration.
+    pub fn of(config: &Config) -> Self {
+        let mut hosts: Vec<BTreeSet<String>> = vec![BTreeSet::new(); config.regions.len()];
+        for check in config.checks.values() {
+            if let (Some(region), Some(host)) = (check.region, host_of(&check.kind)) {
+                hosts[region.position()].insert(plain(host));
+            }
+        }
+        for group in config.groups.values() {
+            for member in &group.members {
+                let host = host_of_member(&member.endpoint).map(plain);
+                hosts[member.region.position()].extend(host);
+            }
+        }
+        // Regions that are probed at one address form one failure domain, and so do chains of such regions.
+        let mut fates: Vec<usize> = (0..hosts.len()).collect();
+        for a in 0..hosts.len() {
+            for b in 0..a {
+                if fates[a] != fates[b] && !hosts[a].is_disjoint(&hosts[b]) {
+                    let (old, new) = (fates[a], fates[b]);
+                    fates.iter_mut().filter(|fate| **fate == old).for_each(|fate| *fate = new);
+                }
+            }
+        }
+        let checks = config.checks.values().filter(|check| indirect(&check.kind).is_some());
+        let members = config.groups.values().flat_map(|group| &group.members);
+        let members = members.filter(|member| host_of_member(&member.endpoint).is_none());
+        let told: BTreeSet<RegionId> =
+            checks.filter_map(|check| check.region).chain(members.map(|member| member.region)).collect();
+        let (mut domains, mut asked): (Vec<Vec<RegionId>>, BTreeSet<usize>) = Default::default();
+        let mut of_region = Vec::new();
+        let mut numbers: BTreeMap<usize, usize> = BTreeMap::new();
+        for region in config.regions.ids() {
+            let fate = fates[region.position()];
+            let probed = hosts.iter().zip(&fates).any(|(hosts, other)| *other == fate && !hosts.is_empty());
+            // A region about which nothing is ever heard is no failure domain.
+            let number = (probed || told.contains(&region)).then(|| {
+                *numbers.entry(fate).or_insert_with(|| {
+                    domains.push(Vec::new());
+                    let number = domains.len() - 1;
+                    asked.extend(probed.then_some(number));
+                    number
+                })
+            });
+            if let Some(number) = number {
+                domains[number].push(region);
+            }
+            of_region.push(number);
+        }
+        let indirect_owner = |domain: usize| match asked.contains(&domain) {
+            true => TargetOwner::Indirect(domain),
+            false => TargetOwner::FailureDomain(domain),
+        };
+        let checks = config.checks.map(|id, check| {
+            let mut by_others = false;
+            let who = match check.region {
+                Some(region) => match indirect(&check.kind) {
+                    Some(others) => {
+                        by_others = others;
+                        indirect_owner(of_region[region.position()]?)
+                    }
+                    None => {
+                        host_of(&check.kind)?;
+                        TargetOwner::FailureDomain(of_region[region.position()]?)
+                    }
+                },
+                None => config
+                    .self_check
+                    .as_ref()
+                    .filter(|own| own.anchors.contains(&id))
+                    .map(|_| TargetOwner::Anchor)?,
+            };
+            let Target { pace, patience, .. } = target(who, &check.schedule);
+            // A target that reports itself is missed only once its last report has expired.
+            let stands = if let CheckKind::Push(push) = &check.kind { push.ttl } else { Duration::ZERO };
+            let (pace, patience) = (pace + stands, patience + stands);
+            let word = if check.schedule.is_eager() { check.schedule.timeout } else { pace };
+            Some(Target { who, pace, word, patience, fall: check.schedule.fall, by_others })
+        });
+        let mut groups = BTreeMap::new();
+        for (id, group) in config.groups.iter() {
+            for member in &group.members {
+                let Some(number) = of_region[member.region.position()] else { continue };
+                let by_others = host_of_member(&member.endpoint).is_none();
+                let who = if by_others { indirect_owner(number) } else { TargetOwner::FailureDomain(number) };
+                let schedule = &config.clusters[group.cluster].schedule;
+                groups.insert((id, member.region), Target { by_others, ..target(who, schedule) });
+            }
+        }
+        let anchors = config.self_check.as_ref().map(|own| (own.anchors.len(), own.at_least as usize));
+        Self { checks, groups, domains, asked, anchors }
+    }
+
+    /// The failure domain that a region belongs to.
+    pub fn domain_of(&self, region: RegionId) -> Option<usize> {
+        self.domains.iter().position(|regions| regions.contains(&region))
+    }
+
+    /// Whether an answer of a failure domain can confirm the silence of a target: it must be another domain, and one
+    /// with only indirect reports counts only if no other domain is probed directly.
+    pub fn has_say(&self, domain: usize, about: TargetOwner) -> bool {
+        let is_other = |domain: &usize| !about.is_of(*domain);
+        is_other(&domain) && (self.asked.contains(&domain) || !self.asked.iter().any(is_other))
+    }
+
+    /// Whether answers of a failure domain can ever confirm a silence.
+    pub fn is_needed(&self, domain: usize) -> bool {
+        self.asked.contains(&domain) || self.asked.len() < 2
+    }
+
+    /// All targets.
+    pub fn targets(&self) -> impl Iterator<Item = Target> + '_ {
+        self.checks.values().flatten().chain(self.groups.values()).copied()
+    }
+
+    /// The longest that a silence of this failure domain waits for confirmation while one of the others answers
+    /// slowly; zero if there are no others.
+    pub fn confirmation(&self, domain: usize) -> Duration {
+        let words = |who: &dyn Fn(TargetOwner) -> bool| {
+            let mut words: Vec<Duration> =
+                self.targets().filter(|target| who(target.who)).map(|target| target.word).collect();
+            words.sort_unstable();
+            words
+        };
+        let word = match self.anchors {
+            Some((_, at_least)) => {
+                words(&|who| who == TargetOwner::Anchor).get(at_least.saturating_sub(1)).copied()
+            }
+            None => {
+                let has_say = |who| match who {
+                    TargetOwner::FailureDomain(other) => {
+                        self.has_say(other, TargetOwner::FailureDomain(domain))
+                    }
+                    TargetOwner::Anchor | TargetOwner::Indirect(_) => false,
+                };
+                words(&has_say).first().copied()
+            }
+        };
+        word.unwrap_or_default().min(CONFIRM_MAX)
+    }
+}
+
+/// A silence waits for confirmation by others no longer than this.
+pub(super) const CONFIRM_MAX: Duration = Duration::from_secs(60);
+
+/// A warning for each region whose silence would be noticed too late to show that this site is cut off.
+pub fn late_domains(config: &Config) -> Mistakes {
+    let mut mistakes = Mistakes::default();
+    let targets = ProbeTargets::of(config);
+    if targets.anchors.is_some() || targets.domains.len() < 2 {
+        return mistakes;
+    }
+    for (domain, regions) in targets.domains.iter().enumerate().filter(|(one, _)| targets.is_needed(*one)) {
+        let own = targets.targets().filter(|target| target.who == TargetOwner::FailureDomain(domain));
+        let soonest = own.map(|target| target.patience).min().unwrap_or_default();
+        if soonest <= CONFIRM_MAX {
+            continue;
+        }
+        for region in regions {
+            let name = config.regions.name(*region);
+            let (soonest, most) = (show_span(soonest), show_span(CONFIRM_MAX));
+            let words = format!(
+                "if this site is cut off, `{name}` is missed after {soonest}, and others are withdrawn after {most}"
+            );
+            mistakes
+                .warn(&config.regions[*region].place, words)
+                .help("give it a check with a shorter `interval` or `ttl`, or name anchors in `self_check`");
+        }
+    }
+    mistakes
+}
+
+fn target(who: TargetOwner, schedule: &Schedule) -> Target {
+    let interval = schedule.interval.mul_f64(1.0 + JITTER);
+    let pace = interval + schedule.timeout;
+    Target {
+        who,
+        pace,
+        word: if schedule.is_eager() { schedule.timeout } else { pace },
+        patience: interval * schedule.fall + schedule.timeout,
+        fall: schedule.fall,
+        by_others: false,
+    }
+}
+
+/// Whether a check gives indirect reports: `Some(true)` if others report on the target, `Some(false)` if it reports
+/// by itself, `None` if it is probed directly.
+fn indirect(kind: &CheckKind) -> Option<bool> {
+    match kind {
+        CheckKind::Push(_) => Some(false),
+        CheckKind::Exec(_)
+        | CheckKind::Prometheus(_)
+        | CheckKind::Kubernetes(_)
+        | CheckKind::Alertmanager(_) => Some(true),
+        _ => None,
+    }
+}
+
+/// The host that a check connects to; `None` if its result says nothing about the way there.
+fn host_of(kind: &CheckKind) -> Option<&str> {
+    match kind {
+        CheckKind::Tcp(check) => Some(&check.address.host),
+        CheckKind::Tls(check) => Some(&check.address.host),
+        CheckKind::Http(check) => match &check.connect {
+            Some(connect) => Some(&connect.host),
+            None => check.url.host_str(),
+        },
+        CheckKind::Grpc(check) => match &check.connect {
+            Some(connect) => Some(&connect.host),
+            None => check.url.host_str(),
+        },
+        CheckKind::Dns(check) => Some(&check.server.host),
+        CheckKind::Icmp(check) => Some(&check.host),
+        // A report from a program or a Prometheus server came another way; voters are asked as a group.
+        CheckKind::Exec(_)
+        | CheckKind::Prometheus(_)
+        | CheckKind::Kubernetes(_)
+        | CheckKind::Push(_)
+        | CheckKind::Alertmanager(_)
+        | CheckKind::Cluster(_) => None,
+    }
+}
+
+fn host_of_member(endpoint: &Endpoint) -> Option<&str> {
+    match endpoint {
+        Endpoint::Http(url) => url.host_str(),
+        Endpoint::Postgres(target) => Some(&target.address.host),
+        Endpoint::Port(at) => Some(&at.host),
+        Endpoint::Redis(target) => Some(&target.address.host),
+        // What a program reports came another way.
+        Endpoint::Named(_) => None,
+    }
+}
+
+/// One spelling for one host. All loopback addresses count as one.
+fn plain(host: &str) -> String {
+    let host = host.trim_matches(['[', ']']).trim_end_matches('.').to_ascii_lowercase();
+    let own = host == "localhost" || host == "::1" || host.strip_prefix("127.").is_some_and(is_rest);
+    if own { "localhost".to_owned() } else { host }
+}
+
+fn is_rest(rest: &str) -> bool {
+    rest.split('.').count() == 3 && rest.split('.').all(|part| part.parse::<u8>().is_ok())
+}

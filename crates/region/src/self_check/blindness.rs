@@ -1,0 +1,123 @@
+//! Whether this site is blind: cut off from everything that it probes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use pointsman_base::Mono;
+
+use super::SelfCheckState;
+use crate::probe_targets::TargetOwner;
+
+/// Why this site takes itself for blind.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Blindness {
+    /// When the site became blind.
+    pub since: Mono,
+    /// Which failure domains fell silent together, in words.
+    pub words: String,
+    /// Since when enough of them answer again.
+    pub(super) back: Option<Mono>,
+    /// Failure domains of which there are only indirect reports are dark, too.
+    pub(super) all: bool,
+}
+
+impl SelfCheckState {
+    /// Decides anew whether this site is blind; true if that has changed.
+    pub fn look(&mut self, now: Mono) -> bool {
+        match self.blind.take() {
+            None => {
+                let dark = self.darkness();
+                self.blind = dark.map(|(words, all)| Blindness { since: now, words, back: None, all });
+                self.blind.is_some()
+            }
+            Some(mut blind) => {
+                blind.back = match self.sees_enough(blind.since, blind.all) {
+                    true => blind.back.or(Some(now)),
+                    false => None,
+                };
+                // Enough must answer for as long as it takes to probe every target once.
+                let over = blind.back.is_some_and(|back| now.since(back) >= self.together);
+                if !over {
+                    self.blind = Some(blind);
+                }
+                over
+            }
+        }
+    }
+
+    /// Why this site takes itself for blind; `None` if it does not.
+    pub fn blind(&self) -> Option<&Blindness> {
+        self.blind.as_ref()
+    }
+
+    /// Why this site must take itself for blind, if it must, and whether failure domains of which there are only
+    /// indirect reports are dark, too.
+    fn darkness(&self) -> Option<(String, bool)> {
+        let dark = self.domains.iter().enumerate();
+        let dark: Vec<(usize, Mono)> = dark.filter_map(|(id, domain)| Some((id, domain.dark?))).collect();
+        if let Some(anchors) = self.anchors_dark() {
+            let silent = dark.iter().filter(|(_, since)| apart(*since, anchors) <= self.together);
+            let from = anchors - self.together;
+            let with: BTreeSet<usize> = silent
+                .map(|(domain, _)| *domain)
+                .chain(self.failing_since(from, anchors + self.together))
+                .collect();
+            if !with.is_empty() {
+                let with: Vec<&str> = with.iter().map(|domain| self.domains[*domain].name.as_str()).collect();
+                let words = format!("{} failed together with the anchors of `self_check`", with.join(", "));
+                return Some((words, true));
+            }
+        }
+        let all = dark.len() == self.domains.len();
+        let dark: Vec<_> =
+            dark.into_iter().filter(|(domain, _)| all || self.targets.asked.contains(domain)).collect();
+        let newest = dark.iter().map(|(_, since)| *since).max()?;
+        if self.anchors_speak(newest) || !(all || dark.len() == self.targets.asked.len()) {
+            return None;
+        }
+        let with: Vec<&str> = dark
+            .iter()
+            .filter(|(_, since)| apart(*since, newest) <= self.together)
+            .map(|(domain, _)| self.domains[*domain].name.as_str())
+            .collect();
+        (with.len() >= 2)
+            .then(|| (format!("{} fell silent together, and nobody else answers", with.join(", ")), all))
+    }
+
+    /// Failure domains with targets whose answered failures began between these moments and may come from somebody
+    /// on the way: no probe of the domain has passed since.
+    fn failing_since(&self, from: Mono, to: Mono) -> impl Iterator<Item = usize> {
+        let failing = self.failing.iter().skip_while(move |(since, _)| *since < from);
+        failing.take_while(move |(since, _)| *since <= to).filter_map(|(since, source)| {
+            match self.whose(*source) {
+                Some(TargetOwner::FailureDomain(domain) | TargetOwner::Indirect(domain)) => {
+                    (self.domains[domain].passed <= Some(*since)).then_some(domain)
+                }
+                _ => None,
+            }
+        })
+    }
+
+    /// Whether enough answers again for the blindness that began at `since` to be over. `all`: failure domains of
+    /// which there are only indirect reports were dark as well, so that they count.
+    fn sees_enough(&self, since: Mono, all: bool) -> bool {
+        let domains = self.domains.iter().enumerate();
+        let counted = domains.filter(|(id, _)| all || self.targets.asked.contains(id));
+        let mut clear = counted.map(|(_, domain)| domain.is_clear(since));
+        match self.targets.anchors {
+            Some((_, at_least)) => {
+                let passing =
+                    self.anchors().filter(|state| state.silences == 0 && state.answered > Some(since));
+                let from = self.anchors_dark().unwrap_or(since) - self.together;
+                passing.count() >= at_least
+                    || (clear.all(|clear| clear)
+                        && self.failing_since(from, Mono(Duration::MAX)).next().is_none())
+            }
+            None => clear.any(|clear| clear),
+        }
+    }
+}
+
+pub(super) fn apart(a: Mono, b: Mono) -> Duration {
+    a.since(b).max(b.since(a))
+}

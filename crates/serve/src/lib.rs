@@ -1,0 +1,31 @@
+//! Connects sockets to [`dns::answer`](pointsman_dns::answer): the UDP fast path, and connections of all kinds.
+//!
+//! [`Sockets`] are bound, or taken over, before privileges are dropped. A [`Server`] then runs one thread per
+//! UDP socket (`udp`, with `mmsg`), one for TCP, and one for the encrypted transports (`streams`). A
+//! `listener` accepts connections; `proxy` reads the client's address from a load balancer, `secure` provides
+//! TLS, and each connection takes a slot in `connections`. Queries then come from a `stream`, from `https`
+//! requests or from `quic` streams. All threads read the DNS table through one pointer, and publish their
+//! counters (`published`).
+
+pub mod mmsg;
+mod listener;
+mod connections;
+mod dnstap;
+mod https;
+mod transfer_slots;
+pub mod proxy;
+mod published;
+mod quic;
+mod secure;
+mod server;
+mod socket;
+mod stream;
+mod streams;
+mod udp;
+mod update;
+
+pub use connections::ConnectionBroken;
+pub use secure::renew;
+pub use server::Server;
+pub use socket::{BindError, Sockets};
+pub use update::{UpdateQueue, UpdateRequest, UpdateSender};

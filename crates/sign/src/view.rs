@@ -1,0 +1,82 @@
+//! A zone's keys, as shown by `pointsman keys`, `pointsman status` and the API.
+
+use pointsman_base::Timestamp;
+use pointsman_wire::Name;
+use serde::{Deserialize, Serialize};
+
+use super::{KeyPolicy, KeyRecord, KeyRing, KeyState, ParentView, Unsign, Wait};
+
+/// A signed zone's keys, at one moment.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ZoneView {
+    /// Name of the zone.
+    pub zone: Name,
+    /// Whether the zone is served with the stored state of its keys.
+    pub in_force: bool,
+    /// The state of the zone's DS records at the parent.
+    pub parent: ParentView,
+    /// Set while the zone is on its way back to unsigned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsign: Option<Unsign>,
+    /// When the zone may be served unsigned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsigned_from: Option<Timestamp>,
+    /// When the next change happens by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<Timestamp>,
+    /// What keeps the keys from being maintained.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<String>,
+    /// The keys, in the order in which they were made.
+    pub keys: Vec<KeyView>,
+}
+
+/// A key, at one moment.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct KeyView {
+    /// What is stored of it.
+    #[serde(flatten)]
+    pub record: KeyRecord,
+    /// Its current state.
+    pub state: KeyState,
+    /// Since when it is in this state.
+    pub since: Timestamp,
+    /// It signs the zone's data.
+    pub signs_zone: bool,
+    /// The parent should point at it.
+    pub for_parent: bool,
+    /// What it waits for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits: Option<Wait>,
+}
+
+impl ZoneView {
+    /// The view of a zone's keys at this time.
+    pub fn of(zone: &Name, ring: &KeyRing, policy: &KeyPolicy, now: Timestamp) -> Self {
+        let keys: Vec<_> = ring
+            .keys
+            .iter()
+            .map(|record| {
+                let (state, since) = record.state();
+                KeyView {
+                    record: record.clone(),
+                    state,
+                    since,
+                    signs_zone: state.is_published() && ring.signs_zone(record.tag),
+                    for_parent: ring.entries().any(|entry| entry.tag == record.tag),
+                    waits: ring.wait_of(record.tag, policy, now),
+                }
+            })
+            .collect();
+        Self {
+            zone: zone.clone(),
+            in_force: ring.in_force,
+            parent: ParentView::Unknown,
+            unsign: ring.unsign,
+            unsigned_from: ring.free_at(policy, now),
+            next: keys.iter().filter_map(|key| key.waits?.until).min(),
+            trouble: None,
+            keys,
+        }
+    }
+}

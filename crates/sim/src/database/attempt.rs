@@ -1,0 +1,271 @@
+//! One call to the agent. It follows `agent::database::driver`: observe, ask the rules, perform their steps.
+
+use std::time::Duration;
+
+use pointsman_base::Token;
+use pointsman_promotion::{
+    self as promotion, Awaited, How, Plan, Request, Server, ServerId, Snapshot, State, Step, Verdict,
+};
+use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, Hazard, Owed, OwedFence, TookOver};
+
+use super::World;
+use super::observe::{server_of, wall};
+use super::truth::Sight;
+
+/// For how many seconds an attempt waits for a sign of life or for standbys to disconnect.
+const PATIENCE: u64 = 20;
+/// For how many seconds an attempt waits for a standby.
+pub(super) const CATCH_UP: u64 = 8;
+
+/// How an attempt has ended.
+#[derive(Debug)]
+pub(super) enum End {
+    /// `promotion`: the writer and its token, after a `writer` stage.
+    Applied {
+        promotion: Option<(usize, Token)>,
+        owed: Vec<Owed>,
+    },
+    Asked(Vec<Hazard>),
+    NotApplied,
+    Unreachable,
+    /// The daemon has crashed, or a server has failed in the middle of its promotion.
+    Unknown,
+}
+
+pub(super) struct Attempt {
+    pub op: DatabaseOp,
+    pub act: Act,
+    pub key: String,
+    pub token: Token,
+    pub approved: Vec<Hazard>,
+    pub snapshot: Snapshot,
+    /// The truth at the time of the snapshot.
+    pub sight: Sight,
+    pub done: Vec<Step>,
+    /// The servers that this attempt has fenced, as they were afterwards.
+    pub fenced: Vec<(ServerId, State)>,
+    pub took_over: Option<TookOver>,
+    /// This execution has shut applications out of their writer.
+    pub has_shut_out: bool,
+    pub has_promoted: bool,
+    pub began: u64,
+    patient: bool,
+}
+
+impl Attempt {
+    pub fn new(world: &mut World, op: DatabaseOp, act: Act, key: String, approved: Vec<Hazard>) -> Self {
+        Self {
+            op,
+            act,
+            key,
+            token: world.daemon.next_token(),
+            approved,
+            snapshot: Snapshot::new(Vec::new(), wall(world.cluster.now)),
+            sight: Sight { witnessed: world.daemon.memory.witnessed.clone(), ..Sight::default() },
+            done: Vec::new(),
+            fenced: Vec::new(),
+            took_over: None,
+            has_shut_out: false,
+            has_promoted: false,
+            began: world.cluster.now,
+            patient: true,
+        }
+    }
+
+    /// The server at a position of the operation.
+    pub fn server(&self, id: ServerId) -> usize {
+        server_of(&self.op.nodes[id])
+    }
+
+    pub fn promotes(&self) -> bool {
+        self.act == Act::Apply && self.op.role == DatabaseRole::Writer
+    }
+
+    fn request(&self) -> Request<'_> {
+        Request {
+            op: &self.op,
+            act: self.act,
+            key: &self.key,
+            token: self.token,
+            approval: if self.approved.is_empty() {
+                Approval::None
+            } else {
+                Approval::Hazards(&self.approved)
+            },
+            began: wall(self.began),
+            done: &self.done,
+            patient: self.patient,
+        }
+    }
+
+    pub fn run(mut self, world: &mut World) -> End {
+        let DatabaseOp { role, region, promoted, writer_log, .. } = &self.op;
+        tell!(world, "{} {}: {:?} {role:?} in {region}{}", self.key, self.token, self.act, world.cluster);
+        let log = writer_log.as_ref().map(|log| (log.timeline, log.last().position, log.was_rewound()));
+        tell!(world, "  last promotion {promoted:?}, writer's timeline, position, rewound: {log:?}");
+        self.observe(world, true);
+        self.has_shut_out = !promotion::shut_out(&self.snapshot, &self.request()).is_empty();
+        let end = self.converge(world).unwrap_or_else(|end| end);
+        let has_failed = matches!(end, End::NotApplied | End::Asked(_));
+        if has_failed && self.promotes() && self.has_shut_out && !self.has_promoted {
+            self.give_back(world);
+        }
+        end
+    }
+
+    fn converge(&mut self, world: &mut World) -> Result<End, End> {
+        loop {
+            let verdict = promotion::assess(&self.snapshot, &self.request());
+            tell!(world, "  {verdict:?}");
+            world.reach(kind(&verdict));
+            let awaited = match verdict {
+                Verdict::Go(plan) | Verdict::Already(plan) => {
+                    for step in &plan.steps {
+                        world.interfere()?;
+                        self.perform(world, &plan, step)?;
+                        self.done.push(step.clone());
+                    }
+                    if plan.steps.last() == Some(&Step::Recheck) {
+                        continue;
+                    }
+                    world.interfere()?;
+                    return Ok(self.finish(world, &plan));
+                }
+                Verdict::Wait { awaited, .. } => awaited,
+                Verdict::Ask { hazards, .. } => {
+                    hazards.iter().for_each(|hazard| world.reach(hazard_kind(hazard)));
+                    return Err(End::Asked(hazards));
+                }
+                Verdict::Refuse(_) | Verdict::Stale(_) => return Err(End::NotApplied),
+                Verdict::Unreachable(_) => return Err(End::Unreachable),
+            };
+            let waited = world.cluster.now - self.began;
+            match awaited {
+                Awaited::Stream(_) if waited >= 2 => return Err(End::NotApplied),
+                Awaited::Disconnect(_) | Awaited::Patroni if waited >= PATIENCE => {
+                    return Err(End::NotApplied);
+                }
+                Awaited::SignOfLife => self.patient = waited < PATIENCE,
+                Awaited::EarlierAttempt => self.patient = false,
+                Awaited::Stream(_) | Awaited::Disconnect(_) | Awaited::Patroni => {}
+            }
+            world.pass(2);
+            world.interfere()?;
+            self.observe(world, !matches!(awaited, Awaited::Stream(_) | Awaited::EarlierAttempt));
+        }
+    }
+
+    /// Takes a snapshot. `retry`: servers that have not answered are tried again.
+    pub fn observe(&mut self, world: &mut World, retry: bool) {
+        let cluster = &world.cluster;
+        let mut sight = Sight::take(world, self.sight.witnessed.clone(), |at| {
+            cluster.answers(at) && (retry || self.sight.servers[at].answers)
+        });
+        let servers = self.op.nodes.iter().map(server_of).map(|at| match sight.servers[at].answers {
+            true => Server::Answers(cluster.state(at)),
+            false => cluster.absent(),
+        });
+        self.snapshot = Snapshot::new(servers.collect(), wall(cluster.now));
+        self.compare_pulses(world);
+        for (id, state) in &self.fenced {
+            let at = self.server(*id);
+            match &mut self.snapshot.servers[*id] {
+                Server::Answers(now) => {
+                    // MySQL's session compares the log with the one at the end of its fence.
+                    if self.op.mysql.is_some() && sight.servers[at].starts == self.sight.servers[at].starts {
+                        now.late_commits = now.log.position().saturating_sub(state.log.position());
+                    }
+                }
+                absent => {
+                    *absent = Server::Answers(State { stream: None, ..state.clone() });
+                    // Unknowable: what happens at a fenced server after it has stopped answering.
+                    sight.servers[at] = self.sight.servers[at];
+                }
+            }
+        }
+        self.sight = sight;
+    }
+
+    /// Notes whether messages have arrived from a sender that does not answer, since the stage first looked.
+    fn compare_pulses(&mut self, world: &mut World) {
+        let now = world.cluster.now;
+        for (node, observed) in self.op.nodes.iter().zip(&mut self.snapshot.servers) {
+            let Server::Answers(State { stream: Some(stream), .. }) = observed else { continue };
+            let at = server_of(node);
+            let server = &world.cluster.servers[at];
+            let hidden = server.source.filter(|source| !world.cluster.answers(*source));
+            let Some((connection, _)) = server.connection.zip(hidden) else { continue };
+            let first = *world.daemon.pulses.entry((self.key.clone(), at)).or_insert(now);
+            stream.active = connection.heard_at > first;
+            stream.silent_for.get_or_insert(Duration::from_secs(now - connection.heard_at.max(first)));
+        }
+    }
+
+    /// The outcome of a plan whose steps are done, as `agent::database::report` makes it.
+    fn finish(&self, world: &mut World, plan: &Plan) -> End {
+        let writer = plan.writer.filter(|_| self.op.role == DatabaseRole::Writer);
+        let Some((id, writer)) = writer.and_then(|id| Some((id, self.snapshot.state(id)?))) else {
+            if !plan.unfenced.is_empty() {
+                return End::Unreachable;
+            }
+            self.check_reader(world, plan);
+            return End::Applied { promotion: None, owed: Vec::new() };
+        };
+        world.reach(match plan.how {
+            How::Handover => "how: handover",
+            How::Takeover => "how: takeover",
+            How::Earlier => "how: earlier",
+            How::Unchanged => "how: unchanged",
+        });
+        let took_over = writer.record.as_ref().and_then(|record| record.notes.took_over.clone());
+        let fence = OwedFence { promotion: writer.promotion(), took_over, ..OwedFence::default() };
+        let owed = plan.unfenced.iter().map(|id| self.op.fence_of(&self.op.nodes[*id], fence.clone()));
+        End::Applied {
+            promotion: writer.promotion().map(|token| (self.server(id), token)),
+            owed: owed.collect(),
+        }
+    }
+
+    fn give_back(&mut self, world: &mut World) {
+        if promotion::give_back(&self.snapshot, &self.request()).is_err() || world.interfere().is_err() {
+            return;
+        }
+        let before = self.sight.clone();
+        self.fenced.clear();
+        self.observe(world, false);
+        let holds_locks =
+            before.servers.iter().zip(&self.sight.servers).all(|(was, is)| was.starts == is.starts);
+        if let (Ok(id), true) = (promotion::give_back(&self.snapshot, &self.request()), holds_locks) {
+            tell!(world, "  gives the role back to s{}", self.server(id));
+            self.check_give_back(world, self.server(id));
+            let _ = self.let_applications_in(world, id, None, promotion::Notes::default());
+        }
+    }
+}
+
+fn kind(verdict: &Verdict) -> &'static str {
+    match verdict {
+        Verdict::Go(_) => "verdict: go",
+        Verdict::Already(_) => "verdict: already",
+        Verdict::Ask { .. } => "verdict: ask",
+        Verdict::Wait { awaited: Awaited::Stream(_), .. } => "verdict: wait for a stream",
+        Verdict::Wait { awaited: Awaited::SignOfLife, .. } => "verdict: wait for a sign of life",
+        Verdict::Wait { awaited: Awaited::Disconnect(_), .. } => "verdict: wait for a disconnect",
+        Verdict::Wait { .. } => "verdict: wait for an earlier attempt",
+        Verdict::Refuse(_) => "verdict: refuse",
+        Verdict::Unreachable(_) => "verdict: unreachable",
+        Verdict::Stale(_) => "verdict: stale",
+    }
+}
+
+fn hazard_kind(hazard: &Hazard) -> &'static str {
+    match hazard {
+        Hazard::Unfenced { .. } => "hazard: unfenced",
+        Hazard::WriterAlive => "hazard: writer alive",
+        Hazard::StillConnected => "hazard: still connected",
+        Hazard::Loss { .. } => "hazard: loss",
+        Hazard::UnknownLoss => "hazard: unknown loss",
+        Hazard::Ahead { .. } => "hazard: ahead",
+        _ => "hazard: other",
+    }
+}

@@ -1,0 +1,180 @@
+//! What must succeed. Each check runs on a copy of the world in which no further fault occurs.
+
+use pointsman_config::UnreachableWriter;
+use pointsman_promotion::{self as promotion, Role};
+use pointsman_workflow::{Act, Finding};
+
+use super::World;
+use super::attempt::Attempt;
+use super::server::{Power, Privileged};
+use super::truth::promotion_in;
+
+/// How many calls an execution may need.
+const CALLS_MAX: u32 = 5;
+
+impl World {
+    fn copy(&self, purpose: &str) -> Self {
+        let mut copy = Self { interference: 0, reached: [].into(), ..self.clone() };
+        tell!(copy, "from here on without faults: {purpose}");
+        copy.daemon.execution = None;
+        copy
+    }
+
+    /// Takes over the violation and the story of a copy, if it has failed.
+    fn judge(&mut self, mut copy: Self, has_succeeded: bool, what: &'static str) {
+        self.reach(what);
+        if !has_succeeded {
+            copy.violate(format!("expected that {what}"));
+        }
+        if copy.violation.is_some() && self.violation.is_none() {
+            (self.violation, self.story) = (copy.violation, copy.story);
+        }
+    }
+
+    /// Runs an execution. Returns whether it has made the target the writer.
+    fn move_to(&mut self, target: usize, approves: bool) -> bool {
+        self.begin(target, [None; 2]);
+        for _ in 0..if approves { CALLS_MAX } else { 1 } {
+            self.approve();
+            if self.advance() {
+                return self.cluster.servers[target].accepts_writes();
+            }
+        }
+        false
+    }
+
+    /// The writer, if all servers answer, and each of the others follows it or is closed and was replaced.
+    fn healthy_writer(&self) -> Option<usize> {
+        let cluster = &self.cluster;
+        let [writer] = cluster.writers()[..] else { return None };
+        let own = &cluster.servers[writer];
+        let is_fine = |at: usize| {
+            let server = &cluster.servers[at];
+            let is_faulty =
+                server.is_congested || server.is_paused || server.is_filtered || server.privileged.is_some();
+            let is_replaced = server.is_primary() && promotion_in(server) < promotion_in(own);
+            let follows =
+                server.source == Some(writer) && server.log.common_entries(&own.log) == server.log.len();
+            cluster.answers(at)
+                && cluster.are_linked(at, writer)
+                && !is_faulty
+                && (at == writer || is_replaced || follows)
+        };
+        cluster.all().all(is_fine).then_some(writer)
+    }
+
+    pub fn check_liveness(&mut self) {
+        if !self.daemon.is_running {
+            return;
+        }
+        self.pass(2);
+        let target = self.rng.usize(self.cluster.all());
+        self.check_readiness(self.cluster.servers[target].region);
+        let servers = &self.cluster.servers;
+        let is_apart = |writer: &usize| servers[*writer].region != servers[target].region;
+        let Some(writer) = self.healthy_writer().filter(is_apart).filter(|_| !servers[target].is_primary())
+        else {
+            return;
+        };
+        let mut copy = self.copy("a planned move");
+        let has_moved = copy.move_to(target, false) && copy.cluster.writers() == [target];
+        self.judge(copy, has_moved, "a healthy planned move succeeds without a question");
+
+        // A writer that an operator has put in place of the recorded one, or opened after a fence, is not an ordinary one.
+        let own = &self.cluster.servers[writer];
+        let is_ordinary = self.daemon.promotion.is_none_or(|(_, token)| promotion_in(own) >= token)
+            && own.applied().record.as_ref().is_none_or(|record| !record.is_fence())
+            && self.cluster.servers.iter().all(|server| server.is_open() || !server.is_primary());
+        if is_ordinary {
+            let mut copy = self.copy("the writer fails");
+            copy.daemon.op.unreachable_writer = UnreachableWriter::Promote;
+            let power = if copy.rng.bool() { Power::Stopped } else { Power::Dead };
+            copy.cluster.servers[writer].stop(power);
+            let seconds = copy.rng.u64(1..30);
+            copy.pass(seconds);
+            let has_moved = copy.move_to(target, false);
+            self.judge(copy, has_moved, "an ordinary failure promotes unattended");
+        }
+    }
+
+    /// If the readiness test finds no obstacle, a move succeeds. In a healthy cluster it finds none.
+    fn check_readiness(&mut self, region: usize) {
+        let mut copy = self.copy("a readiness test and a move");
+        let op = copy.daemon.op_for(0);
+        let mut inspection = Attempt::new(&mut copy, op, Act::Observe, String::new(), Vec::new());
+        inspection.observe(&mut copy, true);
+        let findings = promotion::readiness(&inspection.snapshot, &inspection.snapshot, &inspection.op);
+        tell!(copy, "{findings:?}");
+        let name = format!("r{region}");
+        let stops = |finding: &Finding| finding.stops && finding.to.as_ref().is_none_or(|to| *to == name);
+        let is_ready = !findings.iter().any(stops);
+
+        let servers = &self.cluster.servers;
+        let own = self.cluster.all().filter(|at| servers[*at].region == region);
+        let target = own.min_by_key(|at| {
+            let server = &servers[*at];
+            (
+                server.role() != Role::Writer,
+                server.is_primary(),
+                server.is_filtered || server.is_paused,
+                server.connection.is_none(),
+            )
+        });
+        let Some(target) = target.filter(|at| servers[*at].role() != Role::Writer) else { return };
+        // Unknowable: that a connected standby will receive nothing, and that a short session will write.
+        let is_predictable = self.cluster.all().all(|at| {
+            let server = &servers[at];
+            let is_cut_off =
+                server.connection.is_some_and(|connection| connection.heard_at < self.cluster.now);
+            !server.is_congested && !is_cut_off && server.privileged != Some(Privileged::Fleeting)
+        });
+        // A limit of the rules: after a promotion by hand, only the old fence record shows that the old writer has
+        // nothing of its own. The move replaces that record, and then asks.
+        let is_reopened = |at: usize| {
+            servers[at].is_open()
+                && servers[at].applied().record.as_ref().is_some_and(|record| record.is_fence())
+        };
+        if is_ready && is_predictable && !self.cluster.all().any(is_reopened) {
+            let has_moved = copy.move_to(target, false);
+            self.judge(copy, has_moved, "a move succeeds if the cluster is ready");
+        } else if self.healthy_writer().is_some() && !servers[target].is_primary() {
+            self.judge(copy, is_ready, "a healthy cluster is ready");
+        }
+    }
+
+    /// After all faults have ended, actions that Pointsman offers lead to exactly one writer: an execution with
+    /// approvals, if need be after the other primaries were stopped, as its refusals advise.
+    pub fn check_recovery(&mut self) {
+        if self.violation.is_some() {
+            return;
+        }
+        let mut healed = self.copy("recovery");
+        (healed.daemon.is_running, healed.daemon.switches) = (true, (true, true));
+        healed.cluster.regions.iter_mut().for_each(|region| region.is_barred = false);
+        healed.cluster.all().for_each(|at| healed.heal(at));
+        healed.pass(2);
+        healed.settle();
+        let mut last = None;
+        let ways = [false, true].into_iter().flat_map(|stops| self.cluster.all().map(move |at| (stops, at)));
+        for (stops_others, target) in ways {
+            let mut copy = healed.clone();
+            for at in self.cluster.all().filter(|at| stops_others && *at != target) {
+                if copy.cluster.servers[at].accepts_writes() {
+                    copy.cluster.servers[at].stop(Power::Stopped);
+                }
+            }
+            let has_moved = copy.move_to(target, true);
+            copy.cluster.all().for_each(|at| copy.cluster.start(at));
+            copy.settle();
+            let has_recovered = has_moved && copy.cluster.writers() == [target];
+            let is_over = has_recovered || copy.violation.is_some();
+            last = Some((copy, has_recovered));
+            if is_over {
+                break;
+            }
+        }
+        if let Some((copy, has_recovered)) = last {
+            self.judge(copy, has_recovered, "offered actions lead to one writer");
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! A model of a replicated database, driven by a seed through the real rules of [`pointsman_promotion`],
+//! [`pointsman_cluster::WriterLog`] and [`pointsman_decide::oversight`].
+//!
+//! | module | job |
+//! |---|---|
+//! | `log`, `server`, `cluster` | the database: logs, timelines, GTIDs, replication, the network and guards |
+//! | `observe` | what agents and probes see of it |
+//! | `attempt`, `steps` | the agent: asks the rules and performs their steps, as `agent::database` does |
+//! | `daemon` | executions, approvals, obligations, probes and crashes |
+//! | `events` | what a seed lets happen, also between two steps of an attempt |
+//! | `truth`, `safety` | the acknowledged commits, and what must never happen to them |
+//! | `liveness` | what must succeed |
+//!
+//! The checks use only the ground truth, never a conclusion of the rules. Where no observer could know the truth, a
+//! comment that begins with "Unknowable" says what is exempt. Patroni is not modelled.
+
+/// Adds a line to the story. The arguments are evaluated only if a story is kept.
+macro_rules! tell {
+    ($world:expr, $($text:tt)*) => {
+        if $world.story.is_some() && $world.violation.is_none() {
+            let line = format!("{:>4} s  {}", $world.cluster.now, format_args!($($text)*));
+            $world.story.get_or_insert_default().push(line);
+        }
+    };
+}
+
+mod attempt;
+mod cluster;
+mod daemon;
+mod events;
+mod liveness;
+mod log;
+mod observe;
+mod safety;
+mod server;
+mod steps;
+mod truth;
+
+use std::collections::BTreeMap;
+
+use cluster::Cluster;
+use daemon::Daemon;
+use truth::Truth;
+
+/// How many events a seed has.
+const EVENTS: std::ops::Range<u32> = 8..40;
+
+/// The result of one seed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Report {
+    /// The first rule that was broken.
+    pub violation: Option<String>,
+    /// What has happened up to then, if a story was requested.
+    pub story: Vec<String>,
+    /// How often each kind of verdict, hazard and check was reached.
+    pub reached: BTreeMap<&'static str, u64>,
+}
+
+/// Runs one seed. The result is the same with and without a story.
+pub fn run(seed: u64, with_story: bool) -> Report {
+    let mut world = World::new(seed, with_story);
+    world.pass(2);
+    for _ in 0..world.rng.u32(EVENTS) {
+        world.next_event();
+        if world.violation.is_some() {
+            break;
+        }
+    }
+    world.check_recovery();
+    Report { violation: world.violation, story: world.story.unwrap_or_default(), reached: world.reached }
+}
+
+/// Everything that exists in one run.
+#[derive(Clone)]
+struct World {
+    cluster: Cluster,
+    daemon: Daemon,
+    truth: Truth,
+    rng: fastrand::Rng,
+    /// The faults that this seed uses. A few kinds at a time combine more often than all would.
+    faults: Vec<events::Fault>,
+    /// The chance of a fault between two steps of an attempt, in percent.
+    interference: u32,
+    violation: Option<String>,
+    story: Option<Vec<String>>,
+    reached: BTreeMap<&'static str, u64>,
+}
+
+impl World {
+    fn new(seed: u64, with_story: bool) -> Self {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let cluster = Cluster::new(&mut rng);
+        let mut world = Self {
+            daemon: Daemon::new(&cluster, &mut rng),
+            truth: Truth::default(),
+            faults: events::choose_faults(&mut rng),
+            interference: [0, 4, 12][rng.usize(..3)],
+            cluster,
+            rng,
+            violation: None,
+            story: with_story.then(Vec::new),
+            reached: BTreeMap::new(),
+        };
+        let (product, guards) = (world.cluster.product, world.cluster.has_guards);
+        let (policy, lag) = (world.daemon.op.unreachable_writer, world.daemon.op.maximum_lag);
+        tell!(world, "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}");
+        tell!(world, "{}", world.cluster);
+        world
+    }
+
+    fn reach(&mut self, what: &'static str) {
+        *self.reached.entry(what).or_default() += 1;
+    }
+
+    /// Notes that a rule is broken, and ends the story.
+    fn violate(&mut self, what: String) {
+        if self.violation.is_none() {
+            tell!(self, "VIOLATION: {what}{}", self.cluster);
+            self.violation = Some(what);
+        }
+    }
+
+    /// Lets time pass: servers replicate, and the daemon probes them.
+    fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.cluster.tick();
+            self.truth.tick(&self.cluster);
+            self.probe();
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! What an agent and a probe see of the servers.
+
+use std::time::Duration;
+
+use pointsman_base::{GroupId, Timestamp};
+use pointsman_cluster::{DatabaseFacts, Facts, LogEnd, NodeView, Round};
+use pointsman_promotion::{Absence, Concern, Defect, Log, Server, Stage, State, Stream};
+use pointsman_workflow::{DatabaseNode, NodeRole};
+
+use super::cluster::{Cluster, STREAM_TIMEOUT};
+use super::log::Product;
+use super::server::{Power, Privileged};
+
+/// PostgreSQL's system identifier.
+const SYSTEM: u64 = 7;
+
+/// The wall clock at a time of the model.
+pub(super) fn wall(seconds: u64) -> Timestamp {
+    Timestamp::from_second(1_800_000_000 + seconds.cast_signed()).unwrap_or_default()
+}
+
+/// The server that a node of an operation stands for: its port is the server's number.
+pub(super) fn server_of(node: &DatabaseNode) -> usize {
+    node.target.address.port.into()
+}
+
+/// Host and port of a server.
+pub(super) fn address(server: usize) -> String {
+    format!("db:{server}")
+}
+
+impl Cluster {
+    fn is_postgres(&self) -> bool {
+        self.product == Product::Postgres
+    }
+
+    fn age(&self, at: u64) -> Duration {
+        Duration::from_secs(self.now - at)
+    }
+
+    pub fn absent(&self) -> Server {
+        let why = "no answer".to_owned();
+        Server::Absent(Absence { why, down: true, denied: false, garbled: false, guarded: self.has_guards })
+    }
+
+    /// What an agent reads at a server, without what it knows from earlier observations.
+    pub fn state(&self, at: usize) -> State {
+        let server = &self.servers[at];
+        let (applied, end, postgres) = (server.applied(), server.log.end(), self.is_postgres());
+        let log = match postgres {
+            true => Log::Wal {
+                system: SYSTEM,
+                timeline: server.timeline(),
+                received: end.position,
+                replayed: applied.position,
+                forked_at: server.forked_at,
+            },
+            false => {
+                Log::Gtids { executed: applied.gtid_set(self.product), received: end.gtid_set(self.product) }
+            }
+        };
+        let stream = server.connection.map(|connection| Stream {
+            from: server.source.map(address),
+            position: postgres.then_some(connection.position),
+            silent_for: postgres.then(|| self.age(connection.heard_at)),
+            active: false,
+            timeout: Duration::from_secs(STREAM_TIMEOUT),
+            setting: "timeout",
+        });
+        let is_fenced = applied.record.as_ref().is_some_and(|record| record.stage == Stage::Fenced);
+        let is_standby = !server.is_primary();
+        let defects = [
+            (
+                server.privileged == Some(Privileged::Visible) && !is_standby,
+                Concern::Handover,
+                "privileged writer",
+            ),
+            (server.is_filtered, Concern::Promotion, "filters"),
+            (server.is_paused, Concern::Promotion, "replay is paused"),
+        ];
+        let defects = defects.into_iter().filter(|(has, ..)| *has);
+        State {
+            names: vec![address(at)],
+            record: applied.record.as_deref().cloned(),
+            stalled: (is_standby && (stream.is_none() || (server.is_paused && !postgres)))
+                .then(|| "it does not replicate".to_owned()),
+            stream,
+            last_commit: applied
+                .last_transaction_at
+                .filter(|_| postgres && is_standby)
+                .map(|at| self.age(at)),
+            shut_out: Vec::from_iter((postgres && !is_standby && applied.is_shut).then(|| "app".to_owned())),
+            late_commits: if postgres && is_fenced { applied.since_record } else { 0 },
+            defects: defects
+                .map(|(_, concern, what)| Defect::new(concern, format!("s{at}: {what}")))
+                .collect(),
+            ..State::new(server.role(), log)
+        }
+    }
+
+    /// The role that a probe reports.
+    pub fn probed_role(&self, at: usize) -> NodeRole {
+        let server = &self.servers[at];
+        match server.power {
+            _ if self.regions[server.region].is_hidden => NodeRole::Silent,
+            Power::Dead => NodeRole::Silent,
+            Power::Stopped => NodeRole::Refuses,
+            Power::Running if !server.is_primary() => NodeRole::Standby,
+            Power::Running if server.is_open() => NodeRole::Writer,
+            Power::Running => NodeRole::Fenced,
+        }
+    }
+
+    /// One round of probes.
+    pub fn round(&self) -> Round {
+        let view = |at: usize| match self.probed_role(at) {
+            NodeRole::Silent => NodeView::Silent(String::new()),
+            NodeRole::Refuses => NodeView::Refused(String::new()),
+            role => NodeView::Answered(Facts::Database(self.facts(at, role))),
+        };
+        Round {
+            group: GroupId(0),
+            views: self.all().map(view).collect(),
+            linearizable: None,
+            took: Duration::ZERO,
+        }
+    }
+
+    fn facts(&self, at: usize, role: NodeRole) -> DatabaseFacts {
+        let server = &self.servers[at];
+        let heard = server.connection.filter(|_| self.is_postgres());
+        DatabaseFacts {
+            system: if self.is_postgres() { SYSTEM } else { 0 },
+            name: if self.is_postgres() { String::new() } else { address(at) },
+            source: server.source.filter(|_| !self.is_postgres()).map(address),
+            standby: role == NodeRole::Standby,
+            fenced: role == NodeRole::Fenced,
+            timeline: server.timeline(),
+            received: server.log.end().position,
+            replayed: server.applied().position,
+            streaming: server.connection.is_some(),
+            writer_end: heard.map(|heard| LogEnd { position: heard.position, ago: self.age(heard.heard_at) }),
+            ..DatabaseFacts::default()
+        }
+    }
+}

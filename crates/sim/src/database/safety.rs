@@ -1,0 +1,373 @@
+//! What must never happen. Each check compares a step with the truth at the time of the attempt's last snapshot,
+//! because nobody can know what happens between the last observation and the step.
+//!
+//! | rule | statement |
+//! |---|---|
+//! | 1 | Loss is measured against the last writer. "Nothing is lost" is true. An unbounded loss needs an approval. |
+//! | 2 | A writer that cannot be reached is owed a fence until it has one. No other writer is left open. |
+//! | 3 | Commits on a reachable server are given up only with an approval. A completed promotion stands. |
+//! | 4 | A planned move loses no commit, whoever wrote it. |
+//! | 6 | Wrong states raise an alert. A fence is restored only while the successor accepts writes. |
+
+use pointsman_base::Token;
+use pointsman_config::UnreachableWriter;
+use pointsman_decide::oversight::{Assessment, Problem};
+use pointsman_promotion::{Counted, How, Plan, Step};
+use pointsman_workflow::{Act, Hazard, NodeRole, Owed};
+
+use super::World;
+use super::attempt::Attempt;
+use super::log::{Commits, Product};
+use super::observe::address;
+use super::truth::{Glimpse, numbers, promotion_in};
+
+/// By how many seconds a time that the daemon has measured may differ from the true one.
+const TOLERANCE: u64 = 2;
+
+/// Unknowable: a MySQL server that has lost a part of its log gives the same GTIDs to other transactions. The GTID sets
+/// of two servers that have different ones of these do not show what either lacks.
+fn shares_gtids(world: &World, one: usize, other: usize) -> bool {
+    let [one, other] = [one, other].map(|at| &world.cluster.servers[at].log);
+    world.cluster.product != Product::Postgres
+        && (one.has_reused_gtid_in(other) || other.has_reused_gtid_in(one))
+}
+
+impl Attempt {
+    /// The commits that `server` had at the snapshot, and that `other` had neither then nor has now.
+    fn lacked(&self, world: &World, server: usize, other: usize) -> Commits {
+        let has = self.sight.servers[other].commits | world.cluster.servers[other].commits();
+        let lacked = self.sight.servers[server].commits & !has;
+        if lacked != 0 && shares_gtids(world, server, other) { 0 } else { lacked }
+    }
+
+    /// Unknowable: PostgreSQL does not show that two logs differ under one timeline number. An observer learns it only by
+    /// seeing the writer's position go backwards, or by finding a primary at each of the two.
+    fn looks_alike(&self, world: &World, server: usize, other: usize) -> bool {
+        let [server, other] = [server, other].map(|at| &world.cluster.servers[at]);
+        server.product == Product::Postgres && server.log.is_overwritten_in(&other.log)
+    }
+
+    /// Whether a promotion in the candidate's history has replaced a server, and it has not been the writer since.
+    fn is_replaced(&self, world: &World, server: usize, candidate: usize) -> bool {
+        let promotion =
+            promotion_in(&world.cluster.servers[candidate]).max(self.sight.servers[candidate].promotion);
+        let [own, candidate] = [server, candidate].map(|at| &world.cluster.servers[at]);
+        // Unknowable: a promotion in the unreplayed log of a PostgreSQL standby that is on an earlier timeline.
+        let is_earlier = own.product == Product::Postgres && own.timeline() < candidate.timeline();
+        let replayed =
+            own.applied().record.as_ref().and_then(|record| record.notes.promoted).unwrap_or_default();
+        self.sight.servers[server].promotion < promotion || (is_earlier && replayed < promotion)
+    }
+
+    /// Notes the commits of reachable servers whose loss an operator has accepted, with at least their amount.
+    fn note_given_up(&self, world: &mut World, candidate: usize) {
+        // Twice, because a question may name only what a standby has beyond another server that it names.
+        for hazard in self.approved.iter().chain(&self.approved) {
+            let Hazard::Ahead { server, by } = hazard else { continue };
+            let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else { continue };
+            let lacked = self.lacked(world, at, candidate) & !world.truth.given_up;
+            if by.is_none_or(|by| by >= world.truth.size(lacked))
+                || self.looks_alike(world, at, candidate)
+                || world.cluster.all().any(|other| shares_gtids(world, at, other))
+            {
+                world.truth.given_up |= lacked;
+            }
+        }
+    }
+
+    /// Whether a server was restarted or has changed its role since the snapshot.
+    fn has_changed(&self, world: &World, at: usize) -> bool {
+        let (was, is) = (self.sight.servers[at], &world.cluster.servers[at]);
+        was.answers && (was.starts != is.starts || was.is_primary != is.is_primary())
+    }
+
+    fn check_kept(&self, world: &mut World, server: usize, candidate: usize, doing: &str) {
+        self.note_given_up(world, candidate);
+        let lacked = self.lacked(world, server, candidate) & !world.truth.given_up;
+        let (own, witnessed) = (&world.cluster.servers[server], &self.sight.witnessed);
+        let was_rewound = witnessed.is_rewound && witnessed.progress.0 == own.timeline();
+        let is_unknowable = !own.is_primary()
+            && !was_rewound
+            && own.log.end().position <= world.cluster.servers[candidate].log.end().position
+            && self.looks_alike(world, server, candidate);
+        let has_changed = world.cluster.all().any(|at| self.has_changed(world, at));
+        if lacked != 0 && !has_changed && !self.is_replaced(world, server, candidate) && !is_unknowable {
+            let rule = if self.sight.writer == Some(server) { "rule 3, 4" } else { "rule 3" };
+            let lacked = numbers(lacked);
+            world.violate(format!(
+                "{rule}: {doing}, and s{candidate} lacks the commits {lacked:?} of s{server}"
+            ));
+        }
+    }
+
+    pub fn check_fence(&self, world: &mut World, plan: &Plan, at: usize) {
+        let seen = self.sight.servers[at];
+        if let Some(owed) = &self.op.owed {
+            let promoted = world.daemon.promotion.filter(|(_, token)| seen.promotion >= *token);
+            if seen.accepts_writes && promoted.is_some_and(|(writer, _)| writer == at) {
+                world.violate(format!("rule 3: an obligation deposes the current writer s{at}"));
+            }
+            if owed.undone && seen.accepts_writes {
+                world.reach("fence restored");
+                let successor = world.daemon.promotion.map(|(writer, _)| self.sight.servers[writer]);
+                let is_seen =
+                    successor.is_some_and(|successor| successor.answers && successor.accepts_writes);
+                if !is_seen || self.sight.switches != (true, true) {
+                    world.violate(format!(
+                        "rule 6: the fence of s{at} is restored although that is not allowed"
+                    ));
+                }
+            }
+            return;
+        }
+        let candidate = plan.writer.filter(|_| self.promotes()).map(|id| self.server(id));
+
+        if let Some(candidate) = candidate.filter(|_| seen.accepts_writes) {
+            self.check_kept(world, at, candidate, "a writer is fenced");
+        }
+        let is_only_writer = self.sight.servers.iter().filter(|seen| seen.accepts_writes).count() == 1;
+        let is_planned =
+            self.sight.writer == Some(at) && seen.accepts_writes && is_only_writer && self.fenced.is_empty();
+        let all_answer = self.sight.servers.iter().all(|seen| seen.answers);
+        let is_replaced = self.sight.servers.iter().any(|other| other.promotion > seen.promotion);
+        if is_planned && all_answer && !is_replaced && seen.has_visible_writer && self.approved.is_empty() {
+            world.violate(format!(
+                "rule 4: s{at} is fenced for a planned move while a privileged client writes"
+            ));
+        }
+    }
+
+    /// Checks the step that makes `candidate` the writer.
+    pub fn check_promotion(&self, world: &mut World, plan: &Plan, candidate: usize) {
+        if self.sight.servers[candidate].is_filtered {
+            world.violate(format!("rule 4: the filtered replica s{candidate} is promoted"));
+        }
+        for (at, seen) in self.sight.servers.iter().enumerate().filter(|(at, _)| *at != candidate) {
+            if seen.answers && seen.accepts_writes {
+                world.violate(format!(
+                    "rule 2: s{candidate} is promoted while s{at} answers and accepts writes"
+                ));
+            }
+            if seen.answers {
+                self.check_kept(world, at, candidate, "a server is promoted");
+            }
+        }
+        let Some(writer) = self.sight.writer.filter(|writer| !self.is_replaced(world, *writer, candidate))
+        else {
+            return;
+        };
+        let (seen, lost) = (self.sight.servers[writer], self.lacked(world, writer, candidate));
+        if plan.how == How::Handover && lost != 0 && !self.has_changed(world, writer) {
+            let lost = numbers(lost);
+            world.violate(format!(
+                "rule 1: \"nothing is lost\", but s{candidate} lacks {lost:?} of the writer s{writer}"
+            ));
+        }
+        if !seen.answers {
+            self.check_consent(world, writer, seen);
+            if self.sight.witnessed.is_rewound || !self.looks_alike(world, writer, candidate) {
+                // Unknowable: what privileged clients commit at a closed server, which probes do not take for a writer.
+                self.check_loss(
+                    world,
+                    plan,
+                    [writer, candidate],
+                    lost & !world.truth.privileged & !world.truth.given_up,
+                );
+            }
+        }
+    }
+
+    /// A writer that may be alive is passed only if the configuration, a guard or an operator allows that.
+    fn check_consent(&self, world: &mut World, writer: usize, seen: Glimpse) {
+        let is_approved = self.approved.contains(&Hazard::Unfenced { server: address(writer) });
+        if seen.accepts_writes && !is_approved && self.op.unreachable_writer == UnreachableWriter::Ask {
+            world.violate(format!("rule 2: the live writer s{writer} is passed without an approval"));
+        }
+    }
+
+    /// Checks a promotion that loses these commits of a writer that does not answer.
+    fn check_loss(&self, world: &mut World, plan: &Plan, [writer, candidate]: [usize; 2], lost: Commits) {
+        if lost == 0 || self.approved.contains(&Hazard::UnknownLoss) {
+            return;
+        }
+        world.reach("bounded loss");
+        let (seen, most) = (self.sight.servers[writer], self.op.maximum_lag);
+        let (probed_at, probed) = self.sight.witnessed.probes[writer];
+        let own = &world.cluster.servers[candidate];
+        let region = &world.daemon.op.nodes[writer].region;
+        let ends_at_fence =
+            own.applied().record.as_ref().is_some_and(|record| record.is_fence() && record.region != *region);
+        if ends_at_fence && promotion_in(own) < seen.promotion {
+            world.violate(format!(
+                "rule 1: s{candidate} never followed the writer s{writer}, and nobody is asked"
+            ));
+        }
+        let bound = most.time.as_secs() + TOLERANCE;
+        // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts that loss.
+        let replicated_at =
+            world.cluster.servers[candidate].log.end().last_transaction_at.unwrap_or_default();
+        let unobserved = self.sight.witnessed.answered_at[writer].max(seen.heard_at).max(replicated_at)
+            + bound..self.began.min(seen.reachable_at + 1);
+        if numbers(lost).into_iter().any(|number| unobserved.contains(&world.truth.commits[number].at)) {
+            world.violate(format!(
+                "rule 1: nothing observed the writer s{writer} during {unobserved:?}, and nobody is asked"
+            ));
+        }
+        let known = lost & probed;
+        // A limit of the probes: they record the number of GTIDs, so each that only the candidate has hides a lost one.
+        let [own, writers] = [candidate, writer].map(|at| &world.cluster.servers[at].log);
+        let errant = own.len() - own.common_entries(writers);
+        let hidden = if world.cluster.product == Product::Postgres { 0 } else { errant as u64 };
+        let size = world.truth.size(known).saturating_sub(hidden);
+        let since = self.sight.witnessed.first_seen.iter().find(|(_, commits)| commits & known != 0);
+        let exceeds = size > most.log || (hidden == 0 && since.is_some_and(|(at, _)| probed_at > at + bound));
+        let is_approved = self.approved.iter().any(
+            |hazard| matches!(hazard, Hazard::Loss { at_least } if at_least.is_none_or(|amount| amount >= size)),
+        );
+        let known = numbers(known);
+        if exceeds && !is_approved {
+            world.violate(format!(
+                "rule 1: the loss of {known:?} of s{writer} exceeds the bounds, and nobody is asked"
+            ));
+        }
+        let takes_over = !self.sight.servers[candidate].is_open;
+        if plan.loss.map_or(takes_over || size > 0, |loss| loss.amount() < size) {
+            world.violate(format!(
+                "rule 1: commits of s{writer} are lost, among them {known:?}, and the report has less"
+            ));
+        }
+    }
+
+    pub fn check_count(&self, world: &mut World, plan: &Plan, at: usize, counted: Counted) {
+        let Some(writer) = plan.writer.map(|id| self.server(id)) else { return };
+        let lacked = self.lacked(world, at, writer);
+        if lacked != 0 {
+            world.reach("commits counted");
+            let [own, writers] = [at, writer].map(|at| self.sight.servers[at]);
+            if !self.promotes() && !writers.is_open && writers.promotion < own.promotion {
+                world.violate(format!("rule 1: a loss of s{at} is measured against the fenced s{writer}"));
+            }
+        }
+        if counted.is_nothing() {
+            self.check_overwrite(world, at, writer);
+        }
+    }
+
+    /// Checks the advice, or the step, that makes a server follow the writer.
+    pub fn check_overwrite(&self, world: &mut World, at: usize, writer: usize) {
+        let lacked = self.lacked(world, at, writer) & !world.truth.given_up;
+        if lacked != 0
+            && !self.has_changed(world, at)
+            && !self.has_changed(world, writer)
+            && !self.looks_alike(world, at, writer)
+        {
+            let lacked = numbers(lacked);
+            world.violate(format!(
+                "rule 3: s{at} may be overwritten, and s{writer} lacks its commits {lacked:?}"
+            ));
+        }
+    }
+
+    pub fn check_give_back(&self, world: &mut World, at: usize) {
+        world.reach("role given back");
+        let own = self.sight.servers[at];
+        let is_rival = |other: &Glimpse| other.is_open || other.promotion > own.promotion;
+        if let Some(other) =
+            world.cluster.all().find(|other| *other != at && is_rival(&self.sight.servers[*other]))
+        {
+            world.violate(format!("rule 2: s{at} gets the role back although s{other} was promoted"));
+        }
+    }
+
+    /// Checks a `reader` stage or an obligation that is reported as done.
+    pub fn check_reader(&self, world: &mut World, plan: &Plan) {
+        let owed = self.op.owed.as_deref();
+        for id in (0..self.op.nodes.len()).filter(|id| self.op.nodes[*id].region == self.op.region) {
+            let (at, node) = (self.server(id), &self.op.nodes[id]);
+            if owed.is_some_and(|owed| owed.server.as_ref() != Some(&node.target.address)) {
+                continue;
+            }
+            let seen = self.sight.servers[at];
+            let has_rejoined = owed.is_some_and(|owed| Some(seen.promotion) >= owed.promotion);
+            if has_rejoined || owed.is_some_and(|owed| owed.undone) {
+                world.truth.unfenced[at] &= !has_rejoined;
+                continue;
+            }
+            if seen.is_open {
+                world.violate(format!("rule 2: s{at} is reported as fenced, and accepts writes"));
+            }
+            world.truth.unfenced[at] = false;
+            let cut = owed.and_then(|owed| owed.took_over.as_ref()).filter(|cut| cut.after == seen.promotion);
+            let is_counted =
+                plan.steps.iter().any(|step| matches!(step, Step::Count { server, .. } if *server == id));
+            let was_fenced = self.act == Act::Apply && self.fenced.iter().any(|(fenced, _)| *fenced == id);
+            if cut.is_some() && was_fenced && !is_counted {
+                world.violate(format!("rule 3: the commits of the replaced writer s{at} are not counted"));
+            }
+        }
+    }
+}
+
+impl World {
+    /// Checks a `writer` stage that is reported as done.
+    pub fn check_completion(&mut self, writer: usize, token: Token, owed: &[Owed]) {
+        self.note_writer(Some(writer));
+        if owed.iter().any(|owed| owed.region == self.daemon.op.nodes[writer].region) {
+            self.violate(format!("rule 2: an obligation quarantines the region of the new writer s{writer}"));
+        }
+        for promotion in self.truth.promotions.iter_mut().filter(|promotion| promotion.token == token) {
+            promotion.is_completed = true;
+            promotion.unfenced.iter().for_each(|at| self.truth.unfenced[*at] = true);
+        }
+        self.truth.unfenced[writer] = false;
+        self.check_obligations();
+    }
+
+    pub fn check_obligations(&mut self) {
+        for at in self.cluster.all() {
+            self.truth.unfenced[at] &= self.cluster.servers[at].is_open();
+            if self.truth.unfenced[at] && !self.daemon.owes_fence(at) {
+                self.violate(format!("rule 2: the replaced writer s{at} is open, and no fence is owed"));
+            }
+        }
+    }
+
+    pub fn check_alerts(&mut self, assessment: &Assessment) {
+        let cluster = &self.cluster;
+        let writers = cluster.writers();
+        let seen: Vec<usize> = writers.iter().copied().filter(|at| cluster.answers(*at)).collect();
+        let has = |is: fn(&Problem) -> bool| assessment.problems.iter().any(is);
+        // Unknowable: anything while all servers are silent, and whether a server writes that does not answer but has
+        // a connected standby.
+        let is_blind = cluster.all().all(|at| cluster.probed_role(at) == NodeRole::Silent);
+        let may_hide_writer = cluster.servers.iter().any(|server| {
+            server.connection.is_some() && server.source.is_some_and(|source| !cluster.answers(source))
+        });
+        let is_misdirected =
+            !seen.is_empty() && writers.iter().all(|at| cluster.servers[*at].region != self.daemon.dns);
+        let is_fine = matches!(seen[..], [only] if writers.len() == 1
+            && cluster.servers[only].region == self.daemon.dns
+            && cluster.all().all(|at| cluster.answers(at))
+            && self.daemon.promotion.is_none_or(|(writer, _)| writer == only));
+        let states = [
+            ("alert: two writers", seen.len() > 1, has(|it| matches!(it, Problem::SeveralWriters(_)))),
+            (
+                "alert: no writer",
+                writers.is_empty() && !is_blind && !may_hide_writer,
+                has(|it| *it == Problem::NoWriter),
+            ),
+            (
+                "alert: DNS points to a region that cannot write",
+                is_misdirected,
+                has(|it| matches!(it, Problem::MisdirectedClients(_) | Problem::ReplacedWriter(_))),
+            ),
+            ("no alert", is_fine, assessment.problems.is_empty()),
+        ];
+        for (expected, _, is_met) in states.into_iter().filter(|(_, holds, _)| *holds) {
+            self.reach(expected);
+            if !is_met {
+                self.violate(format!("rule 6: expected {expected}, and got {:?}", assessment.problems));
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! One database server.
+
+use pointsman_promotion::{Role, Stage};
+
+use super::log::{Commits, Contents, Log, Product};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Power {
+    Running,
+    /// The process has ended: connections are closed and refused.
+    Stopped,
+    /// The host is dead: connections stay open and are silent.
+    Dead,
+}
+
+/// A writer that no fence shuts out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Privileged {
+    /// A lasting session, a scheduled event or a subscription, which an inspection finds.
+    Visible,
+    /// Short sessions, which an inspection misses.
+    Fleeting,
+}
+
+/// A standby's connection to its source.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Connection {
+    /// When the last message arrived.
+    pub heard_at: u64,
+    /// The source's position in that message.
+    pub position: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Server {
+    pub product: Product,
+    pub region: usize,
+    pub power: Power,
+    /// Grows with every restart, which ends all sessions.
+    pub starts: u32,
+    pub log: Log,
+    /// How many entries it has replayed.
+    pub replayed: usize,
+    /// The server that it is set up to follow; `None` for a primary.
+    pub source: Option<usize>,
+    pub connection: Option<Connection>,
+    /// It receives messages, but no log.
+    pub is_congested: bool,
+    /// It receives the log, but does not replay it.
+    pub is_paused: bool,
+    /// MySQL: it has replication filters.
+    pub is_filtered: bool,
+    /// MySQL: `read_only` is on.
+    pub is_read_only: bool,
+    /// PostgreSQL: where this process left recovery.
+    pub forked_at: Option<u64>,
+    pub privileged: Option<Privileged>,
+}
+
+impl Server {
+    pub fn new(product: Product, region: usize, source: Option<usize>) -> Self {
+        Self {
+            product,
+            region,
+            power: Power::Running,
+            starts: 0,
+            log: Log::new(),
+            replayed: 0,
+            source,
+            connection: None,
+            is_congested: false,
+            is_paused: false,
+            is_filtered: false,
+            is_read_only: source.is_some(),
+            forked_at: None,
+            privileged: None,
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.power == Power::Running
+    }
+
+    pub fn is_primary(&self) -> bool {
+        self.source.is_none()
+    }
+
+    /// What queries see.
+    pub fn applied(&self) -> &Contents {
+        self.log.after(self.replayed)
+    }
+
+    /// The commits on its disk, replayed or not.
+    pub fn commits(&self) -> Commits {
+        self.log.end().commits
+    }
+
+    /// Whether applications can write while it runs.
+    pub fn is_open(&self) -> bool {
+        let is_shut =
+            if self.product == Product::Postgres { self.applied().is_shut } else { self.is_read_only };
+        self.is_primary() && !is_shut
+    }
+
+    pub fn accepts_writes(&self) -> bool {
+        self.is_running() && self.is_open()
+    }
+
+    /// The role that an agent reports. A PostgreSQL fence counts only once its record says that it is proven.
+    pub fn role(&self) -> Role {
+        let is_proven = self.product != Product::Postgres
+            || self.applied().record.as_ref().is_some_and(|record| record.stage == Stage::Fenced);
+        match self.source {
+            Some(_) => Role::Standby,
+            None if !self.is_open() && is_proven => Role::Fenced,
+            None => Role::Writer,
+        }
+    }
+
+    /// The timeline that it reports.
+    pub fn timeline(&self) -> u32 {
+        match self.product {
+            Product::Postgres => 1 + self.log.end().forks,
+            _ => self.applied().record.as_ref().map_or(0, |record| record.timeline),
+        }
+    }
+
+    pub fn stop(&mut self, power: Power) {
+        (self.power, self.connection, self.forked_at) = (power, None, None);
+        self.starts += 1;
+    }
+
+    /// Keeps only this many entries of the log.
+    pub fn truncate(&mut self, entries: usize) {
+        self.log.truncate(entries);
+        self.replayed = self.replayed.min(entries);
+    }
+}

@@ -1,0 +1,43 @@
+//! Lets the real rules answer a scenario's `database` stage, for the servers that the letters of its group describe.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::Timestamp;
+use pointsman_cluster::{Facts, NodeView};
+use pointsman_promotion::{Absence, Log, Request, Role, Server, Snapshot, State, Verdict, assess};
+use pointsman_workflow::{Call, DatabaseOp, Outcome, OwedFence, Retry};
+
+/// The outcome of a call. A plan counts as performed; the script says what the servers are afterwards.
+pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Timestamp) -> Outcome {
+    let key = call.idempotency_key();
+    let (act, token, approval) = (call.act, call.token, call.approval());
+    let request = Request { op, act, key: &key, token, approval, began: now, done: &[], patient: false };
+    let refused = |reason| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+    match assess(&Snapshot::new(views.iter().map(server).collect(), now), &request) {
+        Verdict::Go(plan) | Verdict::Already(plan) => {
+            let owed = plan.unfenced.iter().map(|id| op.fence_of(&op.nodes[*id], OwedFence::default()));
+            let outputs = plan.loss.map_or_else(BTreeMap::new, |loss| loss.outputs(op.unit(), now));
+            Outcome::applied_owing("done".to_owned(), outputs, owed.collect())
+        }
+        Verdict::Ask { question, hazards } => Outcome::Ask { question, hazards, shut: None },
+        Verdict::Wait { why, .. } => refused(why),
+        Verdict::Refuse(refusals) => refused(refusals.iter().map(ToString::to_string).collect()),
+        Verdict::Unreachable(reason) => Outcome::Unreachable { reason, shut: None },
+        Verdict::Stale(reason) => Outcome::Stale { reason },
+    }
+}
+
+fn server(view: &NodeView) -> Server {
+    let NodeView::Answered(Facts::Database(facts)) = view else {
+        let why = "no answer".to_owned();
+        return Server::Absent(Absence { why, down: true, denied: false, garbled: false, guarded: false });
+    };
+    let role = match (facts.standby, facts.fenced) {
+        (true, _) => Role::Standby,
+        (false, true) => Role::Fenced,
+        (false, false) => Role::Writer,
+    };
+    let (system, timeline, received, replayed) =
+        (facts.system, facts.timeline, facts.received, facts.replayed);
+    Server::Answers(State::new(role, Log::Wal { system, timeline, received, replayed, forked_at: None }))
+}

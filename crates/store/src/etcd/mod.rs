@@ -1,0 +1,126 @@
+//! The connection to the etcd cluster in which sites agree.
+//!
+//! ```text
+//!   control ── write, own keys, stands ──► task ◄──► one member of the cluster; another one if it fails
+//!      ▲                                    │
+//!      └── joined, changed, elected, … ◄────┘
+//! ```
+//! One lease carries what ends with this site: its report, its orders, and its lead. The epoch of a leader is the
+//! revision at which it took the key `leader`; every write of a leader is a transaction that compares this revision, so
+//! etcd itself refuses one that leads no more. A write whose answer was lost is sent again: it also compares the key
+//! `head`, which each write replaces by a value of its own, so that it is done once at the most. The decisions
+//! are in [`pointsman_decide::Feed`].
+
+mod identity;
+mod own;
+mod read;
+mod session;
+mod upkeep;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+pub use self::identity::Identity;
+use self::session::Session;
+use pointsman_config::EtcdStore;
+use pointsman_decide::{Changes, LeaderWrite, SharedEvent};
+use pointsman_io::Clock;
+use pointsman_io::etcd::Client;
+
+/// What the task is asked to do.
+#[derive(Debug)]
+enum Request {
+    /// The leader's next write.
+    Write(LeaderWrite),
+    /// Keys of this site's own.
+    Own(Changes),
+    /// Whether this site is fit to lead.
+    Stands(bool),
+    /// Ends the task. `true`: this site goes away, and others take over at once.
+    End(bool),
+}
+
+/// Reads the values of all keys below a prefix, once.
+///
+/// # Errors
+/// No member of the cluster answers.
+pub async fn read_shared(options: &EtcdStore, prefix: &str) -> Result<BTreeMap<String, String>, String> {
+    let prefix = format!("{}{prefix}", options.prefix);
+    let (_, found) = read::all(&Client::connect(options).await?, &prefix, read::PAGE_KEYS).await?;
+    Ok(found.into_iter().filter_map(|change| Some((change.key, change.text?))).collect())
+}
+
+/// A running connection.
+#[derive(Debug)]
+pub struct SharedStore {
+    requests: mpsc::UnboundedSender<Request>,
+    events: mpsc::UnboundedReceiver<SharedEvent>,
+    task: JoinHandle<()>,
+    stands: bool,
+    /// Until when this site surely leads, in milliseconds of the monotonic clock; 0: it does not.
+    leads_until: Arc<AtomicU64>,
+    joined_since: Arc<AtomicU64>,
+}
+
+impl SharedStore {
+    /// Begins to connect.
+    pub fn connect(options: EtcdStore, identity: Identity) -> Self {
+        let (requests, inbox) = mpsc::unbounded_channel();
+        let (tell, events) = mpsc::unbounded_channel();
+        let (leads_until, joined_since) = (Arc::default(), Arc::default());
+        let shown = (Arc::clone(&leads_until), Arc::clone(&joined_since));
+        let session = Session::new(options, identity, tell, shown.0, shown.1);
+        let task = tokio::spawn(session.run(inbox));
+        Self { requests, events, task, stands: false, leads_until, joined_since }
+    }
+
+    /// Whether no other site can lead at this moment.
+    pub fn leads(&self) -> bool {
+        Clock.mono().0.as_millis() < u128::from(self.leads_until.load(Ordering::Acquire))
+    }
+
+    /// Since when this site has been connected without a break, in milliseconds of the monotonic clock; 0: it is not.
+    pub fn joined_since(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.joined_since)
+    }
+
+    /// Waits for the next event. Cancel-safe.
+    pub async fn event(&mut self) -> Option<SharedEvent> {
+        self.events.recv().await
+    }
+
+    /// Hands over the leader's next write. There is one at a time.
+    pub fn write(&self, write: LeaderWrite) {
+        self.ask(Request::Write(write));
+    }
+
+    /// Sets keys of this site's own; a later value replaces an earlier one that was not written yet.
+    pub fn own(&self, changes: Changes) {
+        if !changes.is_empty() {
+            self.ask(Request::Own(changes));
+        }
+    }
+
+    /// Says whether this site is fit to lead.
+    pub fn stands(&mut self, stands: bool) {
+        if std::mem::replace(&mut self.stands, stands) != stands {
+            self.ask(Request::Stands(stands));
+        }
+    }
+
+    /// Ends the connection. `leaves`: another site shall lead at once; otherwise this one is back in a moment.
+    pub async fn end(self, leaves: bool) {
+        self.ask(Request::End(leaves));
+        // It ends soon by itself: each request has a time limit.
+        let _ = self.task.await;
+    }
+
+    fn ask(&self, request: Request) {
+        // An error means that the task has broken, which the missing events show.
+        let _ = self.requests.send(request);
+    }
+}

@@ -1,0 +1,411 @@
+//! Reads the configuration and all files that it names into a [`Setup`], or reports every mistake in them at
+//! once.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use pointsman_base::{Mistakes, SourceSpan, SourceText};
+use pointsman_config::{self as config, Bus, Config, Environment, SerialPolicy, ZoneFile};
+use pointsman_decide::Setup;
+use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
+use pointsman_region::{idle_rules, late_domains};
+use pointsman_table::{CookieSecret, DnsRuntime, Image};
+use pointsman_wire::{Name, RecordType};
+use pointsman_workflow::{self as workflow, Workflow};
+use pointsman_zone::{self as zone, Zone, ZoneView};
+
+use super::aliases::check_aliases;
+use super::cuts::check_cuts;
+use super::geo::load_world;
+use super::keys::{check_dropped, load_keys, prepare_keys};
+use super::secrets::cookie_secrets;
+use super::signing::check_signing;
+use super::targets::check_targets;
+use super::tsig::load_transfer_keys;
+use super::zones::{Older, Refused, all_of, load_image};
+
+/// Largest configuration file that is read.
+const CONFIG_BYTES_MAX: u64 = 64 << 20;
+/// Largest zone file that is read: ten million records take half of it.
+const ZONE_BYTES_MAX: u64 = 1 << 30;
+
+/// The site that this process is, where the command line or the environment says so.
+static SITE: OnceLock<String> = OnceLock::new();
+
+/// Says which site this process is. It holds for everything that is read from now on.
+pub fn name_site(site: String) {
+    // The command line is read once.
+    let _ = SITE.set(site);
+}
+
+/// Reads a configuration with all files that it names, and changes nothing.
+///
+/// # Errors
+/// Every mistake in the configuration, its zones, keys and workflows. Warnings are returned with the setup.
+pub fn load(path: &Path) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
+    load_with(path, Older::Nowhere, |_, _| Vec::new())
+}
+
+/// Reads a configuration in order to serve it, and changes nothing either. Unlike [`load`] it also reads
+/// secrets, which need not exist where a configuration is only checked. `before`: the setup that is being
+/// served, if there is one. [`make_keys`] has to follow.
+///
+/// A zone whose file has errors keeps its previous version, from `before` or from when it was last served,
+/// and [`Setup::refused`] says why. Without such a version it becomes vacant, so that its queries get
+/// SERVFAIL, but only if that loses no answers: when the daemon starts, or if the zone is vacant already.
+/// Otherwise the whole configuration is refused, as it is if all zones would be vacant.
+/// # Errors
+/// As for [`load`]; also secrets that cannot be read or are invalid.
+pub fn load_to_serve(path: &Path, before: Option<&Setup>) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
+    let mut transfer_keys = Arc::default();
+    let secrets = |config: &Config, mistakes: &mut Mistakes| {
+        match load_transfer_keys(config) {
+            Ok(keys) => transfer_keys = keys,
+            Err(more) => mistakes.extend(more),
+        }
+        cookie_secrets(config, mistakes)
+    };
+    let (setup, warnings) = load_with(path, Older::than_after(before), secrets)?;
+    Ok((setup.armed(transfer_keys, before), warnings))
+}
+
+/// Makes the keys that signed zones lack, and advances rollovers that are due. Call it last, when nothing
+/// else can refuse the setup: later configurations have to use the keys that exist. Warnings say which keys
+/// were made.
+///
+/// A signed zone without usable keys becomes vacant under the same conditions as one without a usable file:
+/// validators would take its answers for forged, both without signatures and with those of other keys.
+///
+/// # Errors
+/// Keys cannot be made, advanced or read.
+pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
+    let (config, now) = (&*setup.config, Clock.now().wall);
+    let older = Older::than_after(before);
+    let (mut keyless, warnings) = prepare_keys(config, older, now)?;
+    let (keys, more) = load_keys(config, now);
+    keyless.extend(more);
+    let setup = setup.with_keys(keys);
+    if keyless.is_empty() {
+        return Ok((setup, warnings));
+    }
+    match keyless.keys().all(|name| older.may_vacate(name)) {
+        true => Ok((vacate(&setup, keyless, before)?, warnings)),
+        false => Err(all_of(keyless).sorted()),
+    }
+}
+
+/// A copy of the setup in which these zones are vacant. Fails if no zone with content would be left.
+fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<Setup>, Mistakes> {
+    let config = &setup.config;
+    let contents = config.zones.iter().map(|ZoneFile { name, .. }| match zones.contains_key(name) {
+        true => zone::vacant(name),
+        false => setup.image.restored(name),
+    });
+    let contents: Vec<_> = contents.collect();
+    if contents.iter().all(Zone::is_empty) {
+        let mut mistakes = all_of(zones);
+        mistakes.extend(all_of(setup.refused.clone()));
+        return Err(mistakes.sorted());
+    }
+    // Warnings about the other zones were reported when their files were read.
+    let (image, _) = Image::build(&contents, config).map_err(Mistakes::sorted)?;
+    let mut setup = setup.with_image(image);
+    for (name, why) in zones {
+        setup.refused.entry(name).or_default().extend(why);
+    }
+    Ok(setup.armed(Arc::clone(&setup.tsig), before))
+}
+
+fn load_with(
+    path: &Path,
+    older: Older<'_>,
+    secrets: impl FnOnce(&Config, &mut Mistakes) -> Vec<CookieSecret>,
+) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
+    let (config, mut mistakes) = load_config(path)?;
+    check_certificate(&config, &mut mistakes);
+    let cookie_secrets = secrets(&config, &mut mistakes);
+    let image = load_image(&config, older, &mut mistakes);
+    let workflows = load_workflows(&config, &mut mistakes);
+    let world = load_world(&config.geo).map(|(world, warnings)| {
+        mistakes.extend(warnings);
+        world
+    });
+    let world = world.unwrap_or_else(|more| {
+        mistakes.extend(more);
+        Arc::default()
+    });
+    check_dropped(&config, older, Clock.now().wall, &mut mistakes);
+    match image {
+        Some((_, refused)) if mistakes.fatal() => {
+            mistakes.extend(all_of(refused));
+            Err(mistakes.sorted())
+        }
+        Some((image, refused)) => {
+            let (keys, mut keyless) = load_keys(&config, Clock.now().wall);
+            // Zones that may become vacant are left to `make_keys`, which finds the same errors and acts on
+            // them.
+            keyless.retain(|name, _| !older.may_vacate(name));
+            if !keyless.is_empty() {
+                mistakes.extend(all_of(keyless));
+                return Err(mistakes.sorted());
+            }
+            let dns_runtime = DnsRuntime::new(&config, cookie_secrets);
+            mistakes.extend(idle_rules(&config, &world));
+            mistakes.extend(late_domains(&config));
+            let setup = Setup::new(Arc::new(config), image, workflows, keys, pointsman_rfc2136::evaluate)
+                .with_world(world);
+            let setup = setup.map_err(|more| {
+                mistakes.extend(more);
+                std::mem::take(&mut mistakes).sorted()
+            })?;
+            let setup = setup.with_dns_runtime(dns_runtime).with_refused(refused);
+            mistakes.extend(setup.broken_objectives());
+            mistakes.unless_fatal(Some(setup)).map(|(setup, warnings)| (setup, warnings.sorted()))
+        }
+        None => Err(mistakes.sorted()),
+    }
+}
+
+/// Checks well-formed zone files against the configuration. The names of services are checked when the image
+/// is built.
+pub(super) fn check_zones(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
+    check_signing(zones, config, mistakes);
+    check_cuts(zones, config, mistakes);
+    check_targets(zones, config, mistakes);
+    check_aliases(zones, config, mistakes);
+}
+
+/// Reads only the configuration file itself.
+///
+/// # Errors
+/// Every mistake in the file.
+pub fn load_config(path: &Path) -> Result<(Config, Mistakes), Mistakes> {
+    config::parse(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
+}
+
+/// Reads where an agent gets its calls, if that is over Kafka.
+///
+/// # Errors
+/// Every mistake in the file.
+pub fn load_bus(path: &Path) -> Result<(Bus, Mistakes), Mistakes> {
+    config::parse_bus(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
+}
+
+/// Path of the control socket that a configuration names, even if the file has mistakes elsewhere.
+///
+/// # Errors
+/// The file cannot be read, or is not YAML.
+pub fn control_socket(path: &Path) -> Result<PathBuf, Mistakes> {
+    config::control_socket(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
+}
+
+/// Reads one zone file.
+///
+/// # Errors
+/// Every mistake in the file and in those that it includes.
+pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Mistakes), Mistakes> {
+    parse_zone(&read(path, ZONE_BYTES_MAX)?, path, origin)
+}
+
+/// Reads the file of one zone of a setup, and compiles it with the other zones as they are served. Mistakes
+/// and changes in the files of the others do not matter.
+///
+/// # Errors
+/// There is no such zone, or every mistake in its file.
+pub fn reload_zone(setup: &Setup, name: &Name) -> Result<(Setup, Mistakes), Mistakes> {
+    let config = &setup.config;
+    let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
+        return Ok((setup.clone(), Mistakes::default()));
+    };
+    let (zone, mut mistakes) = read_zone(file).map_err(Mistakes::sorted)?;
+    let mut zones = vec![zone];
+    check_signing(&zones, config, &mut mistakes);
+    check_targets(&zones, config, &mut mistakes);
+    check_aliases(&zones, config, &mut mistakes);
+    zones.extend(outlines(&setup.image, name));
+    check_cuts(&zones, config, &mut mistakes);
+    if mistakes.fatal() {
+        return Err(mistakes.sorted());
+    }
+    let (image, more) = setup.image.with_zone(&zones[0], &config.services).map_err(Mistakes::sorted)?;
+    mistakes.extend(more);
+    let mut setup = setup.with_image(image);
+    setup.refused.remove(name);
+    Ok((setup, mistakes.sorted()))
+}
+
+/// The zones above and below one, with only their SOA records and their delegations of each other.
+fn outlines(image: &Image, apex: &Name) -> Vec<Zone> {
+    let related = image.apexes().filter_map(|other| Name::from_wire(other).ok());
+    let related: Vec<Name> =
+        related.filter(|other| other.is_at_or_under(apex) || apex.is_at_or_under(other)).collect();
+    let outline = |zone: &Name| {
+        let number = image.zone(zone.as_wire())?;
+        let names = related.iter().filter(|name| name.is_at_or_under(zone)).map(Name::as_wire);
+        let sets: Vec<_> = names
+            .flat_map(|name| image.file_sets(number, name).into_iter().map(move |set| (name, set)))
+            .collect();
+        let sets = sets.iter().filter(|(_, set)| matches!(set.rtype, RecordType::SOA | RecordType::NS));
+        let records = sets
+            .flat_map(|(name, set)| set.records.iter().map(|rdata| (*name, set.rtype, set.ttl, &rdata[..])));
+        Some(zone::restore(zone, records))
+    };
+    related.iter().filter(|zone| *zone != apex).filter_map(outline).collect()
+}
+
+/// Reads the file of a zone that the configuration names, and those of its views.
+pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Mistakes), Mistakes> {
+    let source = named(&zone.file, &zone.place)?;
+    let (mut read, mut warnings) = parse_zone(&source, &zone.file, &zone.name)?;
+    // The digest (RFC 8976) no longer matches once the serial is changed, and a secondary that verifies it
+    // would refuse the zone.
+    if zone.serial != SerialPolicy::Keep
+        && let Some(place) = read.take_out(RecordType::ZONEMD)
+    {
+        let message = "this ZONEMD record is left out: it is the digest of the zone with the serial in the file, and \
+                       the serial counts by itself";
+        warnings
+            .warn(&place, message)
+            .help("`serial: keep` hands the zone out as it stands in the file, with its digest");
+    }
+    let (mut views, mut wrong) = (Vec::new(), Mistakes::default());
+    for view in &zone.views {
+        let parsed = named(&view.file, &view.place).and_then(|source| {
+            zone::parse_view(&source, &zone.name, &mut |include: &Path| included(&view.file, include))
+        });
+        match parsed {
+            Ok((records, more)) => {
+                warnings.extend(more);
+                views.push(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) });
+            }
+            Err(more) => wrong.extend(more),
+        }
+    }
+    if wrong.fatal() {
+        return Err(wrong);
+    }
+    Ok((read.with_views(views), warnings))
+}
+
+fn parse_zone(source: &Arc<SourceText>, path: &Path, origin: &Name) -> Result<(Zone, Mistakes), Mistakes> {
+    zone::parse(source, origin, &mut |include: &Path| included(path, include))
+}
+
+/// Reads a file that the master file at `path` includes.
+fn included(path: &Path, include: &Path) -> Result<Arc<SourceText>, String> {
+    // The parent of a bare file name is the empty path, which is no directory.
+    let home = path.parent().filter(|home| !home.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // The zone parser rejects absolute paths and `..`, but a symbolic link may still lead out of the directory.
+    let file = home.join(include);
+    let real = file.canonicalize().map_err(|why| why.to_string())?;
+    let real_home = home.canonicalize().map_err(|why| why.to_string())?;
+    if !real.starts_with(&real_home) {
+        return Err(format!("{} leads out of {}", file.display(), home.display()));
+    }
+    let octets = regular(&real).map_err(|why| why.to_string())?;
+    Ok(SourceText::from_octets(file.display().to_string(), octets))
+}
+
+/// Checks that the configured certificate can be shown to clients.
+fn check_certificate(config: &Config, mistakes: &mut Mistakes) {
+    let Some(files) = &config.tls else { return };
+    match Identity::read(&PemFiles::from(files)) {
+        Ok(identity) if identity.ends() <= Clock.now().wall => {
+            mistakes
+                .warn(&files.certificate_place, format!("the certificate expired at {}", identity.ends()))
+                .help("clients that check certificates will not connect; once it is renewed it is taken into use by itself");
+        }
+        Ok(_) => {}
+        Err(Unusable::Certificate(why)) => drop(mistakes.error(&files.certificate_place, why)),
+        Err(Unusable::Key(why)) => drop(mistakes.error(&files.key_place, why)),
+    }
+    if is_open_to_everybody(&files.key) {
+        mistakes
+            .warn(&files.key_place, format!("everybody on this machine can read {}", files.key.display()))
+            .help("`chmod o-rw` it; a group that the daemon is in may read it");
+    }
+}
+
+fn load_workflows(config: &Config, mistakes: &mut Mistakes) -> Vec<Workflow> {
+    let mut workflows: Vec<Workflow> = Vec::new();
+    for use_ in &config.workflows {
+        let read = named(&use_.file, &use_.place).and_then(|source| workflow::parse(&source, use_, config));
+        match read {
+            Ok((workflow, warnings)) => {
+                mistakes.extend(warnings);
+                if workflows.iter().any(|other| other.name == workflow.name) {
+                    mistakes
+                        .error(&use_.place, format!("there are two workflows named `{}`", workflow.name))
+                        .help("a workflow is named by its `name:`, or by its file");
+                }
+                workflows.push(workflow);
+            }
+            Err(more) => mistakes.extend(more),
+        }
+    }
+    workflows
+}
+
+/// Reads a file that the configuration names. If that fails, the mistake points to its place in the
+/// configuration.
+fn named(path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Mistakes> {
+    regular(path).map(|octets| SourceText::from_octets(path.display().to_string(), octets)).map_err(|why| {
+        let mut mistakes = Mistakes::default();
+        mistakes
+            .error(place, format!("cannot read {}: {why}", path.display()))
+            .help("a relative path starts at the directory of the configuration file");
+        mistakes
+    })
+}
+
+/// Reads a regular file of limited size. A pipe without a writer would block a reload for ever, and a device
+/// could fill the memory.
+pub(super) fn regular(path: &Path) -> io::Result<Vec<u8>> {
+    let about = std::fs::metadata(path)?;
+    if !about.is_file() {
+        return Err(io::Error::other("it is no regular file"));
+    }
+    if about.len() > ZONE_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "it has {} bytes; at most {ZONE_BYTES_MAX} are read",
+            about.len()
+        )));
+    }
+    std::fs::read(path)
+}
+
+/// Reads a file named on the command line, which may be a pipe.
+fn read(path: &Path, bytes_max: u64) -> Result<Arc<SourceText>, Mistakes> {
+    let name = path.display().to_string();
+    let octets = File::open(path).and_then(|file| {
+        let mut octets = Vec::new();
+        match file.take(bytes_max).read_to_end(&mut octets)? as u64 == bytes_max {
+            true => Err(io::Error::other(format!("it has more than {bytes_max} bytes"))),
+            false => Ok(octets),
+        }
+    });
+    octets
+        .map(|octets| SourceText::from_octets(&name, octets))
+        .map_err(|why| Mistakes::unreadable(&name, why))
+}
+
+fn surroundings(path: &Path) -> Environment {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let first = |variable: &str| {
+        let value = std::env::var(variable).ok()?;
+        value.split(':').next().filter(|path| !path.is_empty()).map(PathBuf::from)
+    };
+    // The systemd unit's configuration implies the unit's directories, even for a command that is run from a
+    // shell.
+    let the_units =
+        |path: &str| (directory == Some(Path::new("/etc/pointsman"))).then(|| PathBuf::from(path));
+    Environment {
+        directory: directory.map_or_else(|| PathBuf::from("."), Path::to_path_buf),
+        state: first("STATE_DIRECTORY").or_else(|| the_units("/var/lib/pointsman")),
+        runtime: first("RUNTIME_DIRECTORY").or_else(|| the_units("/run/pointsman")),
+        processors: std::thread::available_parallelism().map_or(1, usize::from),
+        site: SITE.get().cloned(),
+    }
+}

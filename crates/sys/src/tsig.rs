@@ -1,0 +1,44 @@
+//! Reads the secrets of TSIG keys.
+
+use std::sync::Arc;
+
+use pointsman_base::{Mistakes, from_base64};
+use pointsman_config::Config;
+use pointsman_io::read_secret_now;
+use pointsman_transfer::{Key, SECRET_OCTETS_MIN, TsigKeys};
+
+/// Reads the secret of every key that the configuration names.
+///
+/// # Errors
+/// Every secret that is missing or invalid. Messages never contain its value.
+pub fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Mistakes> {
+    let mut mistakes = Mistakes::default();
+    let mut keys = Vec::new();
+    for key in &config.keys {
+        let secret = match read_secret_now(&key.secret) {
+            Ok(secret) => secret,
+            Err(why) => {
+                mistakes.error(&key.place, format!("key {}: {}", key.name, why.words));
+                continue;
+            }
+        };
+        let octets = from_base64(secret.reveal());
+        let (is_base64, octets) = (octets.is_some(), octets.unwrap_or_default());
+        if !is_base64 {
+            mistakes
+                .error(&key.place, format!("key {}: the secret in {} is not base 64", key.name, key.secret))
+                .help("it must hold only the text that `tsig-keygen` or `keymgr -t` prints after `secret`, without quotes");
+        } else if octets.len() < SECRET_OCTETS_MIN {
+            let message = format!(
+                "key {}: the secret in {} has {} octets; fewer than {SECRET_OCTETS_MIN} can be guessed",
+                key.name,
+                key.secret,
+                octets.len()
+            );
+            mistakes.error(&key.place, message).help("make another: `tsig-keygen NAME`");
+        } else {
+            keys.push(Key::new(key.name.clone(), key.algorithm, &octets));
+        }
+    }
+    mistakes.unless_fatal(Some(Arc::new(TsigKeys::new(keys)))).map(|(ring, _)| ring)
+}

@@ -1,0 +1,305 @@
+//! Compiles all zone files into one image. A zone whose file has errors keeps its previous version.
+//!
+//! ```text
+//!                         ┌─ no errors ──────────────────────────────────► image
+//!  files ─ read ─► zones ─┤                                                  ▲
+//!                         └─ errors in a zone ─┬► its previous version ──────┤
+//!                                              └► none at a start: vacant ───┘
+//! ```
+//! A running daemon has the previous version in its table. One that starts finds it in the state directory,
+//! where [`keep_zones`] writes what is served: otherwise a mistake that a running daemon has refused would
+//! end service at the next boot. Without a usable previous version the zone is vacant: its queries get
+//! SERVFAIL, and the other zones are served.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
+use std::iter;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use pointsman_base::{Mistake, Mistakes, Severity, SourceText};
+use pointsman_config::{Config, ZoneFile};
+use pointsman_decide::Setup;
+use pointsman_table::Image;
+use pointsman_wire::{Name, RecordType, is_at_or_under, parent, suffixes};
+use pointsman_zone::{self as zone, Zone, ZoneView};
+
+use super::load::{check_zones, read_zone};
+
+/// Temporary name under which a file is written. No zone has this name.
+const DRAFT: &str = ".new";
+
+/// Zones that are not served as their files say, with the mistakes that prevent it.
+pub(super) type Refused = BTreeMap<Name, Mistakes>;
+
+/// Collects the mistakes of all refused zones.
+pub(super) fn all_of(refused: Refused) -> Mistakes {
+    refused.into_values().fold(Mistakes::default(), |mut all, more| {
+        all.extend(more);
+        all
+    })
+}
+
+/// Where to find the previous version of a zone whose file has errors.
+#[derive(Clone, Copy)]
+pub(super) enum Older<'s> {
+    /// Nowhere: errors are only reported, and no other version takes the zone's place.
+    Nowhere,
+    /// In the setup that is being served.
+    Served(&'s Setup),
+    /// In the state directory.
+    Kept,
+}
+
+impl<'s> Older<'s> {
+    /// For a setup that is to be served after `before`: its zones are the previous versions. Without `before`
+    /// the daemon starts, and uses those in the state directory.
+    pub(super) fn than_after(before: Option<&'s Setup>) -> Self {
+        before.map_or(Self::Kept, Self::Served)
+    }
+
+    /// The setup that is being served, if there is one.
+    pub(super) fn served(self) -> Option<&'s Setup> {
+        match self {
+            Self::Served(setup) => Some(setup),
+            Self::Nowhere | Self::Kept => None,
+        }
+    }
+
+    /// Whether a zone may become vacant: only if nobody gets answers from it now, so that none are lost.
+    pub(super) fn may_vacate(self, name: &Name) -> bool {
+        match self {
+            Self::Nowhere => false,
+            Self::Served(setup) => setup.image.is_vacant(name.as_wire()),
+            Self::Kept => true,
+        }
+    }
+
+    /// Whether there is a previous version of a zone.
+    fn has(self, config: &Config, name: &Name) -> bool {
+        match self {
+            Self::Nowhere => false,
+            Self::Served(setup) => setup.image.zone(name.as_wire()).is_some(),
+            Self::Kept => config.store.kept_zone(name).is_file(),
+        }
+    }
+
+    fn version(self, config: &Config, name: &Name) -> Option<Zone> {
+        match self {
+            Self::Nowhere => None,
+            Self::Served(setup) => setup.image.zone(name.as_wire()).map(|_| setup.image.restored(name)),
+            Self::Kept => {
+                let mut no_files = |_: &Path| Err("a version that was kept is one file".to_owned());
+                let read = |path: &Path| {
+                    Some(SourceText::from_octets(path.display().to_string(), std::fs::read(path).ok()?))
+                };
+                // Its warnings were reported when it was first served.
+                let (zone, _) =
+                    zone::parse(&read(&config.store.kept_zone(name))?, name, &mut no_files).ok()?;
+                let views = config.zones.iter().find(|zone| zone.name == *name).map(|zone| &zone.views);
+                let views = views.into_iter().flatten().filter_map(|view| {
+                    let source = read(&config.store.kept_view(name, &view.label))?;
+                    let (records, _) = zone::parse_view(&source, name, &mut no_files).ok()?;
+                    Some(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) })
+                });
+                let views = views.collect();
+                Some(zone.with_views(views))
+            }
+        }
+    }
+}
+
+/// Reads all zones and compiles them. `None` if there are errors that no previous version resolves;
+/// `mistakes` then holds them.
+pub(super) fn load_image(
+    config: &Config,
+    older: Older<'_>,
+    mistakes: &mut Mistakes,
+) -> Option<(Arc<Image>, Refused)> {
+    let vacant = |name: &Name| older.may_vacate(name).then(|| zone::vacant(name));
+    let (mut zones, mut refused, mut found) = (Vec::new(), Refused::new(), Mistakes::default());
+    // Errors of the files themselves, without those of the versions that take their place.
+    let mut wrong = Mistakes::default();
+    for file in &config.zones {
+        match read_zone(file) {
+            Ok((zone, warnings)) => {
+                mistakes.extend(warnings);
+                zones.push(zone);
+            }
+            Err(more) => match older.version(config, &file.name).or_else(|| vacant(&file.name)) {
+                Some(zone) => {
+                    zones.push(zone);
+                    wrong.extend(more.clone());
+                    refused.insert(file.name.clone(), more);
+                }
+                None => found.extend(more),
+            },
+        }
+    }
+    let is_whole = zones.len() == config.zones.len();
+    let mut is_first = true;
+    loop {
+        check_zones(&zones, config, &mut found);
+        // Without any zone to answer for it is better not to start: an operator notices that at once.
+        let may_serve = is_whole && (zones.is_empty() || !zones.iter().all(Zone::is_empty));
+        if may_serve && !found.fatal() {
+            match Image::build(&zones, config) {
+                Ok((image, more)) => {
+                    mistakes.extend(found);
+                    mistakes.extend(more);
+                    return Some((image, refused));
+                }
+                Err(more) => found.extend(more),
+            }
+        }
+        if std::mem::take(&mut is_first) {
+            wrong.extend(found.clone());
+        }
+        // Each round restores a previous version or empties a zone, so the loop ends.
+        let can_be_put_back = |name: &Name| !refused.contains_key(name) && older.has(config, name);
+        let Some(culprits) = culprits(&found, &zones, config, can_be_put_back).filter(|_| may_serve) else {
+            break;
+        };
+        let versions = culprits.keys().map(|name| {
+            let before = if refused.contains_key(name) { None } else { older.version(config, name) };
+            before.or_else(|| vacant(name))
+        });
+        let Some(versions) = versions.collect::<Option<Vec<_>>>() else { break };
+        for version in versions {
+            if let Some(zone) = zones.iter_mut().find(|zone| zone.apex() == version.apex()) {
+                *zone = version;
+            }
+        }
+        for (name, why) in culprits {
+            refused.entry(name).or_default().extend(why);
+        }
+        found = Mistakes::default();
+    }
+    mistakes.extend(wrong);
+    None
+}
+
+/// The zones to replace so that these errors disappear; `None` if an error has no such zone. For each error
+/// it is a zone whose previous version can be restored, else the lowest zone with content: emptying that one
+/// removes the fewest names.
+fn culprits(
+    found: &Mistakes,
+    zones: &[Zone],
+    config: &Config,
+    can_be_put_back: impl Fn(&Name) -> bool,
+) -> Option<Refused> {
+    let mut culprits = Refused::new();
+    for mistake in found.iter().filter(|mistake| mistake.severity == Severity::Error) {
+        let suspects = suspects(mistake, zones, config);
+        let older = suspects.iter().find(|zone| can_be_put_back(zone.apex()));
+        let filled = suspects.iter().filter(|zone| !zone.is_empty());
+        let culprit = older.or_else(|| filled.max_by_key(|zone| zone.apex().as_wire().len()))?;
+        culprits.entry(culprit.apex().clone()).or_default().push(mistake.clone());
+    }
+    Some(culprits)
+}
+
+/// The zones that may have caused a mistake, the most likely first.
+fn suspects<'z>(mistake: &Mistake, zones: &'z [Zone], config: &Config) -> Vec<&'z Zone> {
+    let zone_of = |name: &[u8]| {
+        let above = zones.iter().filter(|zone| is_at_or_under(name, zone.apex().as_wire()));
+        above.max_by_key(|zone| zone.apex().as_wire().len())
+    };
+    // The mistake is in a zone's file, but a DNAME in a zone above may have caused it.
+    if let Some(itself) = zones.iter().find(|zone| zone.has(mistake.place.source())) {
+        let above = suffixes(itself.apex().as_wire()).skip(1);
+        let redirects = |zone: &&Zone| above.clone().any(|name| zone.set(name, RecordType::DNAME).is_some());
+        return iter::once(itself).chain(zones.iter().filter(redirects)).collect();
+    }
+    // The zone above does not delegate this one.
+    if let Some(ZoneFile { name, .. }) = config.zones.iter().find(|zone| zone.place == mistake.place) {
+        let above = parent(name.as_wire()).and_then(zone_of);
+        return above.into_iter().chain(zone_of(name.as_wire())).collect();
+    }
+    // The name of a service conflicts with the records of its zone, or its alias target has no address there.
+    let mut names =
+        config.services.values().flat_map(|service| service.names.iter().chain(service.aliases.values()));
+    let name = names.find(|(_, place)| *place == mistake.place);
+    name.and_then(|(name, _)| zone_of(name.as_wire())).into_iter().collect()
+}
+
+/// Writes the served version of each zone to the state directory, for a start that finds errors in its file.
+/// Unchanged files are left alone, and those of zones that are no longer configured are deleted. `only`: the one
+/// zone that may have changed.
+///
+/// # Errors
+/// A message about the first file that cannot be written or deleted; all others are up to date.
+pub fn keep_zones(setup: &Setup, only: Option<&Name>) -> Result<(), String> {
+    let store = &setup.config.store;
+    let home = store.kept_zones();
+    let failed = |path: &Path, why: io::Error| format!("cannot write {}: {why}", path.display());
+    let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&home);
+    made.map_err(|why| failed(&home, why))?;
+    let served = setup.config.zones.iter().filter_map(|ZoneFile { name, .. }| {
+        Some((store.kept_zone(name), name, setup.image.zone(name.as_wire())?))
+    });
+    let served: Vec<_> = served.collect();
+    let views = served.iter().flat_map(|(_, name, number)| {
+        setup.image.views(*number).map(|view| (store.kept_view(name, &view.label), view.records.text()))
+    });
+    let views: Vec<_> = views.collect();
+    let ours = served.iter().map(|(path, ..)| path).chain(views.iter().map(|(path, _)| path));
+    let ours: HashSet<_> = ours.map(PathBuf::as_path).collect();
+    let mut done = Ok(());
+    // A zone that is configured again one day must not be answered from its old content. Deleting comes
+    // first, because it may make the room that a full disk lacks.
+    for entry in std::fs::read_dir(&home).map_err(|why| failed(&home, why))?.flatten() {
+        if !ours.contains(entry.path().as_path()) {
+            let deleted = std::fs::remove_file(entry.path());
+            done =
+                done.and(deleted.map_err(|why| format!("cannot delete {}: {why}", entry.path().display())));
+        }
+    }
+    let draft = home.join(DRAFT);
+    let mut keep = |path: &Path, texts: &mut dyn Iterator<Item = String>| {
+        let written = write(&draft, path, texts).map_err(|why| {
+            // On a full disk half a file takes the room that others need.
+            let _ = std::fs::remove_file(&draft);
+            failed(path, why)
+        });
+        done = std::mem::replace(&mut done, Ok(())).and(written);
+    };
+    for (path, name, number) in served.iter().filter(|(_, name, _)| only.is_none_or(|only| only == *name)) {
+        // A vacant zone has no content to keep, and must not replace a version that is there.
+        if !setup.image.is_vacant(name.as_wire()) && !is_same(path, setup.image.texts(*number)) {
+            keep(path, &mut setup.image.texts(*number));
+        }
+    }
+    for (path, text) in views {
+        if !is_same(&path, std::iter::once(text.clone())) {
+            keep(&path, &mut std::iter::once(text));
+        }
+    }
+    done
+}
+
+/// Whether a file consists of exactly these texts, one after the other.
+fn is_same(path: &Path, mut texts: impl Iterator<Item = String>) -> bool {
+    let Ok(mut file) = File::open(path).map(BufReader::new) else { return false };
+    let mut there = Vec::new();
+    let holds = |text: String| {
+        there.resize(text.len(), 0);
+        file.read_exact(&mut there).is_ok() && there == text.as_bytes()
+    };
+    texts.all(holds) && file.fill_buf().is_ok_and(<[u8]>::is_empty)
+}
+
+/// Writes a file so that after a crash it is either complete or unchanged.
+fn write(draft: &Path, path: &Path, texts: impl Iterator<Item = String>) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(draft)?;
+    let mut file = BufWriter::new(file);
+    for text in texts {
+        file.write_all(text.as_bytes())?;
+    }
+    file.into_inner()?.sync_all()?;
+    std::fs::rename(draft, path)?;
+    // The new name is safe on disk only after the directory is synced.
+    path.parent().map_or(Ok(()), |home| File::open(home)?.sync_all())
+}

@@ -1,0 +1,224 @@
+//! Decides which record sets a name has, from those of the zone's file and those that updates have changed.
+//!
+//! The same rules judge an update before it is accepted, and the stored sets whenever the file or the configuration
+//! changes. An update that would cause a conflict is refused. A stored set that comes into conflict later stays stored,
+//! and the file's set is served in its place.
+
+use std::fmt;
+
+use pointsman_base::Index as _;
+use pointsman_update::{Rrset, UpdatedSet};
+use pointsman_wire::{Name, RecordType, is_wildcard};
+use pointsman_zone::SET_OCTETS_MAX;
+
+use super::build_zone::excludes;
+use super::contents::sets_of;
+use super::image::Image;
+use super::node::{Flags, TYPES_MAX};
+use super::zone::ZoneImage;
+
+/// Types that signing creates to prove answers.
+const PROOFS: [RecordType; 4] =
+    [RecordType::RRSIG, RecordType::NSEC, RecordType::NSEC3, RecordType::NSEC3PARAM];
+/// Types that publish the keys of a signed zone.
+const KEYS: [RecordType; 3] = [RecordType::DNSKEY, RecordType::CDS, RecordType::CDNSKEY];
+const ADDRESSES: [RecordType; 2] = [RecordType::A, RecordType::AAAA];
+
+/// An updated set that cannot be served as it is stored.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Conflict {
+    /// The type of the set.
+    pub rtype: RecordType,
+    /// What it conflicts with.
+    pub reason: ConflictReason,
+}
+
+/// What an updated set conflicts with.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ConflictReason {
+    /// The name lies in this zone further down.
+    LowerZone(Name),
+    /// Only signing makes records of this type.
+    Signing,
+    /// This service answers for the name.
+    Service(String),
+    /// The set would delegate or redirect the name of a service.
+    HidesService,
+    /// A wildcard cannot be delegated (RFC 4592 §4.2).
+    Wildcard,
+    /// The name has a set of this type, which excludes it.
+    Excluded(RecordType),
+    /// The type allows one record.
+    Several,
+    /// The set does not fit into a message, or the name has too many types.
+    TooLarge,
+    /// An alias needs the addresses that the file has at this name.
+    AliasTarget,
+    /// The signed zone would deny a zone below it.
+    Delegation,
+    /// Its TTL exceeds the zone's `max_ttl`, in seconds. The set is served with that TTL.
+    Ttl(u32),
+}
+
+impl Conflict {
+    /// Whether the set is served in some form.
+    pub fn is_served(&self) -> bool {
+        matches!(self.reason, ConflictReason::Ttl(_))
+    }
+}
+
+impl fmt::Display for ConflictReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LowerZone(zone) => write!(f, "the name belongs to the zone {zone}"),
+            Self::Signing => f.write_str("only signing makes records of this type"),
+            Self::Service(service) => write!(f, "the name is given by the service {service}"),
+            Self::HidesService => f.write_str("it would hide the name of a service"),
+            Self::Wildcard => f.write_str("a wildcard cannot be delegated"),
+            Self::Excluded(RecordType::ALIAS) => {
+                f.write_str("the name has an ALIAS record, which gives its addresses")
+            }
+            Self::Excluded(other) => write!(f, "the name has {other} records, and cannot have both"),
+            Self::Several => f.write_str("a name can have only one record of this type"),
+            Self::TooLarge => {
+                write!(f, "a set takes at most {SET_OCTETS_MAX} bytes, and a name {TYPES_MAX} types")
+            }
+            Self::AliasTarget => f.write_str("the name is the target of an alias, and needs its addresses"),
+            Self::Delegation => f.write_str("a signed zone must delegate the zones below it"),
+            Self::Ttl(max) => write!(f, "its TTL exceeds the signed zone's `max_ttl` of {max} s"),
+        }
+    }
+}
+
+/// The record sets of a name.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Merged {
+    /// The sets that are served, ordered by type.
+    pub sets: Vec<Rrset>,
+    /// The updated sets that are not served as they are stored.
+    pub conflicts: Vec<Conflict>,
+}
+
+impl Image {
+    /// The sets that a zone's file has at a name, ordered by type.
+    pub fn file_sets(&self, zone: u16, name: &[u8]) -> Vec<Rrset> {
+        self.numbered(zone).map(|zone| zone.file_sets(name)).unwrap_or_default()
+    }
+
+    /// The sets that a name of a zone has with these updated ones.
+    pub fn merge(&self, zone: u16, name: &[u8], updated: &[UpdatedSet]) -> Merged {
+        let Some(zone) = self.numbered(zone) else { return Merged::default() };
+        let (file, mut conflicts) = (zone.file_sets(name), Vec::new());
+        let mut applied: Vec<&UpdatedSet> = updated.iter().collect();
+        // Of two updated sets that exclude each other, the older one gives way.
+        applied.sort_by_key(|updated| updated.at);
+        // A set that gives way brings back the file's, which may exclude another one.
+        let mut sets = loop {
+            let kept = file.iter().filter(|set| applied.iter().all(|updated| updated.set.rtype != set.rtype));
+            let changed = applied.iter().map(|updated| &updated.set).filter(|set| !set.records.is_empty());
+            let sets: Vec<&Rrset> = kept.chain(changed).collect();
+            let alone = |nth: usize| Some((nth, self.conflict_alone(zone, name, &applied[nth].set)?));
+            let beside =
+                |nth: usize| Some((nth, self.conflict_beside(name, &applied[nth].set, &sets, &file)?));
+            match (0..applied.len()).find_map(alone).or_else(|| (0..applied.len()).find_map(beside)) {
+                Some((nth, reason)) => {
+                    conflicts.push(Conflict { rtype: applied.remove(nth).set.rtype, reason })
+                }
+                None => break sets.into_iter().cloned().collect::<Vec<_>>(),
+            }
+        };
+        sets.sort_by_key(|set| set.rtype);
+        // A rollover waits for `max_ttl`. Lowering the TTL keeps that promise without taking the records away.
+        if let Some(max) = self.layout.zones[usize::from(zone.number)].max_ttl {
+            let is_updated = |rtype: RecordType| applied.iter().any(|updated| updated.set.rtype == rtype);
+            for set in sets.iter_mut().filter(|set| set.ttl > max && is_updated(set.rtype)) {
+                set.ttl = max;
+                conflicts.push(Conflict { rtype: set.rtype, reason: ConflictReason::Ttl(max) });
+            }
+        }
+        Merged { sets, conflicts }
+    }
+
+    /// What a set conflicts with, whatever other sets its name has.
+    fn conflict_alone(&self, zone: &ZoneImage, name: &[u8], set: &Rrset) -> Option<ConflictReason> {
+        let (layout, rtype) = (&self.layout, set.rtype);
+        let is_signed = layout.zones[usize::from(zone.number)].max_ttl.is_some();
+        let lower = layout.zone_of(name).filter(|lower| *lower != zone.number);
+        let lower = lower.map(|lower| &layout.zones[usize::from(lower)].apex);
+        let is_cut = lower.is_some_and(|lower| lower.as_wire() == name);
+        let node = zone.file.find(name, zone.number);
+        if set.records.is_empty() {
+            let is_needed =
+                is_signed && is_cut && rtype == RecordType::NS && node.is_some_and(|node| node.is_cut());
+            return is_needed.then_some(ConflictReason::Delegation);
+        }
+        if let Some(lower) = lower.filter(|_| !is_cut || !matches!(rtype, RecordType::NS | RecordType::DS)) {
+            return Some(ConflictReason::LowerZone(lower.clone()));
+        }
+        let service = node.and_then(|node| node.service()).map(|id| &layout.services[id.position()]);
+        let delegates = rtype == RecordType::NS && name.len() > zone.apex_len;
+        if let Some(service) = service.filter(|service| delegates || excludes(&service.types, rtype)) {
+            return Some(ConflictReason::Service(service.name.clone()));
+        }
+        let is_above_service = match name.len() == zone.apex_len {
+            true => !zone.file.services.is_empty(),
+            false => node.is_some_and(|node| node.flags().has(Flags::ABOVE_SERVICE)),
+        };
+        let is_single =
+            matches!(rtype, RecordType::CNAME | RecordType::ALIAS | RecordType::DNAME | RecordType::SOA);
+        let octets: usize = set.records.iter().map(|rdata| rdata.len() + super::FRAME).sum();
+        Some(match rtype {
+            _ if PROOFS.contains(&rtype) || (is_signed && KEYS.contains(&rtype)) => ConflictReason::Signing,
+            _ if is_above_service && (delegates || rtype == RecordType::DNAME) => {
+                ConflictReason::HidesService
+            }
+            _ if delegates && is_wildcard(name) => ConflictReason::Wildcard,
+            _ if is_single && set.records.len() > 1 => ConflictReason::Several,
+            _ if octets > SET_OCTETS_MAX => ConflictReason::TooLarge,
+            _ => return None,
+        })
+    }
+
+    /// What a set conflicts with, if its name has `sets` and has `file` in the zone's file.
+    fn conflict_beside(
+        &self,
+        name: &[u8],
+        set: &Rrset,
+        sets: &[&Rrset],
+        file: &[Rrset],
+    ) -> Option<ConflictReason> {
+        let is_address = |set: &Rrset| ADDRESSES.contains(&set.rtype);
+        if set.records.is_empty() {
+            let takes_last =
+                is_address(set) && file.iter().any(is_address) && !sets.iter().any(|set| is_address(set));
+            return (takes_last && self.file_targets.contains(name)).then_some(ConflictReason::AliasTarget);
+        }
+        let is_apex = sets.iter().any(|set| set.rtype == RecordType::SOA);
+        let bars = |one: RecordType, other: RecordType| match one {
+            RecordType::CNAME => other != one,
+            RecordType::ALIAS => ADDRESSES.contains(&other),
+            RecordType::DNAME => other == RecordType::NS && !is_apex,
+            _ => false,
+        };
+        let other = sets.iter().find(|other| bars(set.rtype, other.rtype) || bars(other.rtype, set.rtype));
+        let too_many = (sets.len() > TYPES_MAX).then_some(ConflictReason::TooLarge);
+        other.map(|other| ConflictReason::Excluded(other.rtype)).or(too_many)
+    }
+}
+
+impl ZoneImage {
+    pub(super) fn file_sets(&self, name: &[u8]) -> Vec<Rrset> {
+        let Some(node) = self.file.find(name, self.number) else { return Vec::new() };
+        let mut sets = sets_of(&node);
+        if let Ok(nth) = self.file.aliases.binary_search_by(|alias| alias.name.as_wire().cmp(name)) {
+            let alias = &self.file.aliases[nth];
+            sets.push(Rrset {
+                rtype: RecordType::ALIAS,
+                ttl: alias.ttl,
+                records: vec![alias.target.as_wire().to_vec()],
+            });
+            sets.sort_by_key(|set| set.rtype);
+        }
+        sets
+    }
+}

@@ -1,0 +1,131 @@
+//! Signatures over sets that combine several regions of a service: the answers of `all`, and of `serve_all`
+//! when all regions are down. The answers of services with alias targets are signed here too.
+//!
+//! Which regions are combined is known only when a flip happens, and which addresses a target has only when it was
+//! asked for. When answers are compiled, each such set is
+//! therefore looked up by its content, among those that were signed in advance and those signed since. Only a
+//! set that is new is signed then.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use pointsman_config::{Records, Service};
+use pointsman_sign::{Account, Kept, SetName, Signer};
+use pointsman_wire::RecordType;
+use ring::digest::{Context, SHA256};
+
+use super::answers::{Answers, SetId};
+use super::image::Image;
+use super::set::{Set, push_record};
+use super::sign::Canonical;
+use super::signed::{BlockWriter, Kind, Part, SetDigest, Signed, SignedZone};
+
+/// How many sets are remembered beyond those signed in advance: at 150 octets each, 15 MB. When there are
+/// more, all are forgotten, and signed again when they are needed.
+const MADE_MAX: usize = 100_000;
+
+/// Makes and remembers signatures over sets that combine regions.
+#[derive(Debug, Default)]
+pub struct Unions {
+    made: HashMap<SetDigest, Box<[u8]>>,
+    /// The [`Signed::epoch`] that the remembered signatures belong to.
+    epoch: u64,
+    signer: UnionSigner,
+}
+
+impl Unions {
+    /// The signatures over those sets of these answers that combine regions, at each name of the service;
+    /// `None` if there are none.
+    pub fn compile(
+        &mut self,
+        image: &Image,
+        signed: &Signed,
+        service: &Service,
+        answers: &Answers,
+    ) -> Option<Arc<Part>> {
+        unions(service, answers).next()?;
+        if self.epoch != signed.epoch() || self.made.len() > MADE_MAX {
+            self.made.clear();
+            self.epoch = signed.epoch();
+        }
+        let ttl = original_ttl(service);
+        let (mut part, mut block) = (Part::default(), BlockWriter::default());
+        for (nth, (name, _)) in service.names.iter().enumerate() {
+            let name = name.as_wire();
+            let Some(zone) = image.layout.zone_of(name).and_then(|zone| signed.zone(zone)) else { continue };
+            block.clear();
+            for (id, set) in unions(service, answers) {
+                let Ok(id) = u16::try_from(id.0) else { continue };
+                let digest = self.signer.take(name, ttl, &set);
+                let signer = &mut self.signer;
+                let records = zone.file.unions.get(&digest).map(|records| &**records).unwrap_or_else(|| {
+                    self.made.entry(digest).or_insert_with(|| signer.sign(zone, name, ttl, set.rtype))
+                });
+                block.entry(Kind::Drawn, id, records, zone.keys.zone_signers().len() as u16);
+            }
+            part.push(nth as u32, &block);
+        }
+        (!part.is_empty()).then(|| Arc::new(part))
+    }
+}
+
+/// The TTL that is signed for a service's sets: the highest that the service ever uses.
+pub(super) fn original_ttl(service: &Service) -> u32 {
+    u32::try_from(service.ttl.max.as_secs()).unwrap_or(u32::MAX)
+}
+
+/// The sets of these answers that combine regions. They are numbered after the sets of single regions. With alias
+/// targets it is all sets: their addresses change, so that none can be signed with the zone.
+pub(super) fn unions<'a>(
+    service: &Service,
+    answers: &'a Answers,
+) -> impl Iterator<Item = (SetId, Set<'a>)> + use<'a> {
+    let single = match service.aliases.is_empty() {
+        true => service.answers.values().map(|records: &Records| records.sets().len()).sum(),
+        false => 0,
+    };
+    answers.sets().filter(move |(id, _)| id.0 as usize >= single)
+}
+
+/// Signs sets that combine regions. It is reused for its buffers.
+#[derive(Debug, Default)]
+pub(super) struct UnionSigner {
+    canonical: Canonical,
+    signer: Signer,
+}
+
+impl UnionSigner {
+    /// Reuses these earlier signatures instead of making them again.
+    pub(super) fn knowing(kept: Arc<Kept>) -> Self {
+        Self { signer: Signer::knowing(kept), ..Self::default() }
+    }
+
+    /// See [`Signer::account`].
+    pub(super) fn account(&mut self) -> Account {
+        self.signer.account()
+    }
+
+    /// Loads a set to be signed, and returns its digest.
+    pub(super) fn take(&mut self, owner: &[u8], ttl: u32, set: &Set<'_>) -> SetDigest {
+        self.canonical.take(owner, set);
+        let mut digest = Context::new(&SHA256);
+        digest.update(owner);
+        digest.update(&set.rtype.0.to_be_bytes());
+        digest.update(&ttl.to_be_bytes());
+        for rdata in self.canonical.rdatas() {
+            digest.update(&(rdata.len() as u16).to_be_bytes());
+            digest.update(rdata);
+        }
+        digest.finish().as_ref().try_into().expect("SHA-256 has 32 octets")
+    }
+
+    /// The RRSIG records over the set that was loaded last.
+    pub(super) fn sign(&mut self, zone: &SignedZone, owner: &[u8], ttl: u32, rtype: RecordType) -> Box<[u8]> {
+        let mut records = Vec::new();
+        let name = SetName { owner, rtype, ttl };
+        self.signer.sign(&zone.keys, name, self.canonical.rdatas(), zone.validity, |head, signature| {
+            push_record(&mut records, RecordType::RRSIG, ttl, &[head, signature]);
+        });
+        records.into()
+    }
+}

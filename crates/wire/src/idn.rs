@@ -1,0 +1,65 @@
+//! Names with letters beyond ASCII (RFC 5890): converts between what people write and the A-labels that
+//! queries contain.
+
+use super::raw::suffixes;
+
+/// Replaces the text at the end of `out` that starts at `from` by its A-label: `bücher` becomes
+/// `xn--bcher-kva`. If the octets are no such text, they stay as they are.
+pub(super) fn fold(out: &mut Vec<u8>, from: usize) {
+    let text = std::str::from_utf8(&out[from..]).ok();
+    let label = text.and_then(|text| idna::domain_to_ascii(text).ok());
+    // Some characters beyond ASCII are converted to dots, which a label cannot contain.
+    if let Some(label) = label.filter(|label| !label.is_empty() && !label.contains('.')) {
+        out.truncate(from);
+        out.extend_from_slice(label.as_bytes());
+    }
+}
+
+/// A name as people write it, such as `bücher.example.`; `None` if that is the same as in queries.
+pub fn to_unicode(name: &[u8]) -> Option<String> {
+    let labels = suffixes(name).filter_map(|suffix| {
+        let (len, rest) = suffix.split_first().filter(|(len, _)| **len > 0)?;
+        rest.get(..usize::from(*len))
+    });
+    let mut text = String::new();
+    let mut differs = false;
+    for label in labels {
+        let label = std::str::from_utf8(label).ok()?;
+        match idna::domain_to_unicode(label) {
+            (shown, Ok(())) if label.starts_with("xn--") && shown != label => {
+                text.push_str(&shown);
+                differs = true;
+            }
+            _ => text.push_str(label),
+        }
+        text.push('.');
+    }
+    differs.then_some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Name, to_unicode};
+
+    #[test]
+    fn names_are_asked_for_by_their_a_labels_and_read_as_written() {
+        for (written, asked) in [
+            ("bücher.shop.test", "xn--bcher-kva.shop.test."),
+            ("BÜCHER.Shop.test", "xn--bcher-kva.shop.test."),
+            ("*.日本語.test", "*.xn--wgv71a119e.test."),
+            ("_dmarc.bücher.test", "_dmarc.xn--bcher-kva.test."),
+            ("w\u{200b}ww.test", "www.test."),
+        ] {
+            let name = Name::parse(written).unwrap();
+            assert_eq!(name.to_string(), asked);
+        }
+        let name = Name::parse("www.bücher.test").unwrap();
+        assert_eq!(to_unicode(name.as_wire()).as_deref(), Some("www.bücher.test."));
+        assert_eq!(to_unicode(Name::parse("www.test").unwrap().as_wire()), None);
+    }
+
+    #[test]
+    fn octets_that_are_written_as_such_stay() {
+        assert_eq!(Name::parse(r"b\195\188cher.test").unwrap().to_string(), r"b\195\188cher.test.");
+    }
+}

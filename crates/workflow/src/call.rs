@@ -1,0 +1,237 @@
+//! One call to an agent, and how it ended.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use pointsman_base::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{Approval, Hazard, Op, OwedFence, Shut};
+pub use pointsman_base::Token;
+
+/// Id of one execution: the workflow's name, the journal index of the execution's first record, and
+/// a random tag, as in `petstore-failover-417-k3fq`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ExecutionId(pub String);
+
+impl ExecutionId {
+    /// Joins the three parts.
+    pub fn new(workflow: &str, number: u64, tag: &str) -> Self {
+        Self(format!("{workflow}-{number}-{tag}"))
+    }
+
+    /// Journal index of the execution's first record; `None` if this is not a valid id.
+    pub fn number(&self) -> Option<u64> {
+        self.0.rsplit('-').nth(1)?.parse().ok()
+    }
+}
+
+impl fmt::Display for ExecutionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// A request to an agent. Its intent is in the journal before the agent sees it.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Call {
+    /// Execution that the call belongs to.
+    pub execution: ExecutionId,
+    /// Name of the stage.
+    pub stage: String,
+    /// Number of the attempt, from 1.
+    pub attempt: u32,
+    /// Whether to act, or to check whether an earlier call took effect.
+    pub act: Act,
+    /// Fencing token: targets refuse calls with an older one.
+    pub token: Token,
+    /// What to do.
+    pub op: Op,
+    /// How long the agent may try; after that the outcome is unknown.
+    pub timeout: Duration,
+    /// When the stage's first call was made, possibly by an earlier process.
+    pub began: Option<Timestamp>,
+    /// Whether an operator has approved the agent's question.
+    pub approved: bool,
+    /// The text of the agent's last question.
+    pub asked: String,
+    /// The hazards of that question. `None` if the question or the call comes from release 0.1, which has none.
+    pub hazards: Option<Vec<Hazard>>,
+}
+
+impl Call {
+    /// What an operator has approved.
+    pub fn approval(&self) -> Approval<'_> {
+        match (self.approved, &self.hazards) {
+            (false, _) => Approval::None,
+            (true, Some(hazards)) => Approval::Hazards(hazards),
+            (true, None) => Approval::Text(&self.asked),
+        }
+    }
+
+    /// Key that is the same for all attempts of a stage, so that a target acts only once.
+    pub fn idempotency_key(&self) -> String {
+        format!("{}/{}", self.execution, self.stage)
+    }
+
+    /// Time after which an agent that has not ended is aborted, so that it cannot act after a check
+    /// has found nothing done.
+    pub fn broken_off_after(&self) -> Duration {
+        self.timeout + CLOSE_MAX
+    }
+}
+
+/// The time that an agent has, after its timeout, to close what it has opened.
+pub(super) const CLOSE_MAX: Duration = Duration::from_secs(3);
+
+/// What a call is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Act {
+    /// Do it.
+    Apply,
+    /// Check whether it was done, after an unknown outcome. Changes nothing.
+    Observe,
+}
+
+/// How a call ended.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// It is done.
+    Applied {
+        /// What was done, for operators.
+        detail: String,
+        /// Further results by name, such as log positions, for operators.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        outputs: BTreeMap<String, String>,
+        /// What could not be done now and remains owed.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owed: Option<Box<Owed>>,
+        /// Further obligations. A record opens only one, so each of these gets a record of its own.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        also_owed: Vec<Owed>,
+    },
+    /// It was not done, and can no longer happen.
+    NotApplied {
+        /// Reason shown to operators.
+        reason: String,
+        /// Whether to try again.
+        retry: Retry,
+        /// Applications that the attempt leaves shut out of their database.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shut: Option<Box<Shut>>,
+    },
+    /// The target cannot be reached, and nothing was sent. A stage that may be owed is deferred;
+    /// any other is tried again.
+    Unreachable {
+        /// Reason shown to operators.
+        reason: String,
+        /// Applications that the attempt leaves shut out of their database.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shut: Option<Box<Shut>>,
+    },
+    /// It may have happened, or may still happen. Only a check or an operator can settle it.
+    Unknown {
+        /// Reason shown to operators.
+        reason: String,
+        /// Applications that the attempt leaves shut out of their database.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shut: Option<Box<Shut>>,
+    },
+    /// The target has seen a newer token: another owner controls it now.
+    Stale {
+        /// Reason shown to operators.
+        reason: String,
+    },
+    /// The agent needs an operator's approval to go on.
+    Ask {
+        /// The question to the operator.
+        question: String,
+        /// The risks that an approval accepts.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        hazards: Vec<Hazard>,
+        /// Applications that the attempt leaves shut out of their database.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shut: Option<Box<Shut>>,
+    },
+}
+
+impl Outcome {
+    /// Every kind that [`words`](Self::words) gives.
+    pub const KINDS: [&str; 6] = ["applied", "not_applied", "unreachable", "unknown", "stale", "ask"];
+
+    /// It is done, and these obligations remain. One within the new writer's region is never the first, because that is
+    /// the only one that release 0.1 sees.
+    pub fn applied_owing(detail: String, outputs: BTreeMap<String, String>, mut owed: Vec<Owed>) -> Self {
+        let first = owed.iter().position(|owed| owed.fence().is_none_or(|fence| fence.within.is_none()));
+        Self::Applied {
+            detail,
+            outputs,
+            owed: first.map(|first| Box::new(owed.remove(first))),
+            also_owed: owed,
+        }
+    }
+
+    /// Applications that an unfinished attempt leaves shut out of their database.
+    pub fn shut(&self) -> Option<&Shut> {
+        match self {
+            Self::NotApplied { shut, .. }
+            | Self::Unreachable { shut, .. }
+            | Self::Unknown { shut, .. }
+            | Self::Ask { shut, .. } => shut.as_deref(),
+            Self::Applied { .. } | Self::Stale { .. } => None,
+        }
+    }
+
+    /// The kind of outcome (a metric label), and its text.
+    pub fn words(&self) -> (&'static str, &str) {
+        match self {
+            Self::Applied { detail, .. } => ("applied", detail),
+            Self::NotApplied { reason, .. } => ("not_applied", reason),
+            Self::Unreachable { reason, .. } => ("unreachable", reason),
+            Self::Unknown { reason, .. } => ("unknown", reason),
+            Self::Stale { reason } => ("stale", reason),
+            Self::Ask { question, .. } => ("ask", question),
+        }
+    }
+}
+
+/// Whether to try again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Retry {
+    /// Try again after the stage's backoff.
+    Backoff,
+    /// Try again after this long, as the target asked (`Retry-After`), or after the backoff if that
+    /// is longer.
+    After(Duration),
+    /// Do not try again: it would fail the same way.
+    Never,
+}
+
+/// Something that must still be done before a region may serve again.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Owed {
+    /// Region that is kept out until it is done.
+    pub region: String,
+    /// What is owed, for operators.
+    pub what: String,
+    /// The operation that settles it.
+    pub op: Op,
+}
+
+impl Owed {
+    /// The fence that is owed, if it is one that names its promotion or its server.
+    pub fn fence(&self) -> Option<&OwedFence> {
+        self.op.database()?.owed.as_deref()
+    }
+
+    /// Whether `other` is about the same server, or about its whole region.
+    pub(super) fn is_met_by(&self, other: &Self) -> bool {
+        let server = |owed: &'_ Self| owed.fence().and_then(|fence| fence.server.clone());
+        self.region == other.region && server(other).is_none_or(|other| server(self) == Some(other))
+    }
+}

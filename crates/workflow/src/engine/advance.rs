@@ -1,0 +1,291 @@
+//! Computes the next steps, and takes in whether the store has written a batch.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now, Timestamp};
+
+use super::look::Due;
+use super::terms::entry;
+use super::{Claim, Done, Engine, Gate, Implausible, Receipt, Step, StoreHealth, whole};
+use crate::execution::{Around, Next};
+use crate::obligation::Obligation;
+use crate::record::{By, Order, Owes, Record, Stamp, Subject, Word};
+use crate::{ExecutionId, Jitter, Op, RetryPolicy, Token};
+
+/// Most records in one batch: enough to share a sync among thousands, few enough that the first of
+/// them is not kept waiting for the last.
+pub(super) const BATCH_MAX: usize = 1024;
+/// How long to wait before a failed store is tried again.
+const STORE_RETRY: RetryPolicy = RetryPolicy {
+    max_attempts: u32::MAX,
+    initial_interval: Duration::from_millis(100),
+    multiplier: 2.0,
+    max_interval: Duration::from_secs(5),
+    jitter: Jitter::None,
+};
+/// Wake time of something that has nothing scheduled.
+const NEVER: Mono = Mono(Duration::MAX);
+
+/// How many octets a record takes in a batch, if these are limited.
+fn octets_of(record: &Record, limit: usize) -> usize {
+    if limit == usize::MAX { 0 } else { record.body().len() }
+}
+
+/// The last record of an execution says which site has run it.
+fn owned(mut record: Record, owner: &Option<String>) -> Record {
+    if let Record::Settled(view) = &mut record {
+        view.owner.clone_from(owner);
+    }
+    record
+}
+
+impl Engine {
+    /// The steps that the engine's owner is to take now.
+    pub fn advance(&mut self, now: Now, gate: &Gate, rng: &mut fastrand::Rng) -> Vec<Step> {
+        let mono = now.mono;
+        self.hold(gate, mono);
+        self.excuse_disarmed(mono);
+        self.mute = matches!(gate, Gate::StoreFailing(_));
+        self.advanced = mono;
+        let open = self.held.is_none();
+        let may_append = self.batch.is_none() && self.may_append(mono);
+        // A failed store is tried again with whatever is due next; once it takes a batch, normal
+        // work resumes.
+        let plan = open || (may_append && gate.reason().is_none());
+        let mut steps = Vec::new();
+        let mut batch = Vec::new();
+        if may_append {
+            self.take_asked(&mut batch, &mut steps, now.wall);
+            let late = self.late.drain(..).map(|owes| Record::Owes(Box::new(owes)));
+            batch.extend(late.map(|record| (None, now.wall, record)));
+        }
+        let spoken: BTreeSet<Subject> = batch.iter().filter_map(|(_, _, record)| whole(record)).collect();
+        let not_due = self.not_due(mono);
+        let never = |open: &Obligation| match not_due.get(&open.id.0) {
+            Some(Due::Never(why)) => {
+                let of = Subject::Obligation(open.id);
+                let may = open.may(Word::Applied).is_ok();
+                may.then(|| Record::Order(Order { of, what: Word::Applied, by: By::itself(why) }))
+            }
+            _ => None,
+        };
+        // An execution ends only after those of its obligations that will never be due: its own
+        // state is the evidence that they are not.
+        let waits_for: BTreeSet<ExecutionId> = self
+            .obligations
+            .values()
+            .filter(|open| never(open).is_some())
+            .map(|open| open.execution.clone())
+            .collect();
+        let (inherited, armed) = (self.inherited, self.disarmed.is_none());
+        let mut around = Around { now: mono, epoch: self.epoch, inherited, plan, open, armed, rng };
+        let (records_max, octets_max) = self.batch_max;
+        let mut octets: usize = batch.iter().map(|(_, _, record)| octets_of(record, octets_max)).sum();
+        // What does not fit is computed again for the next batch.
+        let mut fitting = |batch: &[(_, _, Record)], records: Vec<Record>| {
+            let (room, mut is_first) = (records_max.saturating_sub(batch.len()), batch.is_empty());
+            let fits = |record: &Record| {
+                octets = octets.saturating_add(octets_of(record, octets_max));
+                std::mem::take(&mut is_first) || octets <= octets_max
+            };
+            let room = if may_append { room } else { 0 };
+            records.into_iter().take(room).take_while(fits).collect::<Vec<_>>()
+        };
+        if self.fault.is_none() {
+            for execution in self.executions.values_mut() {
+                // An operator's order in this batch takes effect before anything new is computed
+                // for its subject.
+                if execution.look_at > mono || spoken.contains(&Subject::Execution(execution.id.clone())) {
+                    continue;
+                }
+                if waits_for.contains(&execution.id) {
+                    continue;
+                }
+                let Next { records, calls, mut wake } = execution.next(&mut around);
+                for (position, call) in calls {
+                    let overdue = execution.stages[position].in_flight.send(&call, mono);
+                    wake = Some(wake.map_or(overdue, |wake| wake.min(overdue)));
+                    steps.push(Step::Perform(Box::new(call)));
+                }
+                execution.look_at = if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
+                let owner = &self.owner;
+                let records = fitting(&batch, records);
+                batch.extend(records.into_iter().map(|record| (None, now.wall, owned(record, owner))));
+            }
+            for obligation in self.obligations.values_mut() {
+                if obligation.look_at > mono || spoken.contains(&Subject::Obligation(obligation.id)) {
+                    continue;
+                }
+                let armed = around.armed || !matches!(obligation.owed.op, Op::Database(_));
+                around.plan = plan && armed && !not_due.contains_key(&obligation.id.0);
+                around.open = open && armed;
+                let Next { mut records, calls, mut wake } = obligation.next(&mut around);
+                if records.is_empty() {
+                    records.extend(never(obligation));
+                }
+                for (_, call) in calls {
+                    wake = Some(obligation.in_flight.send(&call, mono));
+                    steps.push(Step::Perform(Box::new(call)));
+                }
+                obligation.look_at = if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
+                let records = fitting(&batch, records);
+                batch.extend(records.into_iter().map(|record| (None, now.wall, record)));
+            }
+        }
+        // With nothing to write, a failed store is tried with an empty batch.
+        let trial = may_append && self.store != StoreHealth::Fine;
+        if !batch.is_empty() || trial {
+            steps.push(Step::Append(batch.iter().map(|(_, at, record)| entry(*at, record)).collect()));
+            self.batch = Some(batch);
+        }
+        steps
+    }
+
+    /// Takes in that the batch is durable; `first` is the journal index of its first record.
+    ///
+    /// # Errors
+    /// When a record contradicts the state: from then on this engine does nothing.
+    pub fn stored(&mut self, first: u64, now: Mono) -> Result<Vec<Done>, Implausible> {
+        self.store = StoreHealth::Fine;
+        let mut done = Vec::new();
+        for (offset, (receipt, at, record)) in (0..).zip(self.batch.take().unwrap_or_default()) {
+            let index = first + offset;
+            let stamp = Stamp { token: Token { epoch: self.epoch, index }, at };
+            let about = match &record {
+                Record::Started(started) => {
+                    Some(ExecutionId::new(&started.plan.workflow, index, &started.tag))
+                }
+                Record::Order(Order {
+                    of: Subject::Execution(id) | Subject::Stage { execution: id, .. },
+                    ..
+                }) => Some(id.clone()),
+                _ => None,
+            };
+            if let Err(why) = self.fold(stamp, record, true, now) {
+                let fault = Implausible { index, why };
+                self.fault = Some(fault.clone());
+                return Err(fault);
+            }
+            done.extend(receipt.map(|receipt| Done { receipt, execution: about }));
+        }
+        Ok(done)
+    }
+
+    /// Takes in that nothing of the batch is durable, nor will be. Computed records are computed
+    /// again after a while; starts and orders are dropped, and their receipts returned so that they
+    /// can be refused.
+    pub fn store_failed(&mut self, why: &str, now: Mono, rng: &mut fastrand::Rng) -> Vec<Receipt> {
+        let failures = match &self.store {
+            StoreHealth::Fine => 1,
+            StoreHealth::Failing { failures, .. } => failures.saturating_add(1),
+        };
+        let until = now + STORE_RETRY.wait(failures, rng);
+        self.store = StoreHealth::Failing { why: why.to_owned(), failures, until };
+        let mut receipts = Vec::new();
+        for (receipt, _, record) in self.batch.take().unwrap_or_default() {
+            receipts.extend(receipt);
+            // What a vouched promotion owes is computed again from its stage; a late answer comes
+            // only once, so what it left owed must be kept.
+            if let Record::Owes(owes) = record
+                && !self.still_says(&owes)
+            {
+                self.late.push(*owes);
+            }
+        }
+        receipts.extend(self.asked.drain(..).map(|(receipt, _)| receipt));
+        self.claims.retain(|_, claim| matches!(claim, Claim::Execution(_)));
+        self.starting = 0;
+        self.touch_all();
+        receipts
+    }
+
+    /// When [`Engine::advance`] must be called again if nothing comes in before; `None` if nothing
+    /// is scheduled.
+    pub fn wake(&self) -> Option<Mono> {
+        if self.fault.is_some() {
+            return None;
+        }
+        let looks = self.executions.values().map(|execution| execution.look_at);
+        let looks = looks.chain(self.obligations.values().map(|obligation| obligation.look_at));
+        let asked = (!self.asked.is_empty() || !self.late.is_empty()).then_some(Mono::default());
+        if self.batch.is_some() || self.mute {
+            // Whatever is due already waits for the store; only later times count.
+            return looks.filter(|at| *at > Mono::default() && *at < NEVER).min();
+        }
+        match &self.store {
+            StoreHealth::Failing { until, .. } if *until > self.advanced => Some(*until),
+            _ => looks.chain(asked).filter(|at| *at < NEVER).min(),
+        }
+    }
+
+    fn may_append(&self, now: Mono) -> bool {
+        let rested = match &self.store {
+            StoreHealth::Fine => true,
+            StoreHealth::Failing { until, .. } => now >= *until,
+        };
+        rested && self.fault.is_none() && !self.mute
+    }
+
+    /// Notes whether new work is allowed. Time in which it is not does not count against any timeout.
+    fn hold(&mut self, gate: &Gate, now: Mono) {
+        match (self.closed(gate), self.held.take()) {
+            (Some(why), held) => {
+                let since = held.as_ref().map_or(now, |(_, since)| *since);
+                if held.is_none() {
+                    self.touch_all();
+                }
+                self.held = Some((why, since));
+            }
+            (None, Some((_, since))) => {
+                for execution in self.executions.values_mut() {
+                    execution.excuse(now.since(since));
+                }
+                self.touch_all();
+            }
+            (None, None) => {}
+        }
+    }
+
+    fn still_says(&self, owes: &Owes) -> bool {
+        let Subject::Stage { execution, stage } = &owes.of else { return false };
+        let execution = execution.number().and_then(|number| self.executions.get(&number));
+        let stage = execution.and_then(|execution| Some(&execution.stages[execution.position(stage)?]));
+        stage.is_some_and(|stage| stage.unfenced.contains(&owes.owed))
+    }
+
+    pub(super) fn touch_all(&mut self) {
+        self.executions.values_mut().for_each(|execution| execution.look_at = Mono::default());
+        self.obligations.values_mut().for_each(|obligation| obligation.look_at = Mono::default());
+    }
+
+    /// Moves requests into the batch: all starts, and one order for each execution or obligation,
+    /// so that each order is checked against the state that the ones before it have left.
+    fn take_asked(
+        &mut self,
+        batch: &mut Vec<(Option<Receipt>, Timestamp, Record)>,
+        steps: &mut Vec<Step>,
+        at: Timestamp,
+    ) {
+        let mut spoken = BTreeSet::new();
+        let (mut later, mut octets) = (VecDeque::new(), 0);
+        while let Some((receipt, record)) = self.asked.pop_front() {
+            let about = whole(&record);
+            let waits = about.as_ref().is_some_and(|about| spoken.contains(about));
+            if waits || batch.len() >= self.batch_max.0 || octets >= self.batch_max.1 / 2 {
+                later.push_back((receipt, record));
+                continue;
+            }
+            if let Record::Order(order) = &record
+                && let Err(refusal) = self.fits(order)
+            {
+                steps.push(Step::Refuse(receipt, refusal));
+                continue;
+            }
+            spoken.extend(about);
+            octets += octets_of(&record, self.batch_max.1);
+            batch.push((Some(receipt), at, record));
+        }
+        self.asked = later;
+    }
+}

@@ -1,0 +1,133 @@
+//! What the engine knows about each database, and the fences that the daemon asks it to restore.
+
+use super::look::Due;
+use super::{Claim, Claimed, Engine};
+use crate::execution::Execution;
+use crate::record::{Owes, Subject};
+use crate::stage::Phase;
+use crate::{DatabaseNode, ExecutionId, ObligationId, Owed, Promotion, Token};
+
+/// The open execution that holds a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Holder<'a> {
+    /// Its id.
+    pub id: &'a ExecutionId,
+    /// It proceeds without an operator.
+    pub runs: bool,
+    /// A stage is changing roles in the cluster, or its obligations are not recorded yet.
+    pub changes_roles: bool,
+}
+
+impl Engine {
+    /// The last promotion of a cluster in the journal.
+    pub fn last_promotion(&self, cluster: &str) -> Option<&Promotion> {
+        self.promotions.get(cluster)
+    }
+
+    pub(super) fn note_promotion(&mut self, cluster: String, promotion: Promotion) {
+        let number = promotion.execution.number();
+        if self.promotions.get(&cluster).is_none_or(|last| last.execution.number() <= number) {
+            self.promotions.insert(cluster, promotion);
+        }
+    }
+
+    /// The open execution that holds a cluster.
+    pub fn holder(&self, cluster: &str) -> Option<Holder<'_>> {
+        let Claim::Execution(id) = self.claims.get(&Claimed::Cluster(cluster.to_owned()))? else {
+            return None;
+        };
+        let execution: &Execution = self.executions.get(&id.number()?)?;
+        let proceeds = self.held.is_none() && self.disarmed.is_none() && !execution.held();
+        let mut own = execution
+            .stages
+            .iter()
+            .filter(|it| it.plan.op.database().is_some_and(|op| op.cluster == cluster));
+        let changes_roles = own.any(|stage| match stage.phase {
+            Phase::Running { .. } | Phase::Looking { .. } | Phase::Uncertain { .. } => true,
+            Phase::Backoff { .. } => proceeds,
+            _ => !stage.unfenced.is_empty(),
+        });
+        Some(Holder { id, runs: proceeds && !execution.waits_for_operator(), changes_roles })
+    }
+
+    /// Whether role changes are armed.
+    pub fn is_armed(&self) -> bool {
+        self.disarmed.is_none()
+    }
+
+    /// The open obligation that covers a server.
+    pub fn fence_owed(&self, cluster: &str, node: &DatabaseNode) -> Option<ObligationId> {
+        self.obligations.values().find(|open| covers(&open.owed, cluster, node)).map(|open| open.id)
+    }
+
+    /// Whether an obligation covers a server, or is about to be recorded.
+    pub fn owes_fence(&self, cluster: &str, node: &DatabaseNode) -> bool {
+        self.fence_owed(cluster, node).is_some()
+            || self.late.iter().any(|owes| covers(&owes.owed, cluster, node))
+    }
+
+    /// Retries the obligations that cover a server now, because it answers again.
+    pub fn retry_fences(&mut self, cluster: &str, node: &DatabaseNode) {
+        for open in self.obligations.values_mut().filter(|open| covers(&open.owed, cluster, node)) {
+            open.nudge();
+        }
+    }
+
+    /// Opens an obligation on behalf of a stage, which may have ended. It exists once its record is durable.
+    pub fn owe(&mut self, of: Subject, owed: Owed) {
+        let owes = Owes { of, owed };
+        if !self.late.contains(&owes) {
+            self.late.push(owes);
+        }
+    }
+
+    /// Sets the promotion whose undone fences may be restored in a cluster. With `None`, or for another promotion,
+    /// such obligations are withdrawn: they would quarantine a region that may be needed.
+    pub fn allow_restoring(&mut self, cluster: &str, promotion: Option<Token>) {
+        if self.restorable.get(cluster) != Some(&promotion) {
+            self.restorable.insert(cluster.to_owned(), promotion);
+        }
+        let own = self.obligations.values_mut().filter(|open| restores_in(&open.owed) == Some(cluster));
+        own.for_each(|open| open.look_at = Default::default());
+    }
+
+    /// When an obligation that restores a fence is due; `None` if it is another obligation.
+    pub(super) fn restoring_due(&self, owed: &Owed) -> Option<Due> {
+        let (cluster, promotion) = (restores_in(owed)?, owed.fence()?.promotion);
+        let is_last = self.last_promotion(cluster).is_none_or(|last| last.token == promotion);
+        Some(match self.restorable.get(cluster) {
+            // The servers have not been probed since this engine began.
+            None => Due::Later,
+            Some(allowed) if allowed.is_none() || *allowed != promotion || !is_last => {
+                Due::Never(format!("the fence in `{cluster}` may not be restored at present"))
+            }
+            Some(_) if self.holder(cluster).is_some_and(|holder| holder.changes_roles) => Due::Later,
+            Some(_) => Due::Now,
+        })
+    }
+}
+
+/// The cluster in which an obligation restores a fence that was undone.
+fn restores_in(owed: &Owed) -> Option<&str> {
+    owed.fence().filter(|fence| fence.undone).and(owed.op.database()).map(|op| op.cluster.as_str())
+}
+
+fn covers(owed: &Owed, cluster: &str, node: &DatabaseNode) -> bool {
+    let Some(op) = owed.op.database().filter(|op| op.cluster == cluster) else { return false };
+    match owed.fence().and_then(|fence| fence.server.as_ref()) {
+        Some(server) => *server == node.target.address,
+        None => op.region == node.region,
+    }
+}
+
+impl Owed {
+    /// The region of the server, if that is the new writer's region. Such an obligation quarantines no region.
+    pub fn within(&self) -> Option<&str> {
+        self.fence()?.within.as_deref()
+    }
+
+    /// Whether it keeps a region from serving.
+    pub fn quarantines(&self, region: &str) -> bool {
+        self.region == region && self.within().is_none()
+    }
+}

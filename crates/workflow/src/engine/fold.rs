@@ -1,0 +1,111 @@
+//! Applies durable records to the engine's state.
+
+use pointsman_base::{Mono, Timestamp};
+
+use super::terms::mark_of;
+use super::{Claim, Engine, Mark, SETTLED_MAX, claimed};
+use crate::execution::Execution;
+use crate::obligation::Obligation;
+use crate::record::{Record, Stamp, Subject};
+use crate::view::ExecutionView;
+
+impl Engine {
+    pub(super) fn mark(&mut self, mark: Mark) {
+        let ran = self.ran.entry((mark.workflow, mark.region)).or_insert(mark.generation);
+        *ran = mark.generation.max(*ran);
+    }
+
+    /// Applies one durable record. `open` is false if the thread that the record opened was closed later.
+    pub(super) fn fold(&mut self, stamp: Stamp, record: Record, open: bool, now: Mono) -> Result<(), String> {
+        if let Some((owed, of)) = record.owed().filter(|_| open) {
+            let (execution, stage) = match of {
+                Subject::Stage { execution, stage } => (execution.clone(), stage.clone()),
+                Subject::Obligation(id) => match self.obligations.get(id) {
+                    Some(paid) => (paid.execution.clone(), paid.stage.clone()),
+                    None => return Err(format!("there is no {of}")),
+                },
+                Subject::Execution(_) => return Err("an execution as a whole owes nothing".to_owned()),
+            };
+            let obligation = Obligation::new(owed, execution, stage, stamp, now);
+            self.obligations.insert(obligation.id, obligation);
+        }
+        let of = match &record {
+            Record::Started(_) | Record::Settled(_) => None,
+            Record::Intent(intent) => Some(intent.of.clone()),
+            Record::Answer(answer) => Some(answer.of.clone()),
+            Record::Order(order) => Some(order.of.clone()),
+            Record::Expired(expired) => Some(expired.of.clone()),
+            Record::Owes(owes) => Some(owes.of.clone()),
+        };
+        match (of, record) {
+            (None, Record::Started(started)) => {
+                if let Some(mark) = mark_of(&started) {
+                    self.mark(mark);
+                }
+                let execution = Execution::new(*started, stamp, now);
+                for what in claimed(&execution.plan) {
+                    let claim = Claim::Execution(execution.id.clone());
+                    if let Some(Claim::Execution(other)) = self.claims.insert(what, claim) {
+                        return Err(format!("`{}` began while `{other}` was not over", execution.id));
+                    }
+                }
+                self.starting = self.starting.saturating_sub(1);
+                self.executions.insert(stamp.token.index, execution);
+                Ok(())
+            }
+            (None, Record::Settled(view)) => self.settle(*view, stamp.at),
+            (Some(Subject::Obligation(id)), record) => {
+                let Some(obligation) = self.obligations.get_mut(&id) else {
+                    return Err(format!("there is no obligation {id}"));
+                };
+                if obligation.fold(stamp, &record, now).map_err(|illegal| illegal.to_string())? {
+                    self.obligations.remove(&id);
+                }
+                Ok(())
+            }
+            (Some(Subject::Execution(id) | Subject::Stage { execution: id, .. }), record) => {
+                let number = id.number().unwrap_or_default();
+                match self.executions.get_mut(&number) {
+                    Some(execution) if execution.id == id => {
+                        execution.fold(stamp, &record, now).map_err(|illegal| illegal.to_string())?;
+                        let promotions = execution.promotions().into_iter();
+                        let promotions: Vec<_> =
+                            promotions.map(|(cluster, made)| (cluster.to_owned(), made)).collect();
+                        for (cluster, promotion) in promotions {
+                            self.note_promotion(cluster, promotion);
+                        }
+                        self.watch(number);
+                        Ok(())
+                    }
+                    // An obligation outlives the execution that left it, and is read back without
+                    // that execution.
+                    _ if record.owed().is_some() => Ok(()),
+                    _ => Err(format!("there is no execution `{id}`")),
+                }
+            }
+            (None, record) => Err(format!("a {} is about nothing", record.kind())),
+        }
+    }
+
+    fn settle(&mut self, mut view: ExecutionView, at: Timestamp) -> Result<(), String> {
+        let number = view.id.number().ok_or_else(|| format!("`{}` is not an id", view.id))?;
+        if let Some(execution) = self.executions.remove(&number) {
+            if !execution.is_over() {
+                return Err(format!("`{}` is not over", execution.id));
+            }
+            for what in claimed(&execution.plan) {
+                self.claims.remove(&what);
+            }
+        }
+        self.watch(number);
+        for (cluster, promotion) in view.promotions() {
+            self.note_promotion(cluster.to_owned(), promotion);
+        }
+        view.ended = Some(at);
+        self.settled.insert(number, view);
+        while self.settled.len() > SETTLED_MAX {
+            self.settled.pop_first();
+        }
+        Ok(())
+    }
+}

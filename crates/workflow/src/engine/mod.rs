@@ -1,0 +1,392 @@
+//! All executions and obligations: a fold over the journal, and what is to be done next.
+//!
+//! ```text
+//!   flips, orders ─► start, order ─┐                        ┌─► Append ─► store ─► stored ─┐
+//!   agents ────────► outcome ──────┼─► advance(now, gate) ──┤                              │
+//!   timers ────────────────────────┘           ▲            └─► Perform ─► agents          │
+//!                                              └────────── fold of what is durable ◄───────┘
+//! ```
+//! The rules that make it safe:
+//! - No state is built on a record before it is durable: state changes in [`Engine::stored`] alone.
+//! - No call is handed out before its intent is durable, and each intent is handed out once.
+//! - At most one batch is with the store, so every batch rests on all the ones before it.
+//! - What is to be done is computed from the state; a restart computes the same.
+
+mod advance;
+mod databases;
+mod disarm;
+mod fold;
+mod look;
+mod see;
+mod terms;
+mod waits;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use pointsman_base::{Mono, Timestamp};
+
+use self::advance::BATCH_MAX;
+use super::execution::Execution;
+use super::obligation::Obligation;
+use super::record::{By, Cause, ObligationId, Order, Owes, Record, Replayed, Started, Subject, Word};
+use super::seen::Seen;
+use super::view::ExecutionView;
+use super::{Call, ExecutionId, Outcome, Plan, Promotion, Token};
+
+pub use databases::Holder;
+use terms::clipped;
+pub use terms::{Claimed, Done, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal, Step};
+pub use waits::{DialStep, WaitId};
+
+/// Most executions that may be open at once.
+pub const EXECUTIONS_MAX: usize = 20_000;
+/// Finished executions that are still shown. The store keeps as many.
+pub const SETTLED_MAX: usize = 10_000;
+
+/// All executions and obligations.
+#[derive(Debug)]
+pub struct Engine {
+    epoch: u64,
+    executions: BTreeMap<u64, Execution>,
+    settled: BTreeMap<u64, ExecutionView>,
+    obligations: BTreeMap<ObligationId, Obligation>,
+    ran: BTreeMap<(String, String), u64>,
+    /// Workflows and clusters that are taken, each with the execution that holds it.
+    claims: BTreeMap<Claimed, Claim>,
+    /// The last completed promotion of each cluster.
+    promotions: BTreeMap<String, Promotion>,
+    /// For each cluster, the promotion whose undone fences may be restored; see [`Engine::allow_restoring`].
+    restorable: BTreeMap<String, Option<Token>>,
+    /// Numbers of the executions that are compared with observations.
+    watched: BTreeSet<u64>,
+    seen: Seen,
+    /// Why no database role may be changed, if the engine's own state is the reason.
+    disarmed: Option<String>,
+    disarmed_since: Option<Mono>,
+    /// Obligations that late answers left or the daemon asked for, and that are not in the journal yet.
+    late: Vec<Owes>,
+    /// Starts and orders that the store has not been given yet, in order of arrival.
+    asked: VecDeque<(Receipt, Record)>,
+    receipts: u64,
+    /// Number of accepted executions that are not durable yet.
+    starting: usize,
+    /// The batch that the store is writing.
+    batch: Option<Vec<(Option<Receipt>, Timestamp, Record)>>,
+    store: StoreHealth,
+    /// Why new work is not allowed, and since when.
+    held: Option<(String, Mono)>,
+    /// The owner has reported that the store fails, so nothing can be recorded.
+    mute: bool,
+    /// When [`Engine::advance`] was last called.
+    advanced: Mono,
+    /// The journal contradicts this engine's state: nothing is done any more.
+    fault: Option<Implausible>,
+    /// When this process took over from one that may still be alive; `None` if the one before is surely gone.
+    inherited: Option<Mono>,
+    /// Name of the site that runs this engine, if there are several.
+    owner: Option<String>,
+    /// Most records in one batch, and most octets of them.
+    batch_max: (usize, usize),
+}
+
+/// What holds a workflow or a cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Claim {
+    /// An execution of this workflow that is not durable yet.
+    Starting(String),
+    /// An execution that is not over.
+    Execution(ExecutionId),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum StoreHealth {
+    Fine,
+    Failing { why: String, failures: u32, until: Mono },
+}
+
+impl Engine {
+    /// An engine without history. `epoch` grows with each process that owns the store.
+    pub fn new(epoch: u64) -> Self {
+        Self {
+            epoch,
+            executions: BTreeMap::new(),
+            settled: BTreeMap::new(),
+            obligations: BTreeMap::new(),
+            ran: BTreeMap::new(),
+            late: Vec::new(),
+            asked: VecDeque::new(),
+            receipts: 0,
+            starting: 0,
+            batch: None,
+            store: StoreHealth::Fine,
+            held: None,
+            mute: false,
+            advanced: Mono::default(),
+            claims: BTreeMap::new(),
+            promotions: BTreeMap::new(),
+            restorable: BTreeMap::new(),
+            watched: BTreeSet::new(),
+            seen: Seen::default(),
+            disarmed: None,
+            disarmed_since: None,
+            fault: None,
+            inherited: None,
+            owner: None,
+            batch_max: (BATCH_MAX, usize::MAX),
+        }
+    }
+
+    /// Rebuilds an engine from what the store has kept: the marks, and in order all records of open
+    /// threads and the last record of each closed one. Waits start anew, so that nothing happens
+    /// too early.
+    ///
+    /// # Errors
+    /// When the records contradict each other.
+    pub fn restore(
+        epoch: u64,
+        marks: impl IntoIterator<Item = Mark>,
+        records: impl IntoIterator<Item = Replayed>,
+        now: Mono,
+    ) -> Result<Self, Implausible> {
+        let mut engine = Self::new(epoch);
+        for mark in marks {
+            engine.mark(mark);
+        }
+        for Replayed { stamp, record, open } in records {
+            let index = stamp.token.index;
+            if stamp.token.epoch >= epoch {
+                let why = format!("it is of epoch {}, and this process is {epoch}", stamp.token.epoch);
+                return Err(Implausible { index, why });
+            }
+            engine.fold(stamp, record, open, now).map_err(|why| Implausible { index, why })?;
+        }
+        Ok(engine)
+    }
+
+    /// Limits each batch to so many records and octets. The first record of a batch may be larger.
+    pub fn limit_batches(&mut self, records: usize, octets: usize) {
+        self.batch_max = (records, octets);
+    }
+
+    /// Names the site that runs this engine, for those who ask about an execution.
+    pub fn run_by(&mut self, site: &str) {
+        self.owner = Some(site.to_owned());
+    }
+
+    /// Notes that the process before this one may still be alive, with calls under way. Where the target itself does
+    /// not refuse them, such a call counts as lost only when its time is over.
+    pub fn inherits(&mut self, now: Mono) {
+        self.inherited = Some(now);
+    }
+
+    // ── what comes in ──
+
+    /// Admits an execution. It exists once its record is durable.
+    ///
+    /// For a flip, the owner may and should call this again for as long as the flip stands: it is
+    /// refused once the execution exists, and a request that was lost to a failing store is
+    /// forgotten.
+    ///
+    /// # Errors
+    /// Why it may not start.
+    pub fn start(
+        &mut self,
+        plan: Plan,
+        cause: Cause,
+        gate: &Gate,
+        rng: &mut fastrand::Rng,
+    ) -> Result<Receipt, Refusal> {
+        if let Some(why) = self.closed(gate) {
+            return Err(Refusal::Closed(why));
+        }
+        if let Cause::Flip { region, generation, .. } = &cause
+            && let Some(ran) = self.ran(&plan.workflow, region).filter(|ran| ran >= generation)
+        {
+            let (workflow, region) = (plan.workflow, region.clone());
+            return Err(Refusal::AlreadyRan { workflow, region, generation: ran });
+        }
+        if let Err(refusal) = self.admits(&plan, gate) {
+            if let (Refusal::Busy { .. }, Cause::Flip { region, .. }) = (&refusal, &cause) {
+                self.wants_way(&plan, region);
+            }
+            return Err(refusal);
+        }
+        if self.executions.len() + self.starting >= EXECUTIONS_MAX {
+            return Err(Refusal::Full);
+        }
+        for what in claimed(&plan) {
+            self.claims.insert(what, Claim::Starting(plan.workflow.clone()));
+        }
+        self.starting += 1;
+        let tag = (0..4).map(|_| char::from(TAG_LETTERS[rng.usize(..TAG_LETTERS.len())])).collect();
+        Ok(self.ask(Record::Started(Box::new(Started { cause, plan, tag }))))
+    }
+
+    /// Whether an execution of a plan could start now.
+    ///
+    /// # Errors
+    /// The refusal that a start of this plan would get.
+    pub fn admits(&self, plan: &Plan, gate: &Gate) -> Result<(), Refusal> {
+        let disarmed = || self.disarmed.clone().filter(|_| plan.clusters().next().is_some());
+        match self.closed(gate).or_else(disarmed) {
+            Some(why) => Err(Refusal::Closed(why)),
+            None => self.free(plan),
+        }
+    }
+
+    /// Takes an operator's order. It takes effect once its record is durable.
+    ///
+    /// # Errors
+    /// Why the order is refused.
+    pub fn order(&mut self, of: Subject, what: Word, by: By) -> Result<Receipt, Refusal> {
+        if let Some(fault) = &self.fault {
+            return Err(Refusal::Closed(fault.to_string()));
+        }
+        let of = self.meant(of, what)?;
+        let order = Order { of, what, by };
+        self.fits(&order)?;
+        Ok(self.ask(Record::Order(order)))
+    }
+
+    /// Takes the outcome of a call. It counts once it is durable.
+    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> Heard {
+        let outcome = clipped(outcome);
+        let intent = call.token.index;
+        if call.token.epoch != self.epoch {
+            return Heard::Late;
+        }
+        let paying = self.obligations.values_mut().find(|obligation| obligation.awaits(intent));
+        if let Some(obligation) = paying {
+            obligation.look_at = Mono::default();
+            return if obligation.in_flight.hear(intent, &outcome) { Heard::Taken } else { Heard::Late };
+        }
+        let execution = call.execution.number().and_then(|number| self.executions.get_mut(&number));
+        let Some(execution) = execution.filter(|execution| execution.id == call.execution) else {
+            return Heard::Late;
+        };
+        let stage = execution.stages.iter_mut().find(|stage| stage.plan.name == call.stage);
+        let Some(stage) = stage else { return Heard::Late };
+        if stage.awaits(intent).is_some() && stage.in_flight.hear(intent, &outcome) {
+            execution.look_at = Mono::default();
+            return Heard::Taken;
+        }
+        // Too late for the stage, but what the call has left undone is owed all the same.
+        if let Outcome::Applied { owed: Some(owed), also_owed, .. } = outcome
+            && stage.awaits(intent).is_none()
+            && stage.in_flight.take_given_up(intent)
+        {
+            let (execution, stage) = (call.execution.clone(), call.stage.clone());
+            let of = Subject::Stage { execution, stage };
+            let all = std::iter::once(*owed).chain(also_owed);
+            self.late.extend(all.map(|owed| Owes { of: of.clone(), owed }));
+        }
+        Heard::Late
+    }
+
+    // ── inside ──
+
+    fn ask(&mut self, record: Record) -> Receipt {
+        self.receipts += 1;
+        let receipt = Receipt(self.receipts);
+        self.asked.push_back((receipt, record));
+        receipt
+    }
+
+    /// Why new work is not allowed; `None` if it is.
+    fn closed(&self, gate: &Gate) -> Option<String> {
+        if let Some(fault) = &self.fault {
+            return Some(fault.to_string());
+        }
+        match &self.store {
+            StoreHealth::Failing { why, .. } => Gate::StoreFailing(why.clone()).reason(),
+            StoreHealth::Fine => gate.reason(),
+        }
+    }
+
+    /// The stage that an order is for, if it names only the execution and just one stage can be meant.
+    fn meant(&self, of: Subject, what: Word) -> Result<Subject, Refusal> {
+        let Subject::Execution(id) = &of else { return Ok(of) };
+        let execution = id.number().and_then(|number| self.executions.get(&number));
+        match execution.filter(|execution| execution.id == *id) {
+            Some(execution) if what.is_for_a_stage() => execution.meant(what).map_err(Refusal::Unfit),
+            _ => Ok(of),
+        }
+    }
+
+    /// Whether an operator's order fits the current state.
+    fn fits(&self, order: &Order) -> Result<(), Refusal> {
+        match &order.of {
+            Subject::Obligation(id) => {
+                let obligation = self.obligations.get(id).ok_or(Refusal::NoSuchObligation(*id))?;
+                obligation.may(order.what).map_err(Refusal::Unfit)
+            }
+            Subject::Execution(id) | Subject::Stage { execution: id, .. } => {
+                let number = id.number().unwrap_or_default();
+                match self.executions.get(&number).filter(|execution| execution.id == *id) {
+                    Some(execution) => execution
+                        .may(&order.of, order.what)
+                        .and_then(|()| execution.still_asks(order))
+                        .map_err(Refusal::Unfit),
+                    None => Err(match self.settled.get(&number).filter(|view| view.id == *id) {
+                        Some(view) => Refusal::Over(view.end_words()),
+                        None => Refusal::NoSuchExecution(id.to_string()),
+                    }),
+                }
+            }
+        }
+    }
+
+    /// Tells the executions that keep a plan from starting that a region has been lost meanwhile.
+    fn wants_way(&mut self, plan: &Plan, region: &str) {
+        for what in claimed(plan) {
+            let Some(Claim::Execution(id)) = self.claims.get(&what) else { continue };
+            if let Some(execution) = id.number().and_then(|number| self.executions.get_mut(&number)) {
+                execution.in_the_way_of = Some((plan.workflow.clone(), region.to_owned()));
+            }
+        }
+    }
+
+    /// Whether nothing is in the way of a plan: no execution of the same workflow or on the same
+    /// cluster, and no obligation of a region that it would use.
+    fn free(&self, plan: &Plan) -> Result<(), Refusal> {
+        for what in claimed(plan) {
+            let (execution, number) = match self.claims.get(&what) {
+                None => continue,
+                Some(Claim::Starting(workflow)) => (workflow.clone(), None),
+                Some(Claim::Execution(execution)) => (execution.to_string(), execution.number()),
+            };
+            let other = number.and_then(|number| self.executions.get(&number));
+            let waits = other.is_some_and(Execution::waits_for_operator);
+            return Err(Refusal::Busy { what, execution, waits });
+        }
+        for region in plan.uses() {
+            if let Some(open) = self.obligations.values().find(|open| open.owed.quarantines(region)) {
+                let (region, what) = (region.to_owned(), open.owed.what.clone());
+                return Err(Refusal::Owes { region, what, obligation: open.id });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Letters and digits that nobody mistakes for each other.
+const TAG_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
+
+/// The workflow and the clusters that an execution of a plan holds until it is over.
+fn claimed(plan: &Plan) -> Vec<Claimed> {
+    let clusters: BTreeSet<&str> = plan.clusters().collect();
+    let clusters = clusters.into_iter().map(|cluster| Claimed::Cluster(cluster.to_owned()));
+    std::iter::once(Claimed::Workflow(plan.workflow.clone())).chain(clusters).collect()
+}
+
+/// The execution or obligation that an order is about: each takes one order per batch. `None` for
+/// other records.
+fn whole(record: &Record) -> Option<Subject> {
+    match record {
+        Record::Order(order) => Some(match &order.of {
+            Subject::Stage { execution, .. } => Subject::Execution(execution.clone()),
+            whole => whole.clone(),
+        }),
+        _ => None,
+    }
+}

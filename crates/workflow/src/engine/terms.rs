@@ -1,0 +1,261 @@
+//! Types that the engine and its owner exchange.
+
+use std::fmt;
+
+use pointsman_base::Timestamp;
+use pointsman_config::Mode;
+
+use super::EXECUTIONS_MAX;
+use crate::record::{By, Cause, ObligationId, Record, Started, Thread};
+use crate::{Call, ExecutionId, Outcome};
+
+/// Longest text of an agent that is kept, in bytes: all of it goes to the journal.
+const WORDS_MAX: usize = 4096;
+const OUTPUTS_MAX: usize = 64;
+
+/// Whether new work is allowed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Gate {
+    /// New work is allowed.
+    Open,
+    /// An operator switched automation off.
+    AutomationOff(By),
+    /// The daemon's mode allows it only to observe, or to answer.
+    Mode(Mode),
+    /// The store cannot be written to, so nothing can be recorded.
+    StoreFailing(String),
+    /// This site is cut off: its next decision might be wrong, and it could not tell.
+    Blind(String),
+    /// Another site runs the workflows, or none does.
+    Elsewhere(String),
+}
+
+impl Gate {
+    /// Why new work is not allowed; `None` if it is.
+    pub fn reason(&self) -> Option<String> {
+        match self {
+            Self::Open => None,
+            Self::AutomationOff(by) => Some(format!("automation is off ({by})")),
+            Self::Mode(Mode::Observe) => {
+                Some("the mode is `observe`: workflows run in mode `act`".to_owned())
+            }
+            Self::Mode(Mode::Answer) => Some("the mode is `answer`: workflows run in mode `act`".to_owned()),
+            Self::Mode(Mode::Act) => None,
+            Self::StoreFailing(why) => Some(format!("the store fails: {why}")),
+            Self::Blind(why) => Some(format!("this site is blind: {why}")),
+            Self::Elsewhere(why) => Some(why.clone()),
+        }
+    }
+}
+
+/// What the engine's owner is to do.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Step {
+    /// Write these records, all or none, then call [`Engine::stored`](super::Engine::stored) or
+    /// [`Engine::store_failed`](super::Engine::store_failed). The list may be empty: that only tests whether a failed
+    /// store accepts writes again.
+    Append(Vec<Entry>),
+    /// Have an agent perform this call (the daemon itself performs `dial`), then call
+    /// [`Engine::outcome`](super::Engine::outcome).
+    Perform(Box<Call>),
+    /// Tell the caller who holds this receipt that the request is refused.
+    Refuse(Receipt, Refusal),
+}
+
+/// A record in the form that the store takes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Entry {
+    /// Time of the record.
+    pub at: Timestamp,
+    /// Kind of the record, such as `workflow.started`.
+    pub kind: &'static str,
+    /// Content of the record, as JSON.
+    pub body: String,
+    /// How the record belongs to threads, which decides what is read back at a restart.
+    pub threads: Vec<Thread>,
+    /// A value that the store keeps beside the journal for good.
+    pub mark: Option<Mark>,
+}
+
+/// The newest flip of a region that a workflow has run for. It outlives the execution, so that no flip is ever acted on
+/// twice.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Mark {
+    /// The workflow's name.
+    pub workflow: String,
+    /// The region.
+    pub region: String,
+    /// The region's count of flips.
+    pub generation: u64,
+}
+
+impl Mark {
+    /// Prefix of all keys.
+    pub const PREFIX: &str = "workflow.ran/";
+
+    /// Key under which the store keeps it.
+    pub fn key(&self) -> String {
+        format!("{}{}/{}", Self::PREFIX, self.workflow, self.region)
+    }
+
+    /// Reads a mark back from its key and value; `None` if the key belongs to something else.
+    pub fn read(key: &str, value: u64) -> Option<Self> {
+        let (workflow, region) = key.strip_prefix(Self::PREFIX)?.split_once('/')?;
+        Some(Self { workflow: workflow.to_owned(), region: region.to_owned(), generation: value })
+    }
+}
+
+/// Identifies a request that was accepted and is not durable yet.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Receipt(pub u64);
+
+/// A request that was accepted and is durable now.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Done {
+    /// Receipt that was given for the request.
+    pub receipt: Receipt,
+    /// The execution that the request started or was about.
+    pub execution: Option<ExecutionId>,
+}
+
+/// What an execution holds until it is over.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Claimed {
+    /// Its workflow.
+    Workflow(String),
+    /// A cluster whose roles it changes.
+    Cluster(String),
+}
+
+impl fmt::Display for Claimed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Workflow(name) => write!(f, "workflow `{name}`"),
+            Self::Cluster(name) => write!(f, "cluster `{name}`"),
+        }
+    }
+}
+
+/// Why a request is refused.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Refusal {
+    /// The workflow has run for this flip or a later one already.
+    #[error("`{workflow}` has run for generation {generation} of {region} already")]
+    AlreadyRan {
+        /// The workflow.
+        workflow: String,
+        /// The region that flipped.
+        region: String,
+        /// The newest generation of the region that the workflow has run for.
+        generation: u64,
+    },
+    /// Another execution holds the workflow or one of its clusters.
+    #[error(
+        "{what} is in use by `{execution}`, which {}",
+        if *waits { "waits for an operator's decision" } else { "is not over" }
+    )]
+    Busy {
+        /// The workflow or cluster that is taken.
+        what: Claimed,
+        /// The other execution, or its workflow's name while it has no id yet.
+        execution: String,
+        /// Whether the other execution waits for an operator.
+        waits: bool,
+    },
+    /// A region that the plan would use has an open obligation.
+    #[error("{region} still owes (obligation {obligation}): {what}")]
+    Owes {
+        /// The region.
+        region: String,
+        /// What is owed.
+        what: String,
+        /// Number of the obligation.
+        obligation: ObligationId,
+    },
+    /// New work is not allowed at present. Holds the reason.
+    #[error("{0}")]
+    Closed(String),
+    /// Too many executions are open.
+    #[error("there are {EXECUTIONS_MAX} executions that are not over")]
+    Full,
+    /// No open execution has this name.
+    #[error("there is no execution `{0}` that is not over")]
+    NoSuchExecution(String),
+    /// The execution is over. Holds how it ended.
+    #[error("{0}")]
+    Over(String),
+    /// No open obligation has this number.
+    #[error("there is no obligation {0}")]
+    NoSuchObligation(ObligationId),
+    /// The order does not fit the current state. Holds the reason.
+    #[error("{0}")]
+    Unfit(String),
+    /// The store could not write it. Holds the reason.
+    #[error("it could not be stored: {0}")]
+    NotStored(String),
+}
+
+/// Whether a call's outcome was still awaited.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Heard {
+    /// It was awaited.
+    Taken,
+    /// Nothing awaits it: it is a repetition, or answers a call that was given up.
+    Late,
+}
+
+/// A journal record contradicts the ones before it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("journal record {index} does not follow from the ones before it: {why}")]
+pub struct Implausible {
+    /// Journal index of the record.
+    pub index: u64,
+    /// What is contradictory.
+    pub why: String,
+}
+
+pub(super) fn mark_of(started: &Started) -> Option<Mark> {
+    let Cause::Flip { region, generation, .. } = &started.cause else { return None };
+    Some(Mark { workflow: started.plan.workflow.clone(), region: region.clone(), generation: *generation })
+}
+
+pub(super) fn entry(at: Timestamp, record: &Record) -> Entry {
+    let mark = match record {
+        Record::Started(started) => mark_of(started),
+        _ => None,
+    };
+    Entry { at, kind: record.kind(), body: record.body(), threads: record.threads(), mark }
+}
+
+/// Cuts an agent's texts and outputs to a length that a person would read: all of it goes to the journal.
+pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
+    let clip = |text: &mut String| {
+        if text.len() > WORDS_MAX {
+            let cut = (0..=WORDS_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
+            text.truncate(cut);
+            text.push('…');
+        }
+    };
+    match &mut outcome {
+        Outcome::Applied { detail, outputs, owed, .. } => {
+            clip(detail);
+            while outputs.len() > OUTPUTS_MAX {
+                outputs.pop_last();
+            }
+            outputs.values_mut().for_each(clip);
+            owed.iter_mut().for_each(|owed| clip(&mut owed.what));
+        }
+        Outcome::NotApplied { reason, .. }
+        | Outcome::Unreachable { reason, .. }
+        | Outcome::Unknown { reason, .. }
+        | Outcome::Stale { reason } => clip(reason),
+        Outcome::Ask { question, .. } => clip(question),
+    }
+    outcome
+}
+
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

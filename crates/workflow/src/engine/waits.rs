@@ -1,0 +1,61 @@
+//! Ends `wait` stages before their time. They change nothing, so that their calls may be broken off at any moment.
+
+use pointsman_base::Mono;
+
+use super::Engine;
+use crate::stage::Phase;
+use crate::{Call, DialOp, Op, Outcome, WaitOp};
+
+/// A step of a dial whose wait is under way.
+#[derive(Clone, Copy, Debug)]
+pub struct DialStep<'a> {
+    /// Which wait it is.
+    pub intent: WaitId,
+    /// The shares of the step.
+    pub dial: &'a DialOp,
+    /// The region that is left.
+    pub from: &'a str,
+}
+
+/// A wait that is under way: the number of its execution, the position of its stage, and the index of its intent.
+#[derive(Clone, Copy, Debug)]
+pub struct WaitId(u64, usize, u64);
+
+impl Engine {
+    /// The steps that wait at present.
+    pub fn steps(&self) -> impl Iterator<Item = DialStep<'_>> {
+        self.executions.iter().flat_map(|(number, execution)| {
+            execution.stages.windows(2).enumerate().filter_map(|(position, pair)| {
+                let (Op::Dial(dial), Op::Wait(WaitOp { step: true, .. }), Phase::Running { intent }) =
+                    (&pair[0].plan.op, &pair[1].plan.op, &pair[1].phase)
+                else {
+                    return None;
+                };
+                let in_flight = &pair[1].in_flight;
+                let waits =
+                    in_flight.overdue(intent.index).is_some() && in_flight.answer(intent.index).is_none();
+                let intent = WaitId(*number, position + 1, intent.index);
+                waits.then_some(DialStep { intent, dial, from: &execution.plan.deactivate })
+            })
+        })
+    }
+
+    /// Takes an outcome for a wait in place of that of its call.
+    pub fn end_wait(&mut self, WaitId(number, position, intent): WaitId, outcome: &Outcome) {
+        if let Some(execution) = self.executions.get_mut(&number) {
+            execution.stages[position].in_flight.hear(intent, outcome);
+            execution.look_at = Mono::default();
+        }
+    }
+
+    /// Whether a call is a wait whose end does not matter any more: it has another outcome, or its execution has left
+    /// it behind.
+    pub fn waits_in_vain(&self, call: &Call) -> bool {
+        let matters = || {
+            let execution = self.executions.get(&call.execution.number()?)?;
+            let stage = &execution.stages[execution.position(&call.stage)?];
+            stage.awaits(call.token.index).filter(|_| execution.has_turn(stage))
+        };
+        matches!(call.op.itself(), Op::Wait(_)) && matters().is_none()
+    }
+}

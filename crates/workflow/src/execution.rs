@@ -1,0 +1,485 @@
+//! One execution: its stages, and what is to be done next.
+//!
+//! ```text
+//!                        ┌────────── resume, or an operator's order to a stage ──┐
+//!                        ▼                                                       │
+//!  started ──────────► Running ──operator, time is up, a stage that holds all──► Paused
+//!                        │ │ │                                                   │
+//!         all settled ◄──┘ │ └── a stage fails and aborts ─► Failing             │ cancel
+//!              │           └──── cancel ──────────────────► Cancelling ◄─────────┘
+//!              ▼                                               │ nothing is under way,
+//!   Succeeded, or with exceptions                              ▼ and nothing uncertain
+//!                                                     Failed, or Cancelled
+//! ```
+//! What comes after the last stage, or after a failure, is in `part`. While it is paused, no new call is made; calls
+//! under way finish, and checks whether a stage was done go on, because they change nothing. The next steps are computed
+//! from this state each time and stored nowhere else. Whether the reason for waiting still holds is checked all the while
+//! (`reason`).
+
+use std::time::Duration;
+
+use pointsman_base::{Mono, Timestamp};
+
+use super::call::CLOSE_MAX;
+use super::reason::Relief;
+use super::record::{By, Cause, Expired, Intent, Order, Owes, Record, Stamp, Started, Subject, Then, Word};
+use super::stage::{Illegal, Phase, Settled, Stage};
+use super::{Act, Answer, Call, ExecutionId, OnFailure, Outcome, Plan, Retry, Token};
+
+/// One execution that is not over.
+#[derive(Clone, Debug)]
+pub(super) struct Execution {
+    pub id: ExecutionId,
+    pub cause: Cause,
+    pub plan: Plan,
+    pub started: Timestamp,
+    pub stages: Vec<Stage>,
+    pub hold: Option<Hold>,
+    pub ending: Option<Ending>,
+    /// What the observations allow without an operator's order. Not in the journal yet.
+    pub relief: Option<Relief>,
+    /// Why it stays open although the reason for its start is gone.
+    pub stays_because: Option<String>,
+    /// The workflow that this execution keeps from starting, and the region it would start for.
+    pub in_the_way_of: Option<(String, String)>,
+    /// Since when its timeout runs.
+    clock: Mono,
+    /// When it must be looked at again; in the past if it must be looked at now.
+    pub look_at: Mono,
+}
+
+/// Why a whole execution is paused.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Hold {
+    /// An operator paused it.
+    Operator(By),
+    /// Its timeout has passed.
+    Timeout,
+}
+
+/// How an execution is going to end.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Ending {
+    /// This stage failed. `undone`: what the others have changed is undone first.
+    Failed { stage: String, why: String, undone: bool },
+    /// An operator cancelled it.
+    Cancelled(By),
+}
+
+/// What a decision depends on besides the state of the execution.
+pub(super) struct Around<'a> {
+    pub now: Mono,
+    /// Epoch of this process: calls of an earlier one will not be answered any more.
+    pub epoch: u64,
+    /// When this process took over from one that may still be alive.
+    pub inherited: Option<Mono>,
+    /// Intents of new calls may be written.
+    pub plan: bool,
+    /// New calls may be made, and timeouts run.
+    pub open: bool,
+    /// Calls that change the role of a database are allowed too.
+    pub armed: bool,
+    pub rng: &'a mut fastrand::Rng,
+}
+
+/// Records to write, calls to make by stage position, and when to look again.
+#[derive(Debug, Default)]
+pub(super) struct Next {
+    pub records: Vec<Record>,
+    pub calls: Vec<(usize, Call)>,
+    pub wake: Option<Mono>,
+}
+
+impl Next {
+    pub fn wake(&mut self, at: Mono) {
+        self.wake = Some(self.wake.map_or(at, |earlier| earlier.min(at)));
+    }
+}
+
+impl Execution {
+    pub fn new(started: Started, stamp: Stamp, now: Mono) -> Self {
+        let Started { cause, mut plan, tag } = started;
+        let id = ExecutionId::new(&plan.workflow, stamp.token.index, &tag);
+        plan.name(&id);
+        let stages = plan.staged(stamp.at);
+        Self {
+            id,
+            cause,
+            plan,
+            started: stamp.at,
+            stages,
+            hold: None,
+            ending: None,
+            relief: None,
+            stays_because: None,
+            in_the_way_of: None,
+            clock: now,
+            look_at: now,
+        }
+    }
+
+    // ── what it is ──
+
+    /// Whether no stage may start anything new until an operator decides.
+    pub fn held(&self) -> bool {
+        self.hold.is_some() || self.stages.iter().any(|stage| stage.holds_all() && self.concerns(stage))
+    }
+
+    /// Whether any part of it waits for an operator.
+    pub fn waits_for_operator(&self) -> bool {
+        self.hold.is_some()
+            || self.stages.iter().any(|stage| stage.waits_for_operator() && self.concerns(stage))
+    }
+
+    pub fn position(&self, stage: &str) -> Option<usize> {
+        self.stages.iter().position(|candidate| candidate.plan.name == stage)
+    }
+
+    pub fn subject(&self, stage: &Stage) -> Subject {
+        Subject::Stage { execution: self.id.clone(), stage: stage.plan.name.clone() }
+    }
+
+    // ── what is to be done next ──
+
+    /// Computed from the state alone. Records come in layers: answers first, then timeouts, then
+    /// the end, then new calls. Each layer is applied before the next one is computed, so that no
+    /// record rests on one that may not become durable.
+    pub fn next(&self, around: &mut Around<'_>) -> Next {
+        let mut next = Next::default();
+        self.hear(around, &mut next);
+        self.owe(&mut next);
+        if next.records.is_empty() {
+            // An ending execution skips no more stages, but still gives up those whose outcome is
+            // unknown, because its end waits for them.
+            let mut given_up = self.stages.iter().filter(|stage| self.concerns(stage));
+            next.records.extend(given_up.find_map(|stage| stage.give_up(self.subject(stage))));
+        }
+        if next.records.is_empty() {
+            next.records.extend(self.relieve());
+        }
+        if next.records.is_empty() && around.open {
+            self.expire(around, &mut next);
+        }
+        if next.records.is_empty() && self.is_over() {
+            next.records.push(Record::Settled(Box::new(self.view(None))));
+        }
+        if next.records.is_empty() && around.plan {
+            self.intend(around, &mut next);
+        }
+        if around.open {
+            self.call(around, &mut next);
+        }
+        next
+    }
+
+    /// Records answers that are not in the journal yet, and answers that will never come.
+    fn hear(&self, around: &mut Around<'_>, next: &mut Next) {
+        for stage in &self.stages {
+            let (intent, act) = match &stage.phase {
+                Phase::Running { intent } => (*intent, Act::Apply),
+                Phase::Looking { apply, intent } => {
+                    if let Some(outcome) = stage.in_flight.answer(*apply) {
+                        next.records.push(self.answer(
+                            stage,
+                            *apply,
+                            Act::Apply,
+                            outcome.clone(),
+                            false,
+                            around,
+                        ));
+                        continue;
+                    }
+                    (*intent, Act::Observe)
+                }
+                Phase::Uncertain { apply, .. } | Phase::Unresolved { apply } => {
+                    if let Some(outcome) = stage.in_flight.answer(*apply) {
+                        next.records.push(self.answer(
+                            stage,
+                            *apply,
+                            Act::Apply,
+                            outcome.clone(),
+                            false,
+                            around,
+                        ));
+                    }
+                    continue;
+                }
+                _ => continue,
+            };
+            if intent.epoch != around.epoch {
+                // A call that another site may still be making counts as lost only when it must have been broken off.
+                let over =
+                    around.inherited.map(|since| since + stage.plan.policy.attempt_timeout + CLOSE_MAX);
+                if let Some(over) = over.filter(|over| {
+                    act == Act::Apply && around.now < *over && !stage.plan.op.refuses_old_tokens()
+                }) {
+                    next.wake(over);
+                    continue;
+                }
+                let reason = "the daemon was restarted before the answer came".to_owned();
+                let outcome = Outcome::Unknown { reason, shut: None };
+                next.records.push(self.answer(stage, intent.index, act, outcome, true, around));
+            } else if let Some(outcome) = stage.in_flight.answer(intent.index) {
+                next.records.push(self.answer(stage, intent.index, act, outcome.clone(), false, around));
+            } else if let Some(overdue) = stage.in_flight.overdue(intent.index) {
+                if around.now >= overdue {
+                    let outcome =
+                        Outcome::Unknown { reason: "the agent has never answered".to_owned(), shut: None };
+                    next.records.push(self.answer(stage, intent.index, act, outcome, false, around));
+                } else {
+                    next.wake(overdue);
+                }
+            } else if !self.has_turn(stage) && act == Act::Apply {
+                // The call was never handed out, and that is certain: no other process could have done it.
+                let reason = "not begun: the execution is ending".to_owned();
+                let outcome = Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+                next.records.push(self.answer(stage, intent.index, act, outcome, true, around));
+            }
+        }
+    }
+
+    /// Gives each obligation that a stage has left a record of its own.
+    fn owe(&self, next: &mut Next) {
+        for stage in &self.stages {
+            for owed in stage.unfenced.iter().cloned() {
+                next.records.push(Record::Owes(Box::new(Owes { of: self.subject(stage), owed })));
+            }
+        }
+    }
+
+    fn answer(
+        &self,
+        stage: &Stage,
+        intent: u64,
+        act: Act,
+        outcome: Outcome,
+        lost: bool,
+        around: &mut Around<'_>,
+    ) -> Record {
+        let then = stage.judge(act, &outcome, lost, around.now, around.rng);
+        Record::Answer(Box::new(Answer { of: self.subject(stage), intent, outcome, then, lost }))
+    }
+
+    /// Records timeouts that have passed. They do not run while an operator is waited for.
+    fn expire(&self, around: &Around<'_>, next: &mut Next) {
+        let disarmed = !around.armed && self.stages.iter().any(changes_role);
+        if self.held() || disarmed {
+            return;
+        }
+        for stage in self.stages.iter().filter(|stage| self.has_turn(stage)) {
+            let Some(deadline) = stage.deadline().filter(|_| stage.can_expire()) else { continue };
+            if around.now >= deadline {
+                next.records.push(Record::Expired(Expired { of: self.subject(stage) }));
+            } else {
+                next.wake(deadline);
+            }
+        }
+        if !next.records.is_empty() || self.waits_for_operator() || self.ending.is_some() || self.is_over() {
+            return;
+        }
+        let deadline = self.clock + self.plan.timeout;
+        if around.now >= deadline {
+            next.records.push(Record::Expired(Expired { of: Subject::Execution(self.id.clone()) }));
+        } else {
+            next.wake(deadline);
+        }
+    }
+
+    /// Records the intents of calls that may be made now. A call is made once its intent is durable.
+    fn intend(&self, around: &Around<'_>, next: &mut Next) {
+        let held = self.held();
+        for stage in &self.stages {
+            let act = match &stage.phase {
+                Phase::Waiting | Phase::Backoff { .. } if !around.armed && changes_role(stage) => continue,
+                Phase::Waiting if !held && self.may_start(stage) => {
+                    if let Some(why) = self.not_needed(stage) {
+                        let (of, what, by) = (self.subject(stage), Word::Skip, By::itself(&why));
+                        next.records.push(Record::Order(Order { of, what, by }));
+                        continue;
+                    }
+                    Act::Apply
+                }
+                Phase::Backoff { until } if !held && self.has_turn(stage) => {
+                    if around.now < *until {
+                        next.wake(*until);
+                        continue;
+                    }
+                    Act::Apply
+                }
+                // A check changes nothing, and the end of the execution waits for its result.
+                Phase::Uncertain { until, .. } => {
+                    if around.now < *until {
+                        next.wake(*until);
+                        continue;
+                    }
+                    Act::Observe
+                }
+                _ => continue,
+            };
+            let attempt = stage.attempt_of(act);
+            let (of, heard) = (self.subject(stage), String::new());
+            next.records.push(Record::Intent(Intent { of, act, attempt, heard }));
+        }
+    }
+
+    /// Hands out calls whose intent is durable and that were not handed out yet.
+    fn call(&self, around: &Around<'_>, next: &mut Next) {
+        for (position, stage) in self.stages.iter().enumerate() {
+            let (intent, act) = match &stage.phase {
+                Phase::Running { .. } if !around.armed && changes_role(stage) => continue,
+                Phase::Running { intent } if self.has_turn(stage) && !self.held() => (*intent, Act::Apply),
+                Phase::Looking { intent, .. } => (*intent, Act::Observe),
+                _ => continue,
+            };
+            if intent.epoch != around.epoch || stage.in_flight.overdue(intent.index).is_some() {
+                continue;
+            }
+            let call = Call {
+                execution: self.id.clone(),
+                stage: stage.plan.name.clone(),
+                attempt: stage.attempts,
+                act,
+                token: intent,
+                op: stage.plan.op.clone(),
+                timeout: stage.call_timeout(act, around.now),
+                began: stage.began,
+                approved: stage.approved,
+                asked: stage.asked.clone(),
+                hazards: stage.hazards.clone(),
+            };
+            next.calls.push((position, call));
+        }
+    }
+
+    // ── what becomes of it ──
+
+    /// Applies a durable record about this execution.
+    pub fn fold(&mut self, stamp: Stamp, record: &Record, now: Mono) -> Result<(), Illegal> {
+        let (waited, held) = (self.waits_for_operator(), self.held());
+        match record {
+            Record::Intent(intent) => {
+                let token = stamp.token;
+                self.may_intend(intent, token)?;
+                self.stage_mut(&intent.of)?.intend(intent.act, intent.attempt, token, stamp.at, now)?;
+            }
+            Record::Answer(answer) => {
+                self.stage_mut(&answer.of)?.answer(answer, stamp.at, now)?;
+                if matches!(answer.then, Then::Fail { .. }) {
+                    self.failed(&answer.of);
+                }
+            }
+            Record::Order(order) => self.order(order, stamp.at, now)?,
+            Record::Expired(Expired { of: Subject::Execution(_) }) => {
+                if self.hold.is_some() || self.ending.is_some() {
+                    return Err(Illegal(format!("the time of `{}` cannot be up", self.id)));
+                }
+                self.hold = Some(Hold::Timeout);
+            }
+            Record::Expired(Expired { of }) => {
+                self.stage_mut(of)?.expire(stamp.at)?;
+                self.failed(of);
+            }
+            Record::Owes(owes) => {
+                self.stage_mut(&owes.of)?.unfenced.retain(|owed| !owed.is_met_by(&owes.owed));
+            }
+            Record::Started(_) | Record::Settled(_) => {
+                return Err(Illegal(format!("`{}` is under way", self.id)));
+            }
+        }
+        if (waited && !self.waits_for_operator()) || (held && !self.held()) {
+            // Timeouts did not run while an operator was waited for. After a restart nobody can
+            // tell for how long, so they start anew.
+            self.restart_clocks(now);
+        }
+        for stage in &mut self.stages {
+            let since = stage.waits_since.unwrap_or(stamp.at);
+            stage.waits_since = stage.waits_for_operator().then_some(since);
+            stage.settled_itself = None;
+        }
+        // The next comparison with observations computes these again.
+        (self.relief, self.stays_because) = (None, None);
+        self.look_at = Mono::default();
+        Ok(())
+    }
+
+    /// Checks the order of the stages once more, at the point that every call must pass.
+    fn may_intend(&self, intent: &Intent, token: Token) -> Result<(), Illegal> {
+        let Subject::Stage { stage: name, .. } = &intent.of else {
+            return Err(Illegal(format!("intent {token} names no stage")));
+        };
+        let stage = self.position(name).map(|at| &self.stages[at]);
+        let stage = stage.ok_or_else(|| Illegal(format!("`{}` has no stage `{name}`", self.id)))?;
+        if intent.act == Act::Apply {
+            if let Some(need) = stage.plan.needs.iter().find(|need| !self.stages[**need].is_settled()) {
+                let need = &self.stages[*need].plan.name;
+                return Err(Illegal(format!("`{name}` cannot begin before `{need}` is settled")));
+            }
+            if !self.has_turn(stage) {
+                return Err(Illegal(format!("`{name}` cannot begin: `{}` is not at it", self.id)));
+            }
+        }
+        Ok(())
+    }
+
+    fn failed(&mut self, of: &Subject) {
+        let Subject::Stage { stage, .. } = of else { return };
+        let Some(failed) = self.position(stage) else { return };
+        let undone = match self.stages[failed].plan.policy.on_failure {
+            OnFailure::Abort => false,
+            OnFailure::Rollback => true,
+            OnFailure::Continue | OnFailure::Pause => return,
+        };
+        if let Some(moved) = self.past_return().filter(|_| undone && self.ending.is_none()) {
+            let why = format!("nothing is undone, because `{}` may have moved a writer", moved.plan.name);
+            self.stages[failed].needs_operator(&why);
+            return;
+        }
+        let why = self.stages[failed].words.clone();
+        self.ending.get_or_insert(Ending::Failed { stage: stage.clone(), why, undone });
+    }
+
+    pub fn stage_mut(&mut self, of: &Subject) -> Result<&mut Stage, Illegal> {
+        let Subject::Stage { stage, .. } = of else {
+            return Err(Illegal(format!("{of} is not a stage")));
+        };
+        match self.position(stage) {
+            Some(at) => Ok(&mut self.stages[at]),
+            None => Err(Illegal(format!("`{}` has no stage `{stage}`", self.id))),
+        }
+    }
+
+    fn restart_clocks(&mut self, now: Mono) {
+        self.clock = now;
+        for stage in &mut self.stages {
+            stage.clock = stage.clock.map(|_| now);
+        }
+    }
+
+    /// Extends all timeouts by a span in which nothing was allowed to happen.
+    pub fn excuse(&mut self, span: Duration) {
+        self.clock = self.clock + span;
+        for stage in &mut self.stages {
+            stage.clock = stage.clock.map(|clock| clock + span);
+        }
+    }
+
+    /// Stages that were skipped, deferred or given up.
+    pub fn exceptions(&self) -> impl Iterator<Item = &Stage> {
+        self.stages.iter().filter(|stage| {
+            matches!(stage.phase, Phase::Settled(Settled::Skipped | Settled::Deferred | Settled::Failed))
+        })
+    }
+}
+
+fn changes_role(stage: &Stage) -> bool {
+    stage.plan.op.database().is_some()
+}
+
+impl std::fmt::Display for Hold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Operator(by) => by.fmt(f),
+            Self::Timeout => f.write_str("its time was up"),
+        }
+    }
+}

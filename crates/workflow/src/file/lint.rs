@@ -1,0 +1,467 @@
+//! Checks a workflow as a whole, and against the configuration.
+//!
+//! Errors are contradictions that would send clients where nobody answers, or that could never run. A file with
+//! warnings still loads.
+
+use std::collections::BTreeSet;
+
+use pointsman_base::{Mistakes, RegionId, SECRET_STARTS, is_secret_key, show_span};
+use pointsman_config::yaml::{Key, Node, Value};
+use pointsman_config::{Config, Failback, SwitchedBy, Trigger, WorkflowUse};
+
+use super::super::plan::{Ends, Plan, Wish, other};
+use super::Written;
+use crate::{Contradiction, DatabaseRole, OnFailure, Op, Shares, Side, Spec, Stage, Target, Workflow};
+
+/// From this many keys on, lexicographic order is taken for the work of a formatter.
+const SORTED_MIN: usize = 3;
+
+/// What the file itself says about a stage, as opposed to defaults.
+pub(super) struct Hints {
+    pub written: Written,
+    pub nodes: Vec<Node>,
+}
+
+pub(super) fn lint(
+    workflow: &Workflow,
+    hints: &[Hints],
+    stages: &Node,
+    use_: &WorkflowUse,
+    config: &Config,
+    mistakes: &mut Mistakes,
+) {
+    roles(workflow, config, mistakes);
+    moves(workflow, use_, config, mistakes);
+    order(workflow, hints, config, mistakes);
+    sorted(stages, mistakes);
+    undone(workflow, mistakes);
+    drills(workflow, use_, config, mistakes);
+    for (stage, hints) in workflow.stages.iter().chain(&workflow.finally).zip(hints) {
+        unobservable(stage, mistakes);
+        too_long(stage, hints, mistakes);
+        failures(stage, mistakes);
+        hints.nodes.iter().for_each(|node| credentials(None, node, mistakes));
+    }
+}
+
+/// A scheduled drill that would be refused each time.
+fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mut Mistakes) {
+    let for_a_share = use_.schedules.iter().filter_map(|scheduled| scheduled.drill).any(|drill| !drill.whole);
+    let mut services = workflow.services().into_iter().filter(|_| for_a_share);
+    if let Some(service) = services.find(|id| config.services[*id].switched_by == SwitchedBy::Workflow) {
+        let name = config.services.name(service);
+        mistakes
+            .warn(&use_.place, format!("its drill never starts: `{name}` has `switched_by: workflow`"))
+            .help("only a service that follows health is tried with a share of its clients; write `whole: true`");
+    }
+}
+
+/// A way back that no failure ever takes.
+fn undone(workflow: &Workflow, mistakes: &mut Mistakes) {
+    let taken = workflow.stages.iter().any(|stage| stage.policy.on_failure == OnFailure::Rollback);
+    for stage in workflow.stages.iter().filter(|stage| stage.rollback.is_some() && !taken) {
+        mistakes
+            .warn(&stage.place, format!("nothing ever undoes `{}`", stage.name))
+            .help("write `on_failure: rollback` at the stages whose failure shall undo the others, or in `defaults`");
+    }
+}
+
+/// If a workflow moves a writer, only that workflow may move the clients of the services it dials, and only one site
+/// may run it.
+fn roles(workflow: &Workflow, config: &Config, mistakes: &mut Mistakes) {
+    let changes = |stage: &&Stage| stage.spec.cluster().is_some() || matches!(stage.spec, Spec::Bootstrap(_));
+    let Some(changing) = workflow.stages.iter().find(changes) else { return };
+    if config.sites.len() > 1 && config.store.etcd.is_none() {
+        mistakes
+            .error(
+                &changing.place,
+                format!("`{}` changes a role, and {} sites share this configuration", changing.name, config.sites.len()),
+            )
+            .help("with the embedded store each site would decide alone, and two could promote: give them a store in which they agree (`store: {etcd: …}`), or let one site run the workflow, with a configuration whose `sites` lists it alone");
+    }
+    if workflow.stages.iter().all(|stage| stage.spec.cluster().is_none()) {
+        return;
+    }
+    let dialled =
+        workflow.stages.iter().flat_map(|stage| stage.spec.services().iter().map(move |id| (stage, id)));
+    for (stage, id) in dialled {
+        let (name, service) = (config.services.name(*id), &config.services[*id]);
+        if service.switched_by == SwitchedBy::Health {
+            mistakes
+                .error(
+                    &stage.place,
+                    format!("service `{name}` follows the health of its regions, and this workflow moves its writer"),
+                )
+                .help("clients would be sent to a standby: write `switched_by: workflow` at the service");
+        } else if let Failback::Auto { .. } = service.failback {
+            mistakes
+                .error(
+                    &stage.place,
+                    format!("service `{name}` fails back by itself, and this workflow moves its writer"),
+                )
+                .help(
+                    "clients would be sent back to a demoted writer: write `failback: manual` at the service",
+                );
+        }
+    }
+}
+
+/// Checks that every move that a trigger can start is possible, and does what its direction says.
+fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mut Mistakes) {
+    if config.regions.len() < 2 {
+        mistakes.error(
+            &use_.place,
+            "a workflow moves from one region to another; the configuration has not got two",
+        );
+        return;
+    }
+    for trigger in &use_.when {
+        let wish = Wish::of(trigger);
+        let moves = possible(workflow, wish, config);
+        if moves.is_empty() {
+            nowhere(workflow, use_, trigger, config, mistakes);
+            continue;
+        }
+        let region = config.regions.name(trigger.region);
+        let starts = format!("when {region} turns {}", trigger.turns_words());
+        let mut found = Mistakes::default();
+        for ends in moves {
+            if trigger.leaves() && ends.activate == trigger.region {
+                found
+                    .warn(&trigger.place, format!("this moves to {region}, and it starts {starts}"))
+                    .help("no execution would start: `deactivate` is the region that is left");
+            }
+            match workflow.plan(config, ends) {
+                Ok(plan) => {
+                    consistent(workflow, &plan, &mut found);
+                    for wrong in plan.contradictions(config) {
+                        let place = &workflow.stages[wrong.stage].place;
+                        let then = if wrong.harms { "; as it stands, no execution starts" } else { "" };
+                        found
+                            .warn(place, format!("{} {starts}", wrong.words))
+                            .help(format!("{}{then}", Contradiction::CURE));
+                    }
+                }
+                Err(why) => {
+                    let stage = why.stage.map_or(&use_.place, |stage| &workflow.stages[stage].place);
+                    found.error(stage, why.message).maybe_help(why.help);
+                }
+            }
+        }
+        // For a return without `activate`, the first release checked the wrong direction and accepted such files: they
+        // get warnings only.
+        match trigger.leaves() || trigger.activate.is_some() {
+            true => mistakes.extend(found),
+            false => found.iter().for_each(|found| {
+                mistakes.warn(&found.place, found.message.clone()).maybe_help(found.help.clone());
+            }),
+        }
+    }
+    if use_.when.is_empty() {
+        by_hand(workflow, use_, config, mistakes);
+    }
+}
+
+/// Reports a trigger that starts nothing, because it does not lead from one region to another.
+fn nowhere(
+    workflow: &Workflow,
+    use_: &WorkflowUse,
+    trigger: &Trigger,
+    config: &Config,
+    mistakes: &mut Mistakes,
+) {
+    let (place, region) = (&use_.place, config.regions.name(trigger.region));
+    if workflow.activate == Target::Asked && Wish::of(trigger).activate.is_none() {
+        mistakes
+            .error(place, "there are more than two regions, and nothing tells which one to move to")
+            .help("name it with `activate`, or dial a service whose policy is `failover`: its order then decides");
+    } else if trigger.activate == Some(trigger.region) && config.regions.len() > 2 {
+        mistakes
+            .error(place, "the region that flips is moved to, and nothing tells which one is left")
+            .help("name it with `deactivate`");
+    } else {
+        let turns = trigger.turns_words();
+        mistakes
+            .warn(
+                &trigger.place,
+                format!("`activate` moves to {region}, and this starts when {region} turns {turns}"),
+            )
+            .help("no execution would start: name another region, or none");
+    }
+}
+
+/// A workflow without triggers needs only one direction that works, and one without contradictions.
+fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mut Mistakes) {
+    let moves = possible(workflow, Wish::default(), config);
+    let (mut failed, mut wrong, tried) = (Vec::new(), Vec::new(), moves.len());
+    for ends in moves {
+        match workflow.plan(config, ends) {
+            Ok(plan) => {
+                consistent(workflow, &plan, mistakes);
+                wrong.push(plan.contradictions(config));
+            }
+            Err(why) => failed.push((ends, why)),
+        }
+    }
+    let fatal = failed.len() == tried;
+    for (ends, why) in failed {
+        let stage = why.stage.map_or(&use_.place, |stage| &workflow.stages[stage].place);
+        if fatal {
+            mistakes.error(stage, why.message).maybe_help(why.help);
+        } else {
+            let (to, from) = (config.regions.name(ends.activate), config.regions.name(ends.deactivate));
+            let message = format!("cannot move from `{from}` to `{to}`: {}", why.message);
+            mistakes.warn(stage, message).maybe_help(why.help);
+        }
+    }
+    if wrong.iter().all(|wrong| wrong.iter().any(|wrong| wrong.harms)) {
+        for wrong in wrong.into_iter().next().into_iter().flatten() {
+            mistakes.warn(&workflow.stages[wrong.stage].place, wrong.words).help(Contradiction::CURE);
+        }
+    }
+}
+
+/// The moves that a wish leaves possible.
+fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
+    let named = workflow.deactivate.filter(|region| Some(*region) != wish.activate);
+    let from: Vec<RegionId> = match wish.deactivate.or(named) {
+        Some(region) => vec![region],
+        None => config.regions.ids().collect(),
+    };
+    let mut moves = Vec::new();
+    for deactivate in from {
+        let to: Vec<RegionId> = match (wish.activate, &workflow.activate) {
+            (Some(region), _) => vec![region],
+            (None, Target::Named(region)) => vec![*region],
+            (None, Target::Other) => other(config, deactivate).into_iter().collect(),
+            (None, Target::FirstFit(order)) => order.clone(),
+            (None, Target::Asked) => Vec::new(),
+        };
+        let to = to.into_iter().filter(|activate| *activate != deactivate);
+        moves.extend(to.map(|activate| Ends { activate, deactivate }));
+    }
+    moves
+}
+
+/// Checks that a database gets only one writer, and that no traffic goes to a region whose database is demoted.
+fn consistent(workflow: &Workflow, plan: &Plan, mistakes: &mut Mistakes) {
+    let databases: Vec<_> = plan
+        .stages
+        .iter()
+        .zip(&workflow.stages)
+        .filter_map(|(planned, stage)| match planned.op.itself() {
+            Op::Database(database) => Some((database, stage)),
+            _ => None,
+        })
+        .collect();
+    for (n, (database, stage)) in databases.iter().enumerate() {
+        for (earlier, first) in &databases[..n] {
+            if earlier.cluster != database.cluster {
+                continue;
+            }
+            let (cluster, region) = (&database.cluster, &database.region);
+            match (earlier.role, database.role) {
+                (DatabaseRole::Writer, DatabaseRole::Writer) => {
+                    let message =
+                        format!("`{}` and `{}` both make a writer of `{cluster}`", first.name, stage.name);
+                    mistakes.error(&stage.place, message).help("one writer: one workflow makes one");
+                }
+                (a, b) if a != b && earlier.region == *region => {
+                    mistakes.error(
+                        &stage.place,
+                        format!(
+                            "`{}` and `{}` want opposite roles of `{cluster}` in `{region}`",
+                            first.name, stage.name
+                        ),
+                    );
+                }
+                _ => {}
+            }
+        }
+    }
+    let demoted: BTreeSet<&str> = databases
+        .iter()
+        .filter(|(database, _)| database.role == DatabaseRole::Reader)
+        .map(|(database, _)| database.region.as_str())
+        .collect();
+    for (position, (planned, stage)) in plan.stages.iter().zip(&workflow.stages).enumerate() {
+        let Op::Dial(dial) = &planned.op else { continue };
+        let mut later = plan.stages[position + 1..].iter().map(|later| &later.op);
+        if later.any(|later| matches!(later, Op::Dial(later) if later.services().eq(dial.services()))) {
+            continue;
+        }
+        for (region, share) in &dial.shares {
+            if *share > 0 && demoted.contains(region.as_str()) {
+                mistakes
+                    .warn(
+                        &stage.place,
+                        format!("sends traffic to `{region}`, whose database becomes a reader"),
+                    )
+                    .help("fine for a service that only reads");
+            }
+        }
+    }
+}
+
+fn order(workflow: &Workflow, hints: &[Hints], config: &Config, mistakes: &mut Mistakes) {
+    let database = |stage: &Stage| match &stage.spec {
+        Spec::Database { cluster, role, region } => Some((*cluster, *role, *region)),
+        _ => None,
+    };
+    for (position, stage) in workflow.stages.iter().enumerate() {
+        let ancestors = workflow.ancestors(position);
+        if let Some((cluster, DatabaseRole::Reader, _)) = database(stage)
+            && config.clusters[cluster].kind.is_spanning_patroni()
+        {
+            let promotes = |at: &usize| matches!(database(&workflow.stages[*at]), Some((of, DatabaseRole::Writer, _)) if of == cluster);
+            if !ancestors.iter().any(promotes) {
+                mistakes
+                    .error(&stage.place, "Patroni demotes its leader only when another server takes over")
+                    .help(format!("let `{}` come after a stage with `role: writer`", stage.name));
+            }
+        } else if let Some((cluster, DatabaseRole::Reader, _)) = database(stage)
+            && !hints[position].written.needs
+            && let Some(promote) = workflow.stages[..position]
+                .iter()
+                .find(|other| matches!(database(other), Some((of, DatabaseRole::Writer, _)) if of == cluster))
+        {
+            mistakes
+                .warn(&stage.place, format!("`{}` promotes before `{}` demotes", promote.name, stage.name))
+                .help("the old writer is fenced before the promotion whatever the order; say that it is meant with `needs`, or demote first");
+        }
+        let Spec::Dial { shares, .. } = &stage.spec else { continue };
+        for (at, promote) in workflow.stages.iter().enumerate() {
+            let Some((_, DatabaseRole::Writer, side)) = database(promote) else { continue };
+            let sent = match (shares, side) {
+                (Shares::All(to) | Shares::Part(to, _), side) => *to == side,
+                (Shares::Percent(shares), Side::Region(region)) => {
+                    shares.get(&region).is_some_and(|share| *share > 0)
+                }
+                (Shares::Percent(_), _) => true,
+            };
+            if sent && !ancestors.contains(&at) {
+                mistakes
+                    .warn(&stage.place, format!("`{}` does not wait for `{}`", stage.name, promote.name))
+                    .help(format!(
+                        "clients could arrive before the region has its writer: add `{}` to its `needs`",
+                        promote.name
+                    ));
+            }
+        }
+    }
+}
+
+/// Most tools ignore the order of a mapping: a formatter that sorts it changes the workflow.
+fn sorted(stages: &Node, mistakes: &mut Mistakes) {
+    let keys: Vec<&str> = stages.keys().map(|key| key.text.as_str()).collect();
+    if keys.len() >= SORTED_MIN && keys.is_sorted() {
+        mistakes
+            .warn(&stages.place, "the stages are in lexicographic order: was this file sorted by a formatter?")
+            .help("the order is the order of execution; if it is meant, write the stages as a list, each with its `name`");
+    }
+}
+
+fn unobservable(stage: &Stage, mistakes: &mut Mistakes) {
+    let Spec::Fixed(op) = &stage.spec else { return };
+    if stage.policy.on_failure == OnFailure::Continue {
+        return;
+    }
+    let blind = match op {
+        Op::Exec(exec) => exec.observe.is_none() && !exec.idempotent,
+        Op::Http(http) => http.observe.is_none() && !http.idempotent,
+        _ => false,
+    };
+    if blind {
+        mistakes
+            .warn(&stage.place, format!("if the outcome of `{}` gets lost, it waits for an operator", stage.name))
+            .help("tell how to find out with `observe`, or that doing it twice does no harm with `idempotent: true`");
+    }
+}
+
+fn too_long(stage: &Stage, hints: &Hints, mistakes: &mut Mistakes) {
+    // A wait is one long attempt by default, and a default is not the author's mistake.
+    let waits = matches!(&stage.spec, Spec::Fixed(Op::Wait(_))) && !hints.written.attempt_timeout;
+    // An approval asks once.
+    if !hints.written.limits || waits || matches!(&stage.spec, Spec::Fixed(Op::Approval(_))) {
+        return;
+    }
+    let (policy, retry) = (&stage.policy, &stage.policy.retry);
+    let pauses: std::time::Duration = (1..retry.max_attempts).map(|n| retry.ceiling(n)).sum();
+    let worst = policy.attempt_timeout.saturating_mul(retry.max_attempts).saturating_add(pauses);
+    if worst > policy.timeout {
+        mistakes
+            .warn(
+                &stage.place,
+                format!(
+                    "{} attempts of {} with the waits between take up to {}: the timeout of {} cuts them short",
+                    retry.max_attempts,
+                    show_span(policy.attempt_timeout),
+                    show_span(worst),
+                    show_span(policy.timeout)
+                ),
+            )
+            .help("lengthen `timeout`, or shorten `attempt_timeout` or `retry`");
+    }
+}
+
+fn failures(stage: &Stage, mistakes: &mut Mistakes) {
+    match (&stage.spec, stage.policy.on_failure) {
+        (Spec::Database { role: DatabaseRole::Writer, .. }, OnFailure::Continue) => {
+            mistakes
+                .error(
+                    &stage.place,
+                    format!("`{}` makes the writer; the rest cannot go on without it", stage.name),
+                )
+                .help("clients would be sent to a standby: write `on_failure: pause`");
+        }
+        (Spec::Fixed(Op::Notify(_)), OnFailure::Abort | OnFailure::Pause) => {
+            mistakes
+                .warn(
+                    &stage.place,
+                    format!("a notification that fails stops everything that needs `{}`", stage.name),
+                )
+                .help("leave `on_failure` out: a notification then never fails a failover");
+        }
+        _ => {}
+    }
+}
+
+/// A spec is kept in the journal and shown by the API, so a secret in it would leak.
+fn credentials(key: Option<&Key>, node: &Node, mistakes: &mut Mistakes) {
+    match &node.value {
+        Value::Text(text) if looks_secret(key, text) => {
+            mistakes
+                .error(&node.place, "this looks like a credential, and specs are kept in the journal")
+                .secret()
+                .help("write a reference instead: `{file: …}`, `{env: …}` or `{credential: …}`, in `headers` or `env`");
+        }
+        // `{file: …}` and its like are references, not secrets.
+        Value::Map(entries) => {
+            let reference = matches!(entries.as_slice(), [(key, _)] if ["file", "env", "credential"].contains(&key.text.as_str()));
+            if !reference {
+                entries.iter().for_each(|(key, value)| credentials(Some(key), value, mistakes));
+            }
+        }
+        Value::List(items) => items.iter().for_each(|item| credentials(key, item, mistakes)),
+        _ => {}
+    }
+}
+
+fn looks_secret(key: Option<&Key>, text: &str) -> bool {
+    let text = text.trim();
+    // `${…}` is filled in at admission, with values that are not secret.
+    if text.is_empty() || text.contains("${") {
+        return false;
+    }
+    let by_start = SECRET_STARTS.iter().any(|start| {
+        // A message may begin with such a word; a credential has no spaces.
+        text.strip_prefix(start).is_some_and(|rest| rest.len() >= 8 && !rest.contains(char::is_whitespace))
+    });
+    // `--password=…`, `token=…`
+    let by_argument =
+        text.split_once('=').is_some_and(|(name, value)| !value.is_empty() && is_secret_key(name));
+    key.is_some_and(|key| is_secret_key(&key.text))
+        || by_start
+        || by_argument
+        || text.starts_with("-----BEGIN")
+}

@@ -1,0 +1,66 @@
+//! Reads `when`: under which conditions a stage is needed.
+
+use pointsman_base::{Health, SourceSpan, nearest};
+use pointsman_config::yaml::{Node, Value};
+
+use super::parameters::{Parameters, text};
+use super::shape;
+use super::spec::Reader;
+use crate::{Condition, Only};
+
+impl Reader<'_> {
+    /// Everything but the names of stages, which are known only when all were read.
+    pub(super) fn condition(&mut self, when: &shape::When, parameters: &Parameters, last: bool) -> Condition {
+        for health in when.health.iter().filter(|health| health.value == Health::Unknown) {
+            self.mistakes
+                .error(&health.place, "what is unknown decides nothing")
+                .help("`healthy`, `degraded`, `no_quorum` or `unreachable`");
+        }
+        if let Some(ended) = when.ended.first().filter(|_| !last) {
+            self.mistakes
+                .error(&ended.place, "how the execution ends shows only when its stages are over")
+                .help("`ended` is for stages under `finally`; `failed` asks about a single stage");
+        }
+        Condition {
+            from: when.from.iter().filter_map(|name| self.region(name)).collect(),
+            to: when.to.iter().filter_map(|name| self.region(name)).collect(),
+            parameter: when.parameters.as_ref().and_then(|node| self.differs(node, parameters)),
+            only: Only {
+                health: when.health.iter().map(|health| health.value).collect(),
+                failed: Vec::new(),
+                ended: when.ended.iter().map(|end| end.value).collect(),
+            },
+        }
+    }
+
+    /// Which parameter has another value than the one that is asked for.
+    fn differs(&mut self, node: &Node, parameters: &Parameters) -> Option<String> {
+        let Value::Map(wanted) = &node.value else {
+            self.mistakes.error(&node.place, "expected parameters and their values, as in `{scale: true}`");
+            return None;
+        };
+        let mut differs = None;
+        for (name, wanted) in wanted {
+            let Some(value) = parameters.get(&name.text).map(|parameter| &parameter.value) else {
+                self.unknown("parameter", &name.text, &name.place, parameters.keys().map(String::as_str));
+                continue;
+            };
+            let (wanted, value) = (text(&wanted.value), text(value));
+            if wanted != value {
+                differs.get_or_insert(format!("only if `{}` is {wanted}, and it is {value}", name.text));
+            }
+        }
+        differs
+    }
+
+    fn unknown<'n>(
+        &mut self,
+        kind: &str,
+        name: &str,
+        place: &SourceSpan,
+        known: impl Iterator<Item = &'n str>,
+    ) {
+        let near = nearest(name, known).map(|near| format!("did you mean `{near}`?"));
+        self.mistakes.error(place, format!("there is no {kind} `{name}`")).maybe_help(near);
+    }
+}

@@ -1,0 +1,435 @@
+//! Decides what follows from an outcome. Every such decision is taken here, once, and journaled.
+
+use std::time::Duration;
+
+use pointsman_base::show_span;
+
+use super::{Act, DatabaseRole, Jitter, Op, Outcome, Owed, Retry, RetryPolicy, Then};
+
+/// How long an unreachable database node that shall become a reader is tried. Then the rest goes
+/// on, and its demotion is owed. Its region is most likely the one that died: a failover that
+/// waited for it would wait for the end of the disaster.
+pub const DEFER_AFTER: Duration = Duration::from_secs(10);
+/// This many checks in a row may fail to tell, even when the stage's time is up, before an operator
+/// is asked.
+pub(super) const LOOKS_MIN: u32 = 5;
+/// Retry policy of obligations, which are retried for as long as it takes.
+pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
+    max_attempts: u32::MAX,
+    initial_interval: Duration::from_secs(1),
+    multiplier: 2.0,
+    max_interval: Duration::from_secs(60),
+    jitter: Jitter::Full,
+};
+
+/// What to do when the outcome of a call is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Recovery {
+    /// Do it again, under the same idempotency key.
+    Redo,
+    /// Check whether it was done. If that cannot tell, do it again.
+    LookThenRedo,
+    /// Check whether it was done. If that cannot tell, ask an operator.
+    LookThenAsk,
+    /// There is no way to check: ask an operator.
+    Ask,
+}
+
+/// What to do about an unknown outcome of each op, and why that is safe.
+pub fn recovery(op: &Op) -> Recovery {
+    match op {
+        // Changes nothing.
+        Op::Approval(_) | Op::Wait(_) => Recovery::Redo,
+        // A repeated message is better than a lost one; the receiver can recognise it by its idempotency key.
+        Op::Notify(_) => Recovery::Redo,
+        // The hook's contract is to act once for the same key.
+        Op::Capacity(_) => Recovery::Redo,
+        // A cluster that was founded has a quorum, and then nothing is done.
+        Op::Bootstrap(_) => Recovery::LookThenRedo,
+        Op::Database(database) => match database.role {
+            // A fence can be observed, and putting it up twice changes nothing.
+            DatabaseRole::Reader | DatabaseRole::Bootstrap => Recovery::LookThenRedo,
+            // A promotion cannot be undone, and by the second one the situation may have changed.
+            DatabaseRole::Writer => Recovery::LookThenAsk,
+        },
+        // The fence beside the records tells whether it was done, and keeps late calls out.
+        Op::Update(_) => Recovery::LookThenRedo,
+        // The daemon can always read its own table. Repeating the dial unseen could undo what an
+        // operator has dialled in between.
+        Op::Dial(_) => Recovery::LookThenAsk,
+        Op::Exec(exec) => by_hand(exec.observe.is_some(), exec.idempotent),
+        // The agent remembers what became of the call.
+        Op::Remote(remote) => match recovery(&remote.op) {
+            Recovery::Ask => Recovery::LookThenAsk,
+            other => other,
+        },
+        Op::Http(http) => by_hand(http.observe.is_some(), http.idempotent),
+    }
+}
+
+/// Recovery of `exec` and `http`: only the workflow's author knows whether they can be checked or repeated.
+fn by_hand(observable: bool, idempotent: bool) -> Recovery {
+    match (observable, idempotent) {
+        (true, true) => Recovery::LookThenRedo,
+        (true, false) => Recovery::LookThenAsk,
+        (false, true) => Recovery::Redo,
+        (false, false) => Recovery::Ask,
+    }
+}
+
+/// Whether a stage may be deferred as an obligation when its target cannot be reached.
+pub(super) fn deferrable(op: &Op) -> bool {
+    op.database().is_some_and(|database| database.role == DatabaseRole::Reader)
+}
+
+/// The circumstances of an outcome.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Case<'a> {
+    pub op: &'a Op,
+    pub retry: &'a RetryPolicy,
+    /// Whether the call was to act or to check.
+    pub act: Act,
+    /// Attempts so far that count against the maximum, this one included.
+    pub tries: u32,
+    /// Checks in a row that could not tell, this one not included.
+    pub looks: u32,
+    /// Time since the first call of the stage.
+    pub elapsed: Duration,
+    /// Time until the stage's timeout.
+    pub left: Duration,
+    /// No answer came, because the process that waited for it was gone.
+    pub lost: bool,
+}
+
+/// Decides what follows from an outcome.
+pub(super) fn judge(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
+    match outcome {
+        Outcome::Applied { .. } => Then::Done,
+        _ if case.act == Act::Observe => look(case, outcome, rng),
+        Outcome::NotApplied { reason, retry: Retry::Never, .. } => Then::Fail { why: reason.clone() },
+        Outcome::NotApplied { reason, retry: Retry::Backoff, .. } => again(case, reason, Duration::ZERO, rng),
+        Outcome::NotApplied { reason, retry: Retry::After(asked), .. } => again(case, reason, *asked, rng),
+        Outcome::Unreachable { reason, .. } if deferrable(case.op) => unreachable(case, reason, rng),
+        Outcome::Unreachable { reason, .. } => again(case, reason, Duration::ZERO, rng),
+        Outcome::Unknown { reason, .. } => match recovery(case.op) {
+            Recovery::Redo => again(case, &format!("outcome unknown: {reason}"), Duration::ZERO, rng),
+            Recovery::LookThenRedo | Recovery::LookThenAsk => Then::Look { after: Duration::ZERO },
+            Recovery::Ask => Then::Unresolved,
+        },
+        Outcome::Stale { .. } => Then::Fenced,
+        Outcome::Ask { .. } => Then::Ask,
+    }
+}
+
+/// Plans another attempt, if attempts and time are left; otherwise the stage fails.
+fn again(case: &Case<'_>, reason: &str, asked: Duration, rng: &mut fastrand::Rng) -> Then {
+    if case.lost {
+        // This program's restart cut the attempt short, not the target: it does not count.
+        return Then::Again { after: Duration::ZERO };
+    }
+    if case.tries >= case.retry.max_attempts {
+        let attempts = if case.tries == 1 { "attempt" } else { "attempts" };
+        return Then::Fail { why: format!("given up after {} {attempts}: {reason}", case.tries) };
+    }
+    let after = case.retry.wait(case.tries, rng).max(asked);
+    if after >= case.left {
+        return Then::Fail { why: format!("no time left for another attempt: {reason}") };
+    }
+    Then::Again { after }
+}
+
+/// Tries an unreachable target again until [`DEFER_AFTER`] has passed, then defers the stage.
+fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
+    let patience = DEFER_AFTER.min(case.elapsed.saturating_add(case.left)).saturating_sub(case.elapsed);
+    if patience.is_zero() {
+        let Some(database) = case.op.database() else {
+            return again(case, reason, Duration::ZERO, rng);
+        };
+        let tried = show_span(case.elapsed);
+        let what = format!(
+            "`{}` in {} must become a reader (not reached in {tried}: {reason})",
+            database.cluster, database.region
+        );
+        // The daemon meets obligations itself: the server may be back before the agent beside it is.
+        let op = case.op.itself().clone();
+        return Then::Defer(Box::new(Owed { region: database.region.clone(), what, op }));
+    }
+    Then::Again { after: case.retry.wait(case.tries, rng).min(patience) }
+}
+
+/// Judges a check that found the stage not done, or that could not tell.
+fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
+    let after = case.retry.wait(case.looks + 1, rng);
+    let redo = recovery(case.op) == Recovery::LookThenRedo;
+    match outcome {
+        // The check's advice on retrying is ignored: the next attempt finds out.
+        Outcome::NotApplied { reason, .. } => again(case, reason, Duration::ZERO, rng),
+        // An unreachable target counts the same for a check as for an attempt.
+        Outcome::Unreachable { reason, .. } if deferrable(case.op) => unreachable(case, reason, rng),
+        _ if case.lost => Then::Look { after: Duration::ZERO },
+        _ if case.looks + 1 < LOOKS_MIN => Then::Look { after },
+        _ if redo => again(case, &format!("outcome unknown: {}", words(outcome)), Duration::ZERO, rng),
+        // An agent that does not know by now what became of it cannot find out.
+        _ if recovery(case.op.itself()) == Recovery::Ask => Then::Unresolved,
+        // The alternative is to wake an operator: check for as long as there is time.
+        _ if after < case.left => Then::Look { after },
+        _ => Then::Unresolved,
+    }
+}
+
+/// The text that comes with an outcome.
+pub(super) fn words(outcome: &Outcome) -> &str {
+    match outcome {
+        Outcome::Applied { detail, .. } => detail,
+        Outcome::NotApplied { reason, .. }
+        | Outcome::Unreachable { reason, .. }
+        | Outcome::Unknown { reason, .. }
+        | Outcome::Stale { reason } => reason,
+        Outcome::Ask { question, .. } => question,
+    }
+}
+
+/// What follows for an obligation: it is retried until it is settled.
+pub(super) fn judge_owed(
+    op: &Op,
+    act: Act,
+    attempt: u32,
+    outcome: &Outcome,
+    rng: &mut fastrand::Rng,
+) -> Then {
+    let after = OBLIGATION_RETRY.wait(attempt, rng);
+    match (outcome, recovery(op)) {
+        (Outcome::Applied { .. }, _) => Then::Done,
+        (Outcome::NotApplied { .. }, _) | (_, Recovery::Redo) => Then::Again { after },
+        (Outcome::Unknown { .. }, Recovery::Ask) => Then::Unresolved,
+        (Outcome::Unknown { .. }, _) => Then::Look { after },
+        // A check without an answer leaves the outcome as unknown as before.
+        _ if act == Act::Observe => Then::Look { after },
+        _ => Then::Again { after },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use pointsman_config::UnreachableWriter;
+
+    use super::*;
+    use crate::{
+        ApplicationOp, CapacityHook, CapacityOp, DatabaseOp, DialOp, ExecOp, HttpObserve, HttpOp, NotifyOp,
+        Provider, Receiver, Text, Until, WaitOp,
+    };
+
+    fn database(role: DatabaseRole) -> Op {
+        Op::Database(DatabaseOp {
+            cluster: "petstore".into(),
+            role,
+            region: "eu".into(),
+            nodes: vec![],
+            password: None,
+            ca: None,
+            identity: None,
+            patroni: None,
+            application: ApplicationOp::default(),
+            unreachable_writer: UnreachableWriter::Ask,
+            mysql: None,
+            maximum_lag: Default::default(),
+            writer_log: None,
+            owed: None,
+            promoted: None,
+        })
+    }
+
+    fn exec(observable: bool, idempotent: bool) -> Op {
+        let observe = observable.then(|| vec!["look".to_owned()]);
+        Op::Exec(ExecOp { argv: vec!["do".into()], env: BTreeMap::new(), observe, idempotent })
+    }
+
+    fn http(observable: bool, idempotent: bool) -> Op {
+        let observe =
+            observable.then(|| HttpObserve { url: "http://h".into(), applied: 200, not_applied: 404 });
+        Op::Http(HttpOp {
+            method: "POST".into(),
+            url: "http://h".into(),
+            headers: BTreeMap::new(),
+            body: None,
+            expect: vec![(200, 299)],
+            observe,
+            idempotent,
+        })
+    }
+
+    fn capacity() -> Op {
+        Op::Capacity(CapacityOp {
+            region: "eu".into(),
+            percent: 100,
+            from: Provider::Hook(CapacityHook {
+                capacity: None,
+                url: "http://h".into(),
+                headers: BTreeMap::new(),
+                extra: BTreeMap::new(),
+            }),
+        })
+    }
+
+    #[test]
+    fn every_op_has_its_way_out_of_not_knowing() {
+        let wait = WaitOp {
+            step: false,
+            until: Until::Elapsed(Duration::ZERO),
+            holds: None,
+            interval: Duration::from_secs(1),
+            consecutive: 1,
+        };
+        let url = Text::Plain("http://h".into());
+        let to = Receiver::Webhook { url, headers: BTreeMap::new() };
+        let notify = NotifyOp { channel: "c".into(), to, message: "m".into(), settled: false };
+        let dial = DialOp::of("s", BTreeMap::new());
+        let table = [
+            (Op::Wait(wait), Recovery::Redo),
+            (Op::Notify(notify), Recovery::Redo),
+            (capacity(), Recovery::Redo),
+            (database(DatabaseRole::Reader), Recovery::LookThenRedo),
+            (database(DatabaseRole::Writer), Recovery::LookThenAsk),
+            (Op::Dial(dial), Recovery::LookThenAsk),
+            (exec(true, true), Recovery::LookThenRedo),
+            (exec(true, false), Recovery::LookThenAsk),
+            (exec(false, true), Recovery::Redo),
+            (exec(false, false), Recovery::Ask),
+            (http(true, true), Recovery::LookThenRedo),
+            (http(true, false), Recovery::LookThenAsk),
+            (http(false, true), Recovery::Redo),
+            (http(false, false), Recovery::Ask),
+        ];
+        for (op, expected) in table {
+            assert_eq!(recovery(&op), expected, "{op:?}");
+        }
+    }
+
+    #[test]
+    fn what_follows_from_each_outcome() {
+        let seconds = Duration::from_secs;
+        let retry = RetryPolicy { jitter: Jitter::None, max_attempts: 3, ..RetryPolicy::DEFAULT };
+        let why = || "r".to_owned();
+        let no = |retry| Outcome::NotApplied { reason: why(), retry, shut: None };
+        let dead = || Outcome::Unreachable { reason: why(), shut: None };
+        let unknown = || Outcome::Unknown { reason: why(), shut: None };
+        let applied = || Outcome::Applied {
+            detail: why(),
+            outputs: BTreeMap::new(),
+            owed: None,
+            also_owed: Vec::new(),
+        };
+        let again = |after| Then::Again { after };
+        let look = |after| Then::Look { after };
+        let fail = |why: &str| Then::Fail { why: why.to_owned() };
+        let (writer, reader) = (database(DatabaseRole::Writer), database(DatabaseRole::Reader));
+        let (blind, redo, seen) = (exec(false, false), exec(false, true), exec(true, true));
+        let base = Case {
+            op: &writer,
+            retry: &retry,
+            act: Act::Apply,
+            tries: 1,
+            looks: 0,
+            elapsed: seconds(1),
+            left: seconds(599),
+            lost: false,
+        };
+        let observe = Case { act: Act::Observe, ..base };
+        let table = [
+            (base, applied(), Then::Done),
+            (observe, applied(), Then::Done),
+            // not applied
+            (base, no(Retry::Backoff), again(seconds(1))),
+            (Case { tries: 2, ..base }, no(Retry::Backoff), again(seconds(2))),
+            (Case { tries: 3, ..base }, no(Retry::Backoff), fail("given up after 3 attempts: r")),
+            (base, no(Retry::After(seconds(7))), again(seconds(7))),
+            (Case { tries: 2, ..base }, no(Retry::After(seconds(1))), again(seconds(2))),
+            (
+                Case { left: seconds(1), ..base },
+                no(Retry::Backoff),
+                fail("no time left for another attempt: r"),
+            ),
+            (base, no(Retry::After(seconds(600))), fail("no time left for another attempt: r")),
+            (base, no(Retry::Never), fail("r")),
+            (Case { tries: 3, lost: true, ..base }, no(Retry::Backoff), again(seconds(0))),
+            // unreachable
+            (base, dead(), again(seconds(1))),
+            (Case { tries: 3, ..base }, dead(), fail("given up after 3 attempts: r")),
+            (Case { op: &reader, tries: 3, ..base }, dead(), again(seconds(4))),
+            (Case { op: &reader, elapsed: seconds(8), tries: 3, ..base }, dead(), again(seconds(2))),
+            // unknown
+            (base, unknown(), look(seconds(0))),
+            (Case { op: &seen, ..base }, unknown(), look(seconds(0))),
+            (Case { op: &redo, ..base }, unknown(), again(seconds(1))),
+            (
+                Case { op: &redo, tries: 3, ..base },
+                unknown(),
+                fail("given up after 3 attempts: outcome unknown: r"),
+            ),
+            (Case { op: &redo, tries: 3, lost: true, ..base }, unknown(), again(seconds(0))),
+            (Case { op: &blind, ..base }, unknown(), Then::Unresolved),
+            (Case { op: &blind, lost: true, ..base }, unknown(), Then::Unresolved),
+            // checks
+            (observe, no(Retry::Never), again(seconds(1))),
+            (Case { tries: 3, ..observe }, no(Retry::Backoff), fail("given up after 3 attempts: r")),
+            (observe, unknown(), look(seconds(1))),
+            (observe, dead(), look(seconds(1))),
+            (observe, Outcome::Ask { question: why(), hazards: Vec::new(), shut: None }, look(seconds(1))),
+            (observe, Outcome::Stale { reason: why() }, look(seconds(1))),
+            (Case { looks: 9, lost: true, left: seconds(0), ..observe }, unknown(), look(seconds(0))),
+            (Case { looks: 4, ..observe }, unknown(), look(seconds(16))),
+            (Case { looks: 3, left: seconds(0), ..observe }, unknown(), look(seconds(8))),
+            (Case { looks: 4, left: seconds(16), ..observe }, unknown(), Then::Unresolved),
+            (Case { op: &seen, looks: 4, ..observe }, unknown(), again(seconds(1))),
+            (Case { op: &reader, looks: 4, ..observe }, dead(), again(seconds(1))),
+            // the rest
+            (base, Outcome::Ask { question: why(), hazards: Vec::new(), shut: None }, Then::Ask),
+            (base, Outcome::Stale { reason: why() }, Then::Fenced),
+        ];
+        let mut rng = fastrand::Rng::with_seed(1);
+        for (case, outcome, expected) in table {
+            assert_eq!(judge(&case, &outcome, &mut rng), expected, "{case:?} {outcome:?}");
+        }
+        for case in [
+            Case { op: &reader, elapsed: seconds(10), ..base },
+            Case { op: &reader, elapsed: seconds(10), ..observe },
+            // The stage's own timeout comes first if it is shorter.
+            Case { op: &reader, elapsed: seconds(5), left: seconds(0), ..base },
+        ] {
+            let Then::Defer(owed) = judge(&case, &dead(), &mut rng) else { panic!("{case:?}") };
+            assert_eq!((owed.region.as_str(), &owed.op), ("eu", &reader));
+            assert!(owed.what.contains("`petstore` in eu must become a reader"), "{}", owed.what);
+        }
+    }
+
+    #[test]
+    fn an_obligation_is_only_ever_tried_again_or_asked_about() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let mut then = |op: &Op, act, outcome: &Outcome| judge_owed(op, act, 20, outcome, &mut rng);
+        let reason = || "r".to_owned();
+        let outcomes = [
+            Outcome::NotApplied { reason: reason(), retry: Retry::Never, shut: None },
+            Outcome::Unreachable { reason: reason(), shut: None },
+            Outcome::Unknown { reason: reason(), shut: None },
+            Outcome::Stale { reason: reason() },
+            Outcome::Ask { question: reason(), hazards: Vec::new(), shut: None },
+        ];
+        for op in
+            [database(DatabaseRole::Reader), database(DatabaseRole::Writer), capacity(), exec(false, false)]
+        {
+            for act in [Act::Apply, Act::Observe] {
+                for outcome in &outcomes {
+                    match then(&op, act, outcome) {
+                        Then::Again { after } | Then::Look { after } => {
+                            assert!(after <= OBLIGATION_RETRY.max_interval, "{op:?} {outcome:?}");
+                        }
+                        Then::Unresolved => assert_eq!(recovery(&op), Recovery::Ask),
+                        other => panic!("{op:?} {act:?} {outcome:?} {other:?}"),
+                    }
+                }
+            }
+        }
+    }
+}

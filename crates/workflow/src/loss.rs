@@ -1,0 +1,76 @@
+//! Transactions that a move has lost, as an agent has counted them.
+
+use pointsman_base::Timestamp;
+use pointsman_config::HostPort;
+use serde::{Deserialize, Serialize};
+
+/// One count of the transactions that a replaced server has and the new writer lacks.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CountedLoss {
+    /// Name of the cluster.
+    pub cluster: String,
+    /// The region that was fenced; `None` if the promotion itself has counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// The server that was fenced; `None`: all servers of the region.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<HostPort>,
+    /// How many transactions.
+    pub transactions: u64,
+    /// More may be lost, because the histories have diverged at an unknown transaction.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub at_least: bool,
+    /// The agent's text.
+    pub detail: String,
+    /// When they were counted.
+    pub at: Timestamp,
+}
+
+impl CountedLoss {
+    /// Whether this count says nothing new. A stage and an obligation may both count at the same server.
+    pub fn repeats(&self, earlier: &Self) -> bool {
+        fn overlap<T: PartialEq>(one: &Option<T>, other: &Option<T>) -> bool {
+            one.is_none() || other.is_none() || one == other
+        }
+        (&self.cluster, self.transactions, self.at_least)
+            == (&earlier.cluster, earlier.transactions, earlier.at_least)
+            && overlap(&self.region, &earlier.region)
+            && overlap(&self.server, &earlier.server)
+    }
+
+    /// The count as a sentence, without a full stop.
+    pub fn summary(&self) -> String {
+        let (cluster, place) = (&self.cluster, self.region.as_deref().unwrap_or("the replaced servers"));
+        match self.transactions {
+            0 if self.at_least => format!(
+                "An unknown number of transactions of `{cluster}` may be lost: they exist only in {place}"
+            ),
+            count if self.at_least => {
+                format!("{count} or more transactions of `{cluster}` are lost: they exist only in {place}")
+            }
+            0 => format!("No transaction of `{cluster}` was lost in {place}"),
+            1 => format!("1 transaction of `{cluster}` is lost: it exists only in {place}"),
+            count => format!("{count} transactions of `{cluster}` are lost: they exist only in {place}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lower_bound_of_zero_is_not_reported_as_no_loss() {
+        let loss = |at_least| CountedLoss {
+            cluster: "db".to_owned(),
+            region: None,
+            server: None,
+            transactions: 0,
+            at_least,
+            detail: String::new(),
+            at: Timestamp::UNIX_EPOCH,
+        };
+        assert!(loss(false).summary().starts_with("No transaction"));
+        assert!(loss(true).summary().contains("may be lost") && !loss(true).repeats(&loss(false)));
+    }
+}

@@ -1,0 +1,202 @@
+//! What a `database` stage does.
+
+use std::path::{Path, PathBuf};
+
+use pointsman_base::{SecretRef, Token};
+use pointsman_cluster::WriterLog;
+use pointsman_config::{
+    DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser, PatroniRest, UnreachableWriter,
+};
+use serde::{Deserialize, Serialize};
+
+use super::Op;
+use crate::Owed;
+
+/// Gives the writer role to one region's node, or takes it from one.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct DatabaseOp {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The role that the region's node shall have.
+    pub role: DatabaseRole,
+    /// The region whose node is meant.
+    pub region: String,
+    /// Every node of the cluster. Of several in a region the first one is promoted, unless Patroni runs them.
+    pub nodes: Vec<DatabaseNode>,
+    /// Password of the database role that the agent logs in as.
+    pub password: Option<SecretRef>,
+    /// Certificate authorities to trust, as a PEM file.
+    pub ca: Option<Box<Path>>,
+    /// The client certificate and its key, as PEM files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Box<(PathBuf, PathBuf)>>,
+    /// How to reach Patroni, if it runs the servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub patroni: Option<Box<PatroniRest>>,
+    /// What only MySQL and MariaDB need; `None`: the servers are PostgreSQL's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mysql: Option<Box<MysqlOp>>,
+    /// The applications' roles, which a fence shuts out.
+    pub application: ApplicationOp,
+    /// What to do when the old writer cannot be reached to be fenced.
+    pub unreachable_writer: UnreachableWriter,
+    /// How much of the old writer's log may be lost without asking.
+    #[serde(default)]
+    pub maximum_lag: MaximumLag,
+    /// The writer's last known log position when this was admitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer_log: Option<Box<WriterLog>>,
+    /// The token of the last promotion that the daemon has completed in this cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promoted: Option<Token>,
+    /// Set if this is an obligation, not a stage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owed: Option<Box<OwedFence>>,
+}
+
+/// The obligation to fence servers that a promotion has replaced.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwedFence {
+    /// The server; `None`: all servers of the region.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<HostPort>,
+    /// The region of the server if that is the new writer's region; see [`DatabaseOp::fence_of`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub within: Option<String>,
+    /// The token of the promotion.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Token>,
+    /// Where the new writer took over, so that the loss can be counted without it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub took_over: Option<TookOver>,
+    /// The fence was up and has been undone. It is restored only if the promoted server accepts writes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub undone: bool,
+}
+
+/// The part of the old writer's log that a new writer had when it was promoted.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TookOver {
+    /// The position in the log.
+    pub position: u64,
+    /// The transactions that had ended: PostgreSQL's `txid_snapshot`, or a set of GTIDs.
+    pub snapshot: String,
+    /// PostgreSQL: the transactions within the snapshot's range that were not committed. `None` in release 0.1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub open: Option<Vec<i64>>,
+    /// PostgreSQL: the timeline of that log. `None` in release 0.1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<u32>,
+    /// The last promotion in the history of that log. Servers without it were replaced earlier.
+    #[serde(default)]
+    pub after: Token,
+    /// The snapshot was taken later than the promotion, so that a count against it is a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub late: bool,
+}
+
+impl DatabaseOp {
+    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers the whole region,
+    /// because any of its servers may become the leader.
+    ///
+    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of that region. So a
+    /// server in the new writer's region is given a region of its own, named after the server.
+    pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
+        let name = if self.patroni.is_some() { node.region.clone() } else { self.name_of(node) };
+        let mut op = Self { role: DatabaseRole::Reader, writer_log: None, ..self.clone() };
+        fence.server = self.patroni.is_none().then(|| node.target.address.clone());
+        fence.within = (node.region == self.region).then(|| node.region.clone());
+        op.region = if fence.within.is_some() { name.clone() } else { node.region.clone() };
+        for own in op.nodes.iter_mut().filter(|own| *own == node) {
+            own.region.clone_from(&op.region);
+        }
+        op.owed = Some(Box::new(fence));
+        let what =
+            format!("fence the old writer of `{}` in {name}, which {} has replaced", op.cluster, self.region);
+        Owed { region: op.region.clone(), what, op: Op::Database(op) }
+    }
+
+    /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves could promote two.
+    pub fn candidate(&self) -> Option<&DatabaseNode> {
+        self.nodes.iter().find(|node| node.region == self.region)
+    }
+
+    /// What to call a server: its region, with its address if the region has several.
+    pub fn name_of(&self, node: &DatabaseNode) -> String {
+        match self.nodes.iter().filter(|other| other.region == node.region).count() {
+            0 | 1 => node.region.clone(),
+            _ => format!("{} ({})", node.region, node.target.address),
+        }
+    }
+
+    /// How to reach Patroni, if it runs the servers of all regions as one cluster.
+    pub fn spanning_patroni(&self) -> Option<&PatroniRest> {
+        self.patroni.as_deref().filter(|rest| rest.spans_regions)
+    }
+
+    /// The unit in which the servers count their log.
+    pub fn unit(&self) -> LagUnit {
+        if self.mysql.is_some() { LagUnit::Entries } else { LagUnit::Bytes }
+    }
+}
+
+/// What a `database` stage needs of MySQL and MariaDB alone.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct MysqlOp {
+    /// The user as which an old writer replicates from the new one, and the place of the password.
+    pub replication: Option<MysqlUser>,
+}
+
+/// The role that a database node shall have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DatabaseRole {
+    /// Fence every other node, wait for replay, promote, verify.
+    Writer,
+    /// Fence this node.
+    Reader,
+    /// Found a Galera cluster anew. Its plan is a [`super::BootstrapOp`].
+    Bootstrap,
+}
+
+/// One node of a database.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct DatabaseNode {
+    /// The region it lies in.
+    pub region: String,
+    /// How to reach it.
+    pub target: DatabaseTarget,
+}
+
+/// The roles that applications write as; see [`pointsman_config::Application`].
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct ApplicationOp {
+    /// Their names; if empty, the agent finds them out at the node.
+    pub roles: Vec<String>,
+    /// A role and its password, with which the agent proves that a write is refused.
+    pub proof: Option<(String, Option<SecretRef>)>,
+    /// The database they write to.
+    pub database: Option<Box<str>>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Op;
+
+    #[test]
+    fn the_plan_for_postgresql_is_written_as_ever() {
+        let text = r#"{"database":{"cluster":"db","role":"writer","region":"us","nodes":[{"region":"us","target":{"address":{"host":"db1","port":5432},"user":"p","database":"postgres","tls":"disable"}}],"password":null,"ca":null,"application":{"roles":[],"proof":null,"database":null},"unreachable_writer":"ask","maximum_lag":{"bytes":1048576,"time":{"secs":10,"nanos":0}}}}"#;
+        let op: Op = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&op).unwrap(), text);
+    }
+
+    #[test]
+    fn a_plan_of_a_version_that_knew_no_bounds_is_held_to_the_usual_ones() {
+        let old = r#"{"database": {"cluster": "db", "role": "writer", "region": "us", "nodes": [], "password": null,
+            "ca": null, "application": {"roles": [], "proof": null, "database": null}, "unreachable_writer": "promote"}}"#;
+        let Op::Database(op) = serde_json::from_str(old).unwrap() else { panic!() };
+        assert_eq!((op.maximum_lag, op.writer_log, op.mysql), (MaximumLag::default(), None, None));
+    }
+}

@@ -1,0 +1,62 @@
+//! Stages that are carried out beside what they change.
+
+use pointsman_config::Reached;
+use serde::{Deserialize, Serialize};
+
+use super::{DatabaseOp, Op};
+
+/// Has an agent on another machine carry out an operation.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct RemoteOp {
+    /// The agent's name in the configuration.
+    pub agent: String,
+    /// How it gets its calls.
+    #[serde(flatten)]
+    pub reached: Reached,
+    /// What it does.
+    pub op: Box<Op>,
+}
+
+impl Op {
+    /// What is done, wherever that is.
+    pub fn itself(&self) -> &Self {
+        match self {
+            Self::Remote(remote) => remote.op.itself(),
+            op => op,
+        }
+    }
+
+    /// The change of a database's role, if it is one, wherever that is done.
+    pub fn database(&self) -> Option<&DatabaseOp> {
+        match self.itself() {
+            Self::Database(database) => Some(database),
+            _ => None,
+        }
+    }
+
+    /// The same, to be changed.
+    pub fn itself_mut(&mut self) -> &mut Self {
+        match self {
+            Self::Remote(remote) => remote.op.itself_mut(),
+            op => op,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plans_keep_the_way_to_the_agent() {
+        let op = r#""op":{"exec":{"argv":["true"],"env":{},"observe":null,"idempotent":false}}"#;
+        for way in [
+            r#""url":"http://127.0.0.1:8054/","token":{"file":"token"}"#,
+            r#""bus":{"kafka":{"brokers":[{"host":"k","port":9092}],"topic":"calls","tls":{"ca":"ca.pem","identity":null},"login":{"mechanism":"scram_sha_512","user":"me","password":{"file":"p"}}},"etcd":{"endpoints":["http://e:2379/"],"prefix":"/p/","access":{"ca":null,"identity":null},"user":null,"lease":{"secs":5,"nanos":0},"secret":null}}"#,
+        ] {
+            let text = format!(r#"{{"remote":{{"agent":"west",{way},{op}}}}}"#);
+            let read: Op = serde_json::from_str(&text).unwrap();
+            assert_eq!(serde_json::to_string(&read).unwrap(), text);
+        }
+    }
+}

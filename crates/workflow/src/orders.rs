@@ -1,0 +1,282 @@
+//! The orders that operators may give to an execution and its stages, and their effect.
+
+use pointsman_base::{Mono, Timestamp};
+
+use super::execution::{Ending, Execution, Hold};
+use super::prompt::command;
+use super::record::{By, Order, Subject, Word};
+use super::stage::{Illegal, Phase, Settled, Stage};
+use super::{DatabaseOp, DatabaseRole, Op, Owed};
+
+impl Execution {
+    /// Whether an operator may give this order now, and if not, why not.
+    pub fn may(&self, of: &Subject, what: Word) -> Result<(), String> {
+        if self.is_over() {
+            return Err(format!("`{}` is over", self.id));
+        }
+        match of {
+            Subject::Execution(_) => match what {
+                Word::Pause if self.ending.is_some() => Err(format!("`{}` is ending", self.id)),
+                Word::Pause => match &self.hold {
+                    None => Ok(()),
+                    Some(hold) => Err(format!("`{}` is paused already ({hold})", self.id)),
+                },
+                Word::Resume if self.hold.is_some() => Ok(()),
+                Word::Resume => Err(match self.stages.iter().find(|stage| stage.waits_for_operator()) {
+                    None => format!("`{}` is not paused", self.id),
+                    Some(stage) => {
+                        let commands = stage.choices().iter().map(|word| self.command(*word, stage));
+                        let (name, state) = (&stage.plan.name, stage.state());
+                        let waits = format!(
+                            "`{}` waits for an operator's decision on stage `{name}`, which is {state}",
+                            self.id
+                        );
+                        lines(&waits, commands)
+                    }
+                }),
+                Word::Cancel => match &self.ending {
+                    None if self.main_is_over() => {
+                        Err(format!("`{}` has done its work: skip what is left, and it ends", self.id))
+                    }
+                    None => Ok(()),
+                    Some(Ending::Cancelled(by)) => Err(format!("`{}` is being cancelled ({by})", self.id)),
+                    Some(Ending::Failed { stage, .. }) => {
+                        Err(format!("`{}` is ending, because stage `{stage}` failed", self.id))
+                    }
+                },
+                what => Err(format!("{what} is an order for a stage: name one of `{}`", self.id)),
+            },
+            Subject::Stage { stage: name, .. } => {
+                let Some(at) = self.position(name).filter(|at| self.shows(&self.stages[*at])) else {
+                    let shown = self.stages.iter().filter(|stage| self.shows(stage));
+                    let names: Vec<_> = shown.map(|stage| stage.plan.name.as_str()).collect();
+                    return Err(format!("`{}` has no stage `{name}`, only {}", self.id, names.join(", ")));
+                };
+                // A stage whose outcome is unknown can still be resolved or checked again while the execution ends.
+                let telling = matches!(what, Word::Applied | Word::NotApplied)
+                    || (what == Word::Retry && self.stages[at].is_open());
+                if self.ending.is_some() && !telling && !self.has_turn(&self.stages[at]) {
+                    return Err(format!("`{}` is ending", self.id));
+                }
+                self.stages[at].may(what)
+            }
+            Subject::Obligation(id) => Err(format!("{id} is an obligation, not an execution")),
+        }
+    }
+
+    /// The stage that an order is for if it names none.
+    pub fn meant(&self, what: Word) -> Result<Subject, String> {
+        let waits = |stage: &&Stage| stage.waits_for_operator() && self.concerns(stage);
+        let waiting: Vec<_> = self.stages.iter().filter(waits).collect();
+        let asks = |stage: &&&Stage| stage.choices().contains(&what);
+        let takes = |stage: &&Stage| self.may(&self.subject(stage), what).is_ok();
+        let mut meant: Vec<&Stage> = waiting.iter().filter(asks).copied().collect();
+        if meant.is_empty() {
+            meant = waiting.iter().copied().filter(|stage| takes(stage)).collect();
+        }
+        if meant.is_empty() && what != Word::Skip {
+            meant = self.stages.iter().filter(takes).collect();
+        }
+        match (meant.as_slice(), waiting.as_slice()) {
+            ([one], _) => Ok(self.subject(one)),
+            ([], []) => Err(format!(
+                "no stage of `{}` waits for an operator's decision, and {what} is an order for a stage",
+                self.id
+            )),
+            ([], _) => {
+                let waits =
+                    format!("no stage of `{}` can be told to {what}; these orders are possible", self.id);
+                let commands = waiting.iter().flat_map(|stage| {
+                    let name = Some(stage.plan.name.as_str());
+                    stage.choices().iter().map(move |word| command(*word, &self.id.0, name))
+                });
+                Err(lines(&waits, commands))
+            }
+            (several, _) => {
+                let which = format!("more than one stage of `{}` can be told to {what}", self.id);
+                let named = |stage: &&Stage| command(what, &self.id.0, Some(&stage.plan.name));
+                Err(lines(&which, several.iter().map(named)))
+            }
+        }
+    }
+
+    pub fn order(&mut self, order: &Order, at: Timestamp, now: Mono) -> Result<(), Illegal> {
+        self.may(&order.of, order.what).map_err(Illegal)?;
+        match (&order.of, order.what) {
+            (Subject::Stage { stage: name, .. }, what) => {
+                let stage = self.position(name).map(|position| &self.stages[position]);
+                let starts = stage.filter(|stage| stage.phase == Phase::Waiting && self.may_start(stage));
+                let not_needed = starts.and_then(|stage| self.not_needed(stage));
+                let stage = self.stage_mut(&order.of)?;
+                stage.order(what, &order.by, at, now)?;
+                // To go on without a stage that is not needed is no exception.
+                if let Some(why) = not_needed.filter(|_| what == Word::Skip) {
+                    stage.words = why;
+                    stage.settle(Settled::LeftOut, at);
+                }
+            }
+            (_, Word::Pause) => self.hold = Some(Hold::Operator(order.by.clone())),
+            (_, Word::Resume) => self.hold = None,
+            (_, Word::Cancel) => {
+                self.hold = None;
+                self.ending = Some(Ending::Cancelled(order.by.clone()));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Stage {
+    /// Whether an operator may give this order to the stage now, and if not, why not.
+    pub fn may(&self, what: Word) -> Result<(), String> {
+        let (name, state) = (&self.plan.name, self.state());
+        let fits = match what {
+            Word::Approve => matches!(self.phase, Phase::Asking { .. } | Phase::Declined),
+            Word::Decline => matches!(self.phase, Phase::Asking { .. }),
+            Word::Retry => matches!(
+                self.phase,
+                Phase::Failed
+                    | Phase::Fenced
+                    | Phase::Asking { .. }
+                    | Phase::Declined
+                    | Phase::Backoff { .. }
+                    | Phase::Unresolved { .. }
+                    | Phase::Uncertain { .. }
+            ),
+            Word::Skip => !self.is_open() && !self.is_settled(),
+            Word::Applied | Word::NotApplied => matches!(
+                self.phase,
+                Phase::Uncertain { .. } | Phase::Looking { .. } | Phase::Unresolved { .. }
+            ),
+            Word::Pause | Word::Resume | Word::Cancel => {
+                return Err(format!("{what} is an order for an execution, not for a stage"));
+            }
+        };
+        if fits {
+            return Ok(());
+        }
+        let choices: Vec<_> = self.choices().iter().map(|choice| format!("`{choice}`")).collect();
+        Err(match choices.as_slice() {
+            [] => format!("stage `{name}` is {state}: there is nothing to {what}"),
+            choices => format!("stage `{name}` is {state}: it takes {}", choices.join(", ")),
+        })
+    }
+
+    /// The orders that the stage takes now.
+    pub fn choices(&self) -> &'static [Word] {
+        match self.phase {
+            Phase::Waiting => &[Word::Skip],
+            Phase::Running { .. } | Phase::Settled(_) => &[],
+            Phase::Backoff { .. } | Phase::Fenced | Phase::Failed => &[Word::Retry, Word::Skip],
+            Phase::Uncertain { .. } | Phase::Unresolved { .. } => {
+                &[Word::Retry, Word::Applied, Word::NotApplied]
+            }
+            Phase::Looking { .. } => &[Word::Applied, Word::NotApplied],
+            Phase::Asking { .. } => &[Word::Approve, Word::Decline, Word::Skip],
+            Phase::Declined => &[Word::Approve, Word::Skip],
+        }
+    }
+
+    /// Refuses an order by which one person would decide what takes several.
+    pub fn takes_others(&self, what: Word, by: &By) -> Result<(), String> {
+        let name = &self.plan.name;
+        match what {
+            Word::Approve if self.approvers.iter().any(|approver| approver.person() == by.person()) => {
+                Err(format!("{} has approved `{name}` already: somebody else has to", by.who))
+            }
+            Word::Skip if self.takes_several() => {
+                Err(format!("`{name}` takes the approval of several persons, so that one cannot skip it"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether it is an approval by more than one person.
+    pub fn takes_several(&self) -> bool {
+        matches!(&self.plan.op, Op::Approval(approval) if approval.persons > 1)
+    }
+
+    /// Notes an approval, and returns whether more persons have to approve.
+    fn needs_more(&mut self, by: &By) -> bool {
+        let Op::Approval(approval) = &self.plan.op else { return false };
+        if !self.approvers.iter().any(|approver| approver.person() == by.person()) {
+            self.approvers.push(by.clone());
+        }
+        let missing = (approval.persons as usize).saturating_sub(self.approvers.len());
+        if missing > 0 {
+            let who = self.approvers.iter().map(|by| by.who.as_str()).collect::<Vec<_>>().join(", ");
+            let question = &approval.question;
+            self.words = format!("{question} Approved by {who}; {missing} more must approve");
+            self.phase = Phase::Asking { question: self.words.clone() };
+        }
+        missing > 0
+    }
+
+    /// Applies an operator's order.
+    pub fn order(&mut self, what: Word, by: &By, at: Timestamp, now: Mono) -> Result<(), Illegal> {
+        self.may(what).map_err(Illegal)?;
+        if what == Word::Approve && self.needs_more(by) {
+            return Ok(());
+        }
+        self.approvers.clear();
+        match (what, &self.phase) {
+            (Word::Retry, Phase::Unresolved { apply } | Phase::Uncertain { apply, .. }) => {
+                self.looks = 0;
+                self.clock = self.clock.map(|_| now);
+                self.phase = Phase::Uncertain { apply: *apply, until: now };
+            }
+            (Word::Approve | Word::Retry | Word::NotApplied, phase) => {
+                // To check again whether to ask approves nothing, and withdraws an earlier approval.
+                let anew = what == Word::Retry && matches!(phase, Phase::Asking { .. } | Phase::Declined);
+                self.approved = (self.approved && !anew) || what == Word::Approve;
+                // For a database, "not applied" does not prove that nothing changed: a fence may
+                // stand without a promotion.
+                self.touched &= what != Word::NotApplied || self.plan.op.database().is_some();
+                // The stage gets all its attempts and its whole timeout again.
+                (self.tries, self.looks, self.clock) = (0, 0, None);
+                self.phase = Phase::Backoff { until: now };
+            }
+            (Word::Decline, _) => {
+                self.approved = false;
+                self.words = format!("declined by {by}");
+                self.phase = Phase::Declined;
+            }
+            (Word::Skip, _) => {
+                self.words = format!("skipped by {by}");
+                self.settle(Settled::Skipped, at);
+            }
+            (Word::Applied, _) => {
+                self.touched = true;
+                self.words = format!("done, says {by}");
+                if let Some(database) = self.plan.op.database()
+                    && database.role == DatabaseRole::Writer
+                    && database.spanning_patroni().is_none()
+                {
+                    // An operator can vouch for the promotion, but nobody has seen the old writers fenced.
+                    let others = database.nodes.iter().filter(|node| node.region != database.region);
+                    self.unfenced = others.map(|node| vouched_fence(database, &node.region)).collect();
+                    self.unfenced.dedup();
+                }
+                self.settle(Settled::Vouched, at);
+            }
+            (Word::Pause | Word::Resume | Word::Cancel, _) => {}
+        }
+        Ok(())
+    }
+}
+
+/// The obligation to fence a region after a promotion that an operator has vouched for.
+fn vouched_fence(promotion: &DatabaseOp, region: &str) -> Owed {
+    let what = format!(
+        "`{}` in {region} must become a reader (an operator has vouched for the promotion in {})",
+        promotion.cluster, promotion.region
+    );
+    let fence = DatabaseOp { role: DatabaseRole::Reader, region: region.to_owned(), ..promotion.clone() };
+    Owed { region: region.to_owned(), what, op: Op::Database(fence) }
+}
+
+/// The obstacle, and below it the commands that work instead.
+fn lines(words: &str, commands: impl Iterator<Item = String>) -> String {
+    std::iter::once(format!("{words}:")).chain(commands).collect::<Vec<_>>().join("\n  ")
+}

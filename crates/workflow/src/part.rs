@@ -1,0 +1,158 @@
+//! The parts of an execution, and which of them has its turn.
+//!
+//! ```text
+//!  stages ──all settled────────────────────────────────► finally ──all settled──► over
+//!    │                                                      ▲
+//!    ├──one fails, `abort`; or cancelled────────────────────┤
+//!    └──one fails, `rollback`──► what undoes the others ────┘
+//! ```
+//! Nothing is undone once a database may have another writer: clients would be sent to one that takes no writes. The
+//! failed stage then waits for an operator, as with `pause`.
+
+use pointsman_base::Timestamp;
+
+use super::condition::End;
+use super::execution::{Ending, Execution};
+use super::stage::{Phase, Settled, Stage};
+use super::{Plan, PlannedStage};
+
+/// The part of an execution that a stage belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Part {
+    /// What the workflow is for.
+    Main,
+    /// Undoes the stage at this position.
+    Undoes(usize),
+    /// Comes last, however the others went.
+    Finally,
+}
+
+impl Plan {
+    /// All stages of an execution that was admitted at this time.
+    pub(super) fn staged(&self, at: Timestamp) -> Vec<Stage> {
+        let main = self.stages.iter().map(|stage| (Part::Main, stage.clone()));
+        let undoes = self.rollback.iter().map(|undo| (Part::Undoes(undo.of), undo.stage.clone()));
+        let ahead = self.stages.len() + self.rollback.len();
+        let last = self.finally.iter().map(|stage| {
+            let needs = stage.needs.iter().map(|need| ahead + need).collect();
+            (Part::Finally, PlannedStage { needs, ..stage.clone() })
+        });
+        let stages = main.chain(undoes).chain(last).map(|(part, plan)| {
+            let left_out = plan.left_out.clone();
+            let mut stage = Stage::new(plan, part);
+            if let Some(why) = left_out {
+                stage.words = why;
+                stage.settle(Settled::LeftOut, at);
+            }
+            stage
+        });
+        stages.collect()
+    }
+}
+
+impl Execution {
+    fn part(&self, wanted: fn(&Part) -> bool) -> impl Iterator<Item = &Stage> {
+        self.stages.iter().filter(move |stage| wanted(&stage.part))
+    }
+
+    /// The stages that the workflow is for.
+    pub fn main(&self) -> impl Iterator<Item = &Stage> {
+        self.part(|part| *part == Part::Main)
+    }
+
+    /// Whether none of the stages that the workflow is for will do anything more.
+    pub fn main_is_over(&self) -> bool {
+        let ending = self.ending.is_some();
+        self.main().all(|stage| stage.is_settled() || (ending && !stage.is_open()))
+    }
+
+    /// Whether its stages are undone, or are about to be.
+    pub fn rolls_back(&self) -> bool {
+        matches!(self.ending, Some(Ending::Failed { undone: true, .. }))
+    }
+
+    /// Whether a stage that undoes another one has anything to do.
+    fn has_to_undo(&self, of: usize) -> bool {
+        self.rolls_back() && self.stages[of].may_have_changed()
+    }
+
+    fn is_undone(&self) -> bool {
+        self.stages.iter().all(|stage| match stage.part {
+            Part::Undoes(of) => stage.is_settled() || !self.has_to_undo(of),
+            _ => true,
+        })
+    }
+
+    /// Whether it is over except for the record that says so.
+    pub fn is_over(&self) -> bool {
+        self.main_is_over()
+            && self.is_undone()
+            && self.part(|part| *part == Part::Finally).all(Stage::is_settled)
+            && self.stages.iter().all(|stage| stage.unfenced.is_empty())
+    }
+
+    /// Whether the part that a stage belongs to has its turn.
+    pub fn has_turn(&self, stage: &Stage) -> bool {
+        match stage.part {
+            Part::Main => self.ending.is_none(),
+            Part::Undoes(of) => self.main_is_over() && self.has_to_undo(of),
+            Part::Finally => self.main_is_over() && self.is_undone(),
+        }
+    }
+
+    /// Whether a stage may begin: its part has its turn, and what comes before it is settled.
+    pub fn may_start(&self, stage: &Stage) -> bool {
+        let after_others = match stage.part {
+            // The last change is undone first, and the next one only then.
+            Part::Undoes(_) => {
+                let before = self.part(|part| matches!(part, Part::Undoes(_)));
+                let mut before = before.take_while(|other| other.plan.name != stage.plan.name);
+                before.all(|other| other.is_settled() || !self.has_turn(other))
+            }
+            Part::Main | Part::Finally => true,
+        };
+        after_others
+            && self.has_turn(stage)
+            && stage.plan.needs.iter().all(|need| self.stages[*need].is_settled())
+    }
+
+    /// Whether an operator's decision on a stage makes a difference.
+    pub fn concerns(&self, stage: &Stage) -> bool {
+        self.has_turn(stage) || stage.is_open()
+    }
+
+    /// Whether a stage is shown: one that undoes another only if there is something to undo.
+    pub fn shows(&self, stage: &Stage) -> bool {
+        match stage.part {
+            Part::Undoes(of) => self.has_to_undo(of),
+            Part::Main | Part::Finally => true,
+        }
+    }
+
+    /// Why a stage that could begin now is not needed; `None` if it is.
+    pub fn not_needed(&self, stage: &Stage) -> Option<String> {
+        let only = &stage.plan.only;
+        let failed =
+            |at: &usize| matches!(self.stages[*at].phase, Phase::Failed | Phase::Settled(Settled::Failed));
+        let end = match &self.ending {
+            None => End::Succeeded,
+            Some(Ending::Failed { .. }) => End::Failed,
+            Some(Ending::Cancelled(_)) => End::Cancelled,
+        };
+        let holds = (only.failed.is_empty() || only.failed.iter().any(failed))
+            && (only.ended.is_empty() || only.ended.contains(&end));
+        (!holds).then(|| only.words(|at| self.stages[at].plan.name.clone()))
+    }
+
+    /// The stage that may have moved the writer of a database, so that nothing can be undone any more.
+    pub fn past_return(&self) -> Option<&Stage> {
+        self.main().find(|stage| stage.plan.op.database().is_some() && stage.may_have_moved_a_writer())
+    }
+
+    /// Whether what a stage has done was undone.
+    pub fn was_undone(&self, position: usize) -> bool {
+        let done =
+            |stage: &&Stage| matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
+        self.stages.iter().filter(done).any(|stage| stage.part == Part::Undoes(position))
+    }
+}

@@ -1,0 +1,179 @@
+//! Whether a workflow could be carried out now. Everything it needs is checked continuously, without changing anything,
+//! so that obstacles are known before the outage in which it must run.
+
+use std::collections::BTreeSet;
+
+use pointsman_base::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// How ready a workflow is.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Readiness {
+    /// The workflow's name.
+    pub workflow: String,
+    /// When it was checked.
+    pub at: Timestamp,
+    /// What was found; empty if it is ready and nothing can be improved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Finding>,
+    /// Findings about regions that the workflow's configuration never moves to. They concern only a move that an
+    /// operator directs there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_targets: Vec<Finding>,
+    /// Why the check cannot be repeated now, so that the findings may be out of date.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub postponed: Option<String>,
+}
+
+/// Something that stands in a workflow's way, or makes it slower or less certain.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Finding {
+    /// Whether the stage would fail or need an operator; otherwise this is advice.
+    pub stops: bool,
+    /// Name of the stage.
+    pub stage: String,
+    /// What was found.
+    pub what: String,
+    /// SQL statements that fix it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cure: Vec<Statement>,
+    /// The only target region that it concerns; `None`: it concerns every direction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+}
+
+/// An SQL statement, and the server that it is for.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Statement {
+    /// The region of the server.
+    pub region: String,
+    /// Address of the server.
+    pub address: String,
+    /// The database; empty for MySQL.
+    pub database: String,
+    /// The SQL, with its semicolon.
+    pub sql: String,
+}
+
+impl Readiness {
+    /// The result of a check. `targets`: the regions that the workflow can move to.
+    pub fn new(
+        workflow: String,
+        at: Timestamp,
+        mut findings: Vec<Finding>,
+        targets: &BTreeSet<String>,
+    ) -> Self {
+        findings.sort_by_key(|finding| !finding.stops);
+        let concerns = |finding: &Finding| finding.to.as_ref().is_none_or(|to| targets.contains(to));
+        let (findings, other_targets) = findings.into_iter().partition(concerns);
+        Self { workflow, at, findings, other_targets, postponed: None }
+    }
+
+    /// The findings that concern a move to this region.
+    pub fn towards<'a>(&'a self, region: &'a str) -> impl Iterator<Item = &'a Finding> {
+        let all = self.findings.iter().chain(&self.other_targets);
+        all.filter(move |finding| finding.to.as_deref().is_none_or(|to| to == region))
+    }
+
+    /// Whether nothing would stop the workflow.
+    pub fn is_ready(&self) -> bool {
+        !self.findings.iter().any(|finding| finding.stops)
+    }
+
+    /// Everything that would stop the workflow, in one line.
+    pub fn words(&self) -> String {
+        let stops = self.findings.iter().filter(|finding| finding.stops);
+        let words: Vec<String> =
+            stops.map(|finding| format!("{}: {}", finding.stage, finding.what)).collect();
+        words.join("; ")
+    }
+}
+
+impl Finding {
+    /// A finding that would stop the stage.
+    pub fn stops(what: impl Into<String>) -> Self {
+        Self { stops: true, stage: String::new(), what: what.into(), cure: Vec::new(), to: None }
+    }
+
+    /// A finding that is only advice.
+    pub fn advice(what: impl Into<String>) -> Self {
+        Self { stops: false, ..Self::stops(what) }
+    }
+
+    /// Adds statements that fix it.
+    #[must_use]
+    pub fn cure(mut self, statements: impl IntoIterator<Item = Statement>) -> Self {
+        self.cure.extend(statements);
+        self
+    }
+}
+
+/// All statements that fix the findings, each once, grouped by database and ready to paste.
+pub fn script<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> String {
+    let mut statements: Vec<&Statement> = Vec::new();
+    for statement in findings.into_iter().flat_map(|finding| &finding.cure) {
+        if !statements.contains(&statement) {
+            statements.push(statement);
+        }
+    }
+    // Each database once, in order of appearance.
+    let place = |statement: &Statement| {
+        let Statement { region, address, database, .. } = statement;
+        let database = if database.is_empty() { String::new() } else { format!(", database {database}") };
+        format!("-- {region}, {address}{database}, as a superuser\n")
+    };
+    let mut places: Vec<String> = Vec::new();
+    for statement in &statements {
+        let place = place(statement);
+        if !places.contains(&place) {
+            places.push(place);
+        }
+    }
+    let block = |at: &String| {
+        let here = statements.iter().filter(|statement| place(statement) == *at);
+        std::iter::once(at.clone())
+            .chain(here.map(|statement| format!("{}\n", statement.sql)))
+            .collect::<String>()
+    };
+    places.iter().map(block).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_are_gathered_where_they_belong() {
+        let say = |region: &str, sql: &str| Statement {
+            region: region.into(),
+            address: "db:5432".into(),
+            database: "shop".into(),
+            sql: sql.into(),
+        };
+        let findings = [
+            Finding::stops("rights").cure([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
+            Finding::advice("slow").cure([say("us", "ALTER c;"), say("eu", "GRANT a;")]),
+        ];
+        assert_eq!(
+            script(&findings),
+            "-- eu, db:5432, database shop, as a superuser\nGRANT a;\nGRANT b;\n\
+             -- us, db:5432, database shop, as a superuser\nALTER c;\n"
+        );
+        let at = Timestamp::UNIX_EPOCH;
+        let all = Readiness::new("w".into(), at, findings.to_vec(), &BTreeSet::new());
+        assert!(!all.is_ready() && all.words() == ": rights");
+        assert!(Readiness { findings: findings[1..].to_vec(), ..all }.is_ready());
+    }
+
+    #[test]
+    fn a_finding_about_one_target_concerns_only_moves_there() {
+        let only = |to: &str| Finding { to: Some(to.to_owned()), ..Finding::stops(to) };
+        let findings = vec![only("eu"), only("asia"), Finding::advice("all")];
+        let of = |target: &str| {
+            Readiness::new("w".into(), Timestamp::UNIX_EPOCH, findings.clone(), &[target.to_owned()].into())
+        };
+        assert!(of("us").is_ready() && !of("eu").is_ready());
+        let towards = |region| of("eu").towards(region).map(|it| it.what.clone()).collect::<Vec<_>>();
+        assert_eq!((towards("us"), towards("asia")), (vec!["all".into()], vec!["all".into(), "asia".into()]));
+    }
+}

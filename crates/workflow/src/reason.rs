@@ -1,0 +1,247 @@
+//! Checks whether the reason for which an execution waits still holds.
+//!
+//! ```text
+//!  what is seen ─► is the reason gone? ──yes──► was anything changed? ──no──► it ends by itself
+//!                        │ no                           │ yes: until that is undone, or an operator decides
+//!                        ▼                              ▼
+//!                  the old writer answers again, and its region is lost all the same ─► asked anew
+//! ```
+//! The reason of an execution that a flip has started is that flip. One that an operator has started exists because the
+//! operator wanted it at that moment: it ends when its question has settled itself, and it gives way to a later outage.
+//! The operator can start it again if it is still wanted.
+
+use std::time::Duration;
+
+use pointsman_base::{Health, Mono, Timestamp};
+
+use super::execution::Execution;
+use super::prompt::command;
+use super::record::{By, Cause, Order, Record, Subject, Word};
+use super::seen::{NodeRole, Seen, SeenNode};
+use super::stage::{Phase, Settled, Stage};
+use super::{DatabaseOp, DatabaseRole, Op};
+
+/// How long an old writer must have answered to count as back.
+const LASTING: Duration = Duration::from_secs(10);
+/// The same while its region still counts as lost: long enough for the region's health to be measured anew.
+const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
+
+/// What the observations allow without an operator's order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Relief {
+    /// No decision is needed any more: the execution ends. Holds the reason.
+    Ends(String),
+    /// The stage checks again whether it must ask. Holds its position and the reason.
+    AsksAnew(usize, String),
+    /// A stage's unknown outcome is clear now: it was not done. Holds its position and the reason.
+    NotDone(usize, String),
+}
+
+impl Execution {
+    /// Compares the execution with what the daemon observes.
+    pub fn look(&mut self, seen: &Seen, now: Mono) {
+        for position in 0..self.stages.len() {
+            let answers = self.answers_again(&self.stages[position], seen);
+            self.stages[position].settled_itself = answers.map(|(words, _)| words);
+        }
+        self.stays_because = self.stays_because(seen, now);
+        let relief = self.relief(seen, now);
+        if relief != self.relief {
+            self.relief = relief;
+            self.look_at = Mono::default();
+        }
+    }
+
+    /// Refuses an approval if the question has settled itself, and what one person may not decide. This is checked
+    /// before an operator's order goes to the journal, and never afterwards.
+    pub fn still_asks(&self, Order { of, what, by }: &Order) -> Result<(), String> {
+        let Subject::Stage { stage: name, .. } = of else { return Ok(()) };
+        let Some(stage) = self.position(name).map(|position| &self.stages[position]) else { return Ok(()) };
+        stage.takes_others(*what, by)?;
+        match stage.settled_itself.as_ref().filter(|_| *what == Word::Approve) {
+            None => Ok(()),
+            Some(why) => Err(format!(
+                "{why}, so there is nothing to approve any more; this goes on without: {}",
+                command(Word::Retry, &self.id.0, None)
+            )),
+        }
+    }
+
+    /// The order that the execution gives itself because of its relief, if it still fits.
+    pub fn relieve(&self) -> Option<Record> {
+        let (of, what, why) = match self.relief.as_ref()? {
+            Relief::Ends(why) => (Subject::Execution(self.id.clone()), Word::Cancel, why),
+            Relief::AsksAnew(stage, why) => (self.subject(&self.stages[*stage]), Word::Retry, why),
+            Relief::NotDone(stage, why) => (self.subject(&self.stages[*stage]), Word::NotApplied, why),
+        };
+        let order = Order { of, what, by: By::itself(why) };
+        self.may(&order.of, order.what).is_ok().then_some(Record::Order(order))
+    }
+
+    fn stays_because(&self, seen: &Seen, now: Mono) -> Option<String> {
+        let changed = self.stages.iter().filter(|stage| !self.is_as_before(stage, seen, now));
+        let changed: Vec<_> = changed.map(|stage| format!("`{}`", stage.plan.name)).collect();
+        let waits = self.ending.is_none() && self.waits_for_operator() && !changed.is_empty();
+        let gone = self.reason_gone(seen, now).filter(|_| waits)?;
+        Some(format!("{gone}; it stays open, because {} may have changed something", changed.join(", ")))
+    }
+
+    fn relief(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+        if self.ending.is_some() {
+            return self.not_done(seen, now);
+        }
+        if !self.waits_for_operator() {
+            return None;
+        }
+        if self.stages.iter().all(|stage| self.is_as_before(stage, seen, now)) {
+            let gone = self.reason_gone(seen, now).or_else(|| self.gives_way(seen));
+            if let Some(why) = gone {
+                let made = |stage: &&Stage| matches!(stage.plan.op, Op::Capacity(_)) && stage.touched;
+                let room =
+                    self.stages.iter().filter(made).map(|stage| {
+                        format!(", and the capacity that `{}` has added stays", stage.plan.name)
+                    });
+                let room: String = room.collect();
+                return Some(Relief::Ends(format!("{why}; neither a writer nor traffic was moved{room}")));
+            }
+        }
+        self.asks_anew(seen, now)
+    }
+
+    /// Why the execution's reason no longer holds, and since when; `None` if it still holds.
+    fn reason_gone(&self, seen: &Seen, now: Mono) -> Option<String> {
+        let Cause::Flip { region: name, health, generation, .. } = &self.cause else {
+            let mut waiting = self.stages.iter().filter(|stage| stage.waits_for_operator()).peekable();
+            waiting.peek().filter(|_| self.hold.is_none())?;
+            let mut words = None;
+            for stage in waiting {
+                let (why, since) = self.answers_again(stage, seen)?;
+                words = Some(why).filter(|_| now.since(since) >= LASTING);
+                words.as_ref()?;
+            }
+            return words;
+        };
+        let region = seen.regions.get(name)?;
+        let since = moment(region.since);
+        match health {
+            Health::NoQuorum | Health::Unreachable => match region.episode {
+                _ if region.health.serves() => Some(format!("{name} serves again since {since}")),
+                Some(later) if later > *generation => {
+                    Some(format!("{name} has served again, and turned once more at {since}"))
+                }
+                _ => None,
+            },
+            Health::Degraded if region.health != Health::Healthy => None,
+            Health::Healthy if region.health.serves() => None,
+            _ => Some(format!("{name} is {} since {since}", region.health)),
+        }
+    }
+
+    /// Why it gives way: after an operator started it, a region was lost for which another workflow must run.
+    fn gives_way(&self, seen: &Seen) -> Option<String> {
+        let (Cause::Person(_), Some((workflow, region))) = (&self.cause, &self.in_the_way_of) else {
+            return None;
+        };
+        let lost = seen.regions.get(region).filter(|lost| lost.since > self.started)?;
+        Some(format!(
+            "it gives way to `{workflow}`: {region} is {} since {}",
+            lost.health,
+            moment(lost.since)
+        ))
+    }
+
+    /// Whether everything is as if this stage had never been tried. Added capacity, a message and a wait do no harm.
+    fn is_as_before(&self, stage: &Stage, seen: &Seen, now: Mono) -> bool {
+        match stage.plan.op.itself() {
+            Op::Approval(_) | Op::Capacity(_) | Op::Notify(_) | Op::Wait(_) => true,
+            Op::Dial(dial) => {
+                let done = matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
+                let key = format!("{}/{}", self.id, stage.plan.name);
+                let ours = |by: &Option<String>| by.as_ref() == Some(&key);
+                let is_not_ours =
+                    |service: &str| seen.services.get(service).is_some_and(|seen| !ours(&seen.dialled_by));
+                !done || dial.services().all(is_not_ours)
+            }
+            Op::Bootstrap(_) | Op::Exec(_) | Op::Http(_) | Op::Remote(_) | Op::Update(_) => {
+                !stage.may_have_changed()
+            }
+            Op::Database(database) => {
+                !stage.may_have_changed() || self.still_writes(database, seen, now).is_some()
+            }
+        }
+    }
+
+    /// The region that still takes the writes of a database, if nothing was moved.
+    fn still_writes(&self, database: &DatabaseOp, seen: &Seen, now: Mono) -> Option<String> {
+        still_writes(seen, &database.cluster, self.promotion(&database.cluster).map(|(_, to)| to), now)
+    }
+
+    /// The stage that promotes a node of a database, and the region of that node.
+    pub fn promotion(&self, cluster: &str) -> Option<(&Stage, &str)> {
+        self.stages.iter().find_map(|stage| match stage.plan.op.itself() {
+            Op::Database(op) if op.cluster == cluster && op.role == DatabaseRole::Writer => {
+                Some((stage, op.region.as_str()))
+            }
+            _ => None,
+        })
+    }
+
+    /// An old writer that has answered again since this stage asked what to do without it: a description with the time,
+    /// and since when this process has observed it.
+    fn answers_again(&self, stage: &Stage, seen: &Seen) -> Option<(String, Mono)> {
+        let (Op::Database(op), Phase::Asking { .. } | Phase::Declined) =
+            (stage.plan.op.itself(), &stage.phase)
+        else {
+            return None;
+        };
+        let asked = stage.waits_since?;
+        let back = |node: &SeenNode| node.role.is_primary() && node.since > asked;
+        let mut nodes = seen.databases.get(&op.cluster)?.nodes.iter();
+        let (region, node) = nodes.find(|(region, node)| **region != op.region && back(node))?;
+        let since = moment(node.since);
+        Some((format!("the database in {region} answers again since {since}"), node.seen))
+    }
+
+    /// A region is lost, but its old writer answers: it can be fenced, and no operator need be asked. This does not
+    /// apply if an operator has declined.
+    fn asks_anew(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+        let Cause::Flip { region, .. } = &self.cause else { return None };
+        let lost = seen.regions.get(region).is_some_and(|region| !region.wavers);
+        self.stages.iter().enumerate().filter(|_| lost && !self.held()).find_map(|(position, stage)| {
+            let (why, since) = self.answers_again(stage, seen)?;
+            (now.since(since) >= LASTING_IN_A_LOST_REGION).then_some(Relief::AsksAnew(position, why))
+        })
+    }
+
+    /// While the execution is ending: a promotion with an unknown outcome has turned out not to have happened.
+    fn not_done(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+        self.stages.iter().enumerate().find_map(|(position, stage)| {
+            match (stage.plan.op.itself(), &stage.phase) {
+                (Op::Database(database), Phase::Unresolved { .. }) => {
+                    let region = self.still_writes(database, seen, now)?;
+                    let why = format!("applications still write to `{}` in {region}", database.cluster);
+                    Some(Relief::NotDone(position, why))
+                }
+                _ => None,
+            }
+        })
+    }
+}
+
+/// The region that takes the writes of a database, if no other region does and the region to move to is still a
+/// standby: then nothing has been moved.
+pub(super) fn still_writes(seen: &Seen, cluster: &str, to: Option<&str>, now: Mono) -> Option<String> {
+    let nodes = &seen.databases.get(cluster)?;
+    let mut writers = nodes.writers();
+    let (region, writer) = writers.next()?;
+    let follows = |to: &str| nodes.nodes.get(to).is_some_and(|node| node.role == NodeRole::Standby);
+    let as_before = writers.next().is_none()
+        && to.is_none_or(|to| to != region && follows(to))
+        && now.since(writer.seen) >= LASTING;
+    as_before.then(|| region.to_owned())
+}
+
+/// Formats a time for people.
+pub(super) fn moment(at: Timestamp) -> String {
+    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}

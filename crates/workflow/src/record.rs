@@ -1,0 +1,445 @@
+//! What the journal records about executions: the only thing that outlives the process.
+//!
+//! A record states a fact and the decision taken on it; replaying records never decides anew. So a
+//! later version of the program, other random numbers or a slower clock cannot change what an old
+//! journal means.
+//!
+//! Records of one execution form a *thread*, opened by its first record. At a restart, threads that
+//! are still open are read back in full, and of a closed one only the last record.
+
+use std::fmt;
+use std::time::Duration;
+
+use pointsman_base::{Health, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::view::ExecutionView;
+use super::{Act, ExecutionId, Outcome, Owed, Plan, Token};
+
+/// Position and time of a record in the journal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Stamp {
+    /// Epoch of the process that wrote the record, and the record's index.
+    pub token: Token,
+    /// The wall clock at that time, for people.
+    pub at: Timestamp,
+}
+
+/// One fact in the journal.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Record {
+    /// An execution was admitted. Opens its thread; its id holds this record's index.
+    Started(Box<Started>),
+    /// A call is about to be made.
+    Intent(Intent),
+    /// A call has ended, and what follows from that.
+    Answer(Box<Answer>),
+    /// An operator, or the daemon itself, has given an order.
+    Order(Order),
+    /// A timeout has passed.
+    Expired(Expired),
+    /// Something is owed that no awaited answer has reported.
+    Owes(Box<Owes>),
+    /// An execution has ended. Closes its thread.
+    Settled(Box<ExecutionView>),
+}
+
+/// An execution was admitted.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Started {
+    /// Why it was started.
+    pub cause: Cause,
+    /// What it will do, with every target chosen.
+    pub plan: Plan,
+    /// Random part of its id. A store that was lost or restored counts its indices anew, and a
+    /// target that remembers idempotency keys must not take this execution for an older one.
+    pub tag: String,
+}
+
+/// Why an execution was started.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// A region flipped.
+    Flip {
+        /// The region.
+        region: String,
+        /// The region's health after the flip.
+        health: Health,
+        /// The region's count of flips. Each flip starts at most one execution of a workflow.
+        generation: u64,
+        /// What was found, for operators.
+        why: String,
+    },
+    /// An operator asked for it.
+    Person(By),
+}
+
+/// Who gave an order, and why.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct By {
+    /// Name of the operator, or `pointsman` for the daemon itself.
+    pub who: String,
+    /// The reason that was given.
+    pub why: String,
+}
+
+impl By {
+    /// The daemon itself gives the order, because of what it observes.
+    pub fn itself(why: &str) -> Self {
+        Self { who: "pointsman".to_owned(), why: why.to_owned() }
+    }
+
+    /// What tells this person from others. Users can give any name, so that their number counts, which the system tells;
+    /// root gives orders for others, as with sudo, and is believed.
+    pub fn person(&self) -> &str {
+        match self.who.rfind(" (uid ") {
+            Some(number) if !self.who.ends_with(" (uid 0)") => &self.who[number..],
+            _ => &self.who,
+        }
+    }
+}
+
+impl fmt::Display for By {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.who, self.why)
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flip { region, health, generation, why } => {
+                write!(f, "{region} turned {health} (generation {generation}): {why}")
+            }
+            Self::Person(by) => by.fmt(f),
+        }
+    }
+}
+
+/// Number of an obligation: the index of the record that opened it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ObligationId(pub u64);
+
+impl fmt::Display for ObligationId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// What a record is about.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Subject {
+    /// A whole execution.
+    Execution(ExecutionId),
+    /// One stage of it.
+    Stage {
+        /// The execution.
+        execution: ExecutionId,
+        /// The stage's name.
+        stage: String,
+    },
+    /// An obligation.
+    Obligation(ObligationId),
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Execution(execution) => execution.fmt(f),
+            Self::Stage { execution, stage } => write!(f, "{execution}/{stage}"),
+            Self::Obligation(id) => write!(f, "obligation {id}"),
+        }
+    }
+}
+
+/// A call is about to be made.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Intent {
+    /// The stage or obligation that the call is for.
+    pub of: Subject,
+    /// Whether the call is to act or to check.
+    pub act: Act,
+    /// Number of the attempt, from 1; a check has the number of the attempt that it asks about.
+    pub attempt: u32,
+    /// The newest text about an obligation, whose earlier records are not read back. Empty for stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub heard: String,
+}
+
+/// A call has ended.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Answer {
+    /// The stage or obligation that the call was for.
+    pub of: Subject,
+    /// The index of the call's intent.
+    pub intent: u64,
+    /// How it ended.
+    pub outcome: Outcome,
+    /// The decision taken on the outcome.
+    pub then: Then,
+    /// No answer came, because the process that waited for it was gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
+}
+
+/// What follows from an outcome. Decided once, by `super::judge`, and stored.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Then {
+    /// It is done.
+    Done,
+    /// It is tried again.
+    Again {
+        /// After this long, counted from now or from a restart.
+        after: Duration,
+    },
+    /// A check whether it was done.
+    Look {
+        /// After this long, counted from now or from a restart.
+        after: Duration,
+    },
+    /// An operator must answer the agent's question.
+    Ask,
+    /// Only an operator can tell whether it was done.
+    Unresolved,
+    /// Another owner controls the target now.
+    Fenced,
+    /// It is not tried again.
+    Fail {
+        /// Reason shown to operators.
+        why: String,
+    },
+    /// It counts as settled, and is owed as an obligation.
+    Defer(Box<Owed>),
+}
+
+/// An order to an execution, a stage or an obligation.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Order {
+    /// What the order is about.
+    pub of: Subject,
+    /// The order itself.
+    pub what: Word,
+    /// Who gave the order, and why.
+    pub by: By,
+}
+
+/// The orders that an operator may give.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Word {
+    /// To a stage that asks: go on.
+    Approve,
+    /// To a stage that asks: do not go on.
+    Decline,
+    /// To an execution: start nothing new.
+    Pause,
+    /// To a paused execution: go on.
+    Resume,
+    /// To an execution: end, as soon as nothing is under way.
+    Cancel,
+    /// To a stage that failed: try again. To one whose outcome is unknown: check again. To one that
+    /// asks: check again whether it must.
+    Retry,
+    /// To a stage: go on without it.
+    Skip,
+    /// To a stage whose outcome is unknown: it was done. To an obligation: it is settled.
+    Applied,
+    /// To a stage whose outcome is unknown: it was not done, and can no longer happen.
+    NotApplied,
+}
+
+impl Word {
+    /// Whether the order is for a stage, and not for an execution as a whole.
+    pub fn is_for_a_stage(self) -> bool {
+        !matches!(self, Self::Pause | Self::Resume | Self::Cancel)
+    }
+
+    /// The order as written on the command line.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Approve => "approve",
+            Self::Decline => "decline",
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::Cancel => "cancel",
+            Self::Retry => "retry",
+            Self::Skip => "skip",
+            Self::Applied => "resolve applied",
+            Self::NotApplied => "resolve not-applied",
+        }
+    }
+}
+
+impl fmt::Display for Word {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.word())
+    }
+}
+
+/// A timeout has passed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Expired {
+    /// The execution, or a stage between two attempts.
+    pub of: Subject,
+}
+
+/// Something is owed that no awaited answer has reported: the answer came after the call was given
+/// up, or an operator has vouched for a promotion whose fences nobody has seen.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Owes {
+    /// The stage that owes it.
+    pub of: Subject,
+    /// What is owed.
+    pub owed: Owed,
+}
+
+/// A record as it is read back at a restart.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Replayed {
+    /// Position and time of the record.
+    pub stamp: Stamp,
+    /// Content of the record.
+    pub record: Record,
+    /// Whether the thread that it opened is still open. A record may be read back as part of
+    /// another thread although the one that it opened is closed.
+    pub open: bool,
+}
+
+/// How a record belongs to a thread, which tells the store what must be read back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Thread {
+    /// The first record of a thread, which is named by this record's index.
+    Opens,
+    /// A further record of this thread. It has no effect if the thread is closed by now.
+    Continues(u64),
+    /// A further record that makes all but the first record of the thread irrelevant.
+    Replaces(u64),
+    /// The last record, which sums up the thread.
+    Closes(u64),
+    /// The last record; nothing of the thread is needed any more.
+    Ends(u64),
+}
+
+impl Record {
+    /// Prefix of all kinds.
+    pub const PREFIX: &str = "workflow.";
+
+    /// The record's kind, as the journal names it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Started(_) => "workflow.started",
+            Self::Intent(_) => "workflow.intent",
+            Self::Answer(_) => "workflow.answer",
+            Self::Order(_) => "workflow.order",
+            Self::Expired(_) => "workflow.expired",
+            Self::Owes(_) => "workflow.owes",
+            Self::Settled(_) => "workflow.settled",
+        }
+    }
+
+    /// The record's content, as JSON.
+    pub fn body(&self) -> String {
+        let json = match self {
+            Self::Started(started) => serde_json::to_string(started),
+            Self::Intent(intent) => serde_json::to_string(intent),
+            Self::Answer(answer) => serde_json::to_string(answer),
+            Self::Order(order) => serde_json::to_string(order),
+            Self::Expired(expired) => serde_json::to_string(expired),
+            Self::Owes(owes) => serde_json::to_string(owes),
+            Self::Settled(view) => serde_json::to_string(view),
+        };
+        json.expect("keys are texts and numbers are finite, so it always serialises")
+    }
+
+    /// Reads a record back. `None` if its kind belongs to another part of the program.
+    ///
+    /// # Errors
+    /// When its JSON is not what this program writes.
+    pub fn read(kind: &str, body: &str) -> Option<Result<Self, String>> {
+        let read = match kind.strip_prefix(Self::PREFIX)? {
+            "started" => serde_json::from_str(body).map(Self::Started),
+            "intent" => serde_json::from_str(body).map(Self::Intent),
+            "answer" => serde_json::from_str(body).map(Self::Answer),
+            "order" => serde_json::from_str(body).map(Self::Order),
+            "expired" => serde_json::from_str(body).map(Self::Expired),
+            "owes" => serde_json::from_str(body).map(Self::Owes),
+            "settled" => serde_json::from_str(body).map(Self::Settled),
+            other => return Some(Err(format!("`{other}` is a kind of a later version"))),
+        };
+        Some(read.map_err(|why| why.to_string()))
+    }
+
+    /// What the record leaves owed, and the stage or obligation that left it.
+    pub(super) fn owed(&self) -> Option<(&Owed, &Subject)> {
+        match self {
+            Self::Answer(answer) => match (&answer.outcome, &answer.then) {
+                (Outcome::Applied { owed: Some(owed), .. }, Then::Done) => Some((owed, &answer.of)),
+                (_, Then::Defer(owed)) => Some((owed, &answer.of)),
+                _ => None,
+            },
+            Self::Owes(owes) => Some((&owes.owed, &owes.of)),
+            _ => None,
+        }
+    }
+
+    /// The threads that the record belongs to.
+    pub fn threads(&self) -> Vec<Thread> {
+        let obligation = |id: &ObligationId| id.0;
+        let mut threads = match self {
+            Self::Started(_) => vec![Thread::Opens],
+            Self::Settled(view) => view.id.number().map(Thread::Closes).into_iter().collect(),
+            Self::Intent(Intent { of: Subject::Obligation(id), .. }) => {
+                vec![Thread::Replaces(obligation(id))]
+            }
+            Self::Answer(answer) => match (&answer.of, &answer.then) {
+                (Subject::Obligation(id), Then::Done) => vec![Thread::Ends(obligation(id))],
+                (of, _) => of.thread().into_iter().collect(),
+            },
+            Self::Order(order) => match (&order.of, order.what) {
+                (Subject::Obligation(id), Word::Applied) => vec![Thread::Ends(obligation(id))],
+                (of, _) => of.thread().into_iter().collect(),
+            },
+            Self::Intent(Intent { of, .. }) | Self::Expired(Expired { of }) => {
+                of.thread().into_iter().collect()
+            }
+            Self::Owes(owes) => owes.of.thread().into_iter().collect(),
+        };
+        if self.owed().is_some() {
+            threads.push(Thread::Opens);
+        }
+        threads
+    }
+}
+
+impl Subject {
+    fn thread(&self) -> Option<Thread> {
+        match self {
+            Self::Execution(execution) | Self::Stage { execution, .. } => {
+                execution.number().map(Thread::Continues)
+            }
+            Self::Obligation(id) => Some(Thread::Continues(id.0)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_with_two_names_is_one_person() {
+        let same = |one: &str, other: &str| {
+            let [one, other] = [one, other].map(|who| By { who: who.to_owned(), why: String::new() });
+            one.person() == other.person()
+        };
+        assert!(same("alice (uid 1000)", "bob (uid 1000)"));
+        assert!(!same("alice (uid 1000)", "alice (uid 1001)"));
+        assert!(!same("alice (uid 0)", "bob (uid 0)"), "both by sudo");
+        assert!(same("alice (uid 0)", "alice (uid 0)"));
+    }
+}

@@ -1,0 +1,114 @@
+//! What the daemon itself observes about the regions, database nodes and services that executions
+//! deal with, whatever agents have reported.
+//!
+//! A question to an operator rests on the situation in which it was asked. Observations show
+//! whether that still holds, and who can write right now.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{Health, Mono, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// All observations of one moment, by name. What is not known is left out.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Seen {
+    /// Regions whose health can be measured.
+    pub regions: BTreeMap<String, SeenRegion>,
+    /// Databases of which every node was checked.
+    pub databases: BTreeMap<String, SeenDatabase>,
+    /// Services that executions dial.
+    pub services: BTreeMap<String, SeenService>,
+}
+
+/// Observations about a region.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SeenRegion {
+    /// The region's health.
+    pub health: Health,
+    /// Since when it has had that health.
+    pub since: Timestamp,
+    /// Number of the flip by which the region stopped serving; `None` while it serves.
+    pub episode: Option<u64>,
+    /// Whether the newest results contradict its health.
+    pub wavers: bool,
+}
+
+/// The nodes of a database, by region.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SeenDatabase {
+    /// The node in each region.
+    pub nodes: BTreeMap<String, SeenNode>,
+    /// Since when no node takes the writes of applications, as far as nodes answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nobody_since: Option<Timestamp>,
+    /// When the nodes were last asked.
+    #[serde(skip)]
+    pub asked: Option<Timestamp>,
+}
+
+/// Observations about one database node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SeenNode {
+    /// What the node is to applications.
+    pub role: NodeRole,
+    /// Since when it has been that.
+    pub since: Timestamp,
+    /// Since when this process has observed it to be that.
+    #[serde(skip)]
+    pub seen: Mono,
+}
+
+/// What a node is to applications. Of several nodes in a region the highest role counts, in this order: a silent one may
+/// be the writer, whatever the standbys beside it say.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeRole {
+    /// It follows a primary, or recovers.
+    Standby,
+    /// It refuses connections.
+    Refuses,
+    /// It does not answer: clients that still reach it may find it in any role.
+    Silent,
+    /// It is a primary, but lets no application write.
+    Fenced,
+    /// It is a primary, but refuses applications' writes or leaves them waiting.
+    Stuck,
+    /// It takes applications' writes.
+    Writer,
+}
+
+impl NodeRole {
+    /// Whether it answers as a primary, fenced or not.
+    pub fn is_primary(self) -> bool {
+        matches!(self, Self::Writer | Self::Stuck | Self::Fenced)
+    }
+
+    /// A description that follows a region's name.
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::Writer => "takes writes",
+            Self::Stuck => "is a primary whose commits do not come through",
+            Self::Fenced => "is fenced (applications cannot write there)",
+            Self::Standby => "is a standby",
+            Self::Refuses => "refuses connections",
+            Self::Silent => "does not answer (whoever reaches it may still write there)",
+        }
+    }
+}
+
+impl SeenDatabase {
+    /// The regions whose nodes take writes, with those nodes.
+    pub fn writers(&self) -> impl Iterator<Item = (&str, &SeenNode)> {
+        let nodes = self.nodes.iter().map(|(region, node)| (region.as_str(), node));
+        nodes.filter(|(_, node)| node.role == NodeRole::Writer)
+    }
+}
+
+/// Where the clients of a service are sent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SeenService {
+    /// The regions that clients are sent to.
+    pub regions: Vec<String>,
+    /// Who dialled it last: an execution and its stage, or a person.
+    pub dialled_by: Option<String>,
+}

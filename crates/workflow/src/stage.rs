@@ -1,0 +1,513 @@
+//! One stage of a running execution.
+//!
+//! ```text
+//!                          ┌──────────────◄ again ◄────────────────┐
+//!                          ▼                                        │
+//!  Waiting ──intent──► Running ──not applied, unreachable──► Backoff ──time is up──► failing
+//!                       │ │ │ │                                ▲ ▲ ▲
+//!      ┌──── applied ◄──┘ │ │ └── asks ──► Asking ──approve────┘ │ │
+//!      │                  │ │                 │ decline          │ │
+//!      │     fails ◄──────┘ │                 ▼                  │ │
+//!      │       │            │              Declined ──approve────┘ │
+//!      │       ▼            └── unknown ─► Uncertain ◄─┐           │
+//!      │    failing                         │          │ cannot tell
+//!      │     ├ continue, abort              └ look ─► Looking ─────┤ not applied
+//!      │     └ pause ─► Failed ─ retry ─► Backoff      │ │         │
+//!      │                  │ skip                       │ └─► Unresolved ── resolve not applied
+//!      ▼                  ▼                            ▼          │
+//!   Settled ◄───────────────────────────── applied ◄───┴──────────┘ resolve applied
+//! ```
+//! Only a check or an operator leads out of *uncertain*. `Fenced` (another owner controls the
+//! target) waits for an operator as `Failed` does; `skip` leads to `Settled` from every state in
+//! which nothing is under way.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Timestamp};
+
+use super::headline::{Shut, has_fenced};
+use super::in_flight::InFlight;
+use super::judge::{self, Case, DEFER_AFTER, deferrable};
+use super::part::Part;
+use super::record::{Answer, By, Order, Record, Subject, Then, Word};
+use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, StageState, Token};
+
+/// The state of a stage.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Phase {
+    /// Not begun yet.
+    Waiting,
+    /// A call to act is under way, or is about to be made.
+    Running { intent: Token },
+    /// The last attempt did nothing; the next one starts at `until`.
+    Backoff { until: Mono },
+    /// The attempt whose intent has the index `apply` may have taken effect; the next check starts
+    /// at `until`.
+    Uncertain { apply: u64, until: Mono },
+    /// A call to check whether it was done is under way.
+    Looking { apply: u64, intent: Token },
+    /// Only an operator can tell whether it was done.
+    Unresolved { apply: u64 },
+    /// The agent needs an operator's approval to go on.
+    Asking { question: String },
+    /// An operator has declined, and must decide what to do instead.
+    Declined,
+    /// Another owner controls the target now.
+    Fenced,
+    /// Given up; an operator must decide how to go on.
+    Failed,
+    /// The stage is over.
+    Settled(Settled),
+}
+
+/// How a stage has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Settled {
+    /// Done, as its agent has reported.
+    Applied,
+    /// Done, according to an operator.
+    Vouched,
+    /// Skipped by an operator.
+    Skipped,
+    /// Not done, and owed as an obligation.
+    Deferred,
+    /// Given up after a failure.
+    Failed,
+    /// Its condition does not hold, so that nobody misses it.
+    LeftOut,
+}
+
+/// A record that contradicts the state. This program never writes one, so a journal that holds one
+/// is not to be trusted.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Illegal(pub String);
+
+/// One stage of a running execution.
+#[derive(Clone, Debug)]
+pub(super) struct Stage {
+    pub plan: PlannedStage,
+    pub part: Part,
+    pub phase: Phase,
+    /// All calls to act so far.
+    pub attempts: u32,
+    /// Of those, the ones that count against `max_attempts`.
+    pub tries: u32,
+    /// Checks in a row that could not tell.
+    pub looks: u32,
+    /// Whether an operator has approved the agent's question.
+    pub approved: bool,
+    /// Who has approved it so far, where several persons have to.
+    pub approvers: Vec<By>,
+    /// The agent's last question.
+    pub asked: String,
+    /// The hazards of that question; `None` if it has only its text.
+    pub hazards: Option<Vec<Hazard>>,
+    /// Whether the target has answered at least once.
+    contacted: bool,
+    /// When its timeout began to run.
+    pub clock: Option<Mono>,
+    /// When its first call was made.
+    pub began: Option<Timestamp>,
+    /// When it ended.
+    pub ended: Option<Timestamp>,
+    /// The newest text about the stage.
+    pub words: String,
+    pub outputs: BTreeMap<String, String>,
+    /// Obligations that the stage has left and that have no record of their own yet.
+    pub unfenced: Vec<Owed>,
+    /// Some attempt has changed something, or may have.
+    pub touched: bool,
+    /// The region whose old writer a promotion could not fence.
+    pub left_unfenced: Option<String>,
+    /// Applications that an attempt has shut out of their database and that were not let in again.
+    pub shut: Option<Shut>,
+    /// It was given up, but may still take effect.
+    pub doubtful: bool,
+    /// Since when it has waited for an operator.
+    pub waits_since: Option<Timestamp>,
+    /// Why the stage's question has settled itself, if it has. Only this process knows it.
+    pub settled_itself: Option<String>,
+    /// What this process knows beyond the journal; gone after a restart.
+    pub in_flight: InFlight,
+}
+
+impl Stage {
+    pub fn new(plan: PlannedStage, part: Part) -> Self {
+        Self {
+            plan,
+            part,
+            phase: Phase::Waiting,
+            attempts: 0,
+            tries: 0,
+            looks: 0,
+            approved: false,
+            approvers: Vec::new(),
+            asked: String::new(),
+            hazards: Some(Vec::new()),
+            contacted: false,
+            clock: None,
+            began: None,
+            ended: None,
+            words: String::new(),
+            outputs: BTreeMap::new(),
+            unfenced: Vec::new(),
+            touched: false,
+            left_unfenced: None,
+            shut: None,
+            doubtful: false,
+            waits_since: None,
+            settled_itself: None,
+            in_flight: InFlight::default(),
+        }
+    }
+
+    // ── what it is ──
+
+    /// Whether stages that need it may start.
+    pub fn is_settled(&self) -> bool {
+        matches!(self.phase, Phase::Settled(_))
+    }
+
+    /// Whether a call may still take effect without anybody noticing.
+    pub fn is_open(&self) -> bool {
+        match self.phase {
+            Phase::Running { .. }
+            | Phase::Uncertain { .. }
+            | Phase::Looking { .. }
+            | Phase::Unresolved { .. } => true,
+            Phase::Waiting
+            | Phase::Backoff { .. }
+            | Phase::Asking { .. }
+            | Phase::Declined
+            | Phase::Fenced
+            | Phase::Failed
+            | Phase::Settled(_) => false,
+        }
+    }
+
+    /// Whether an attempt has changed something, or may have.
+    pub fn may_have_changed(&self) -> bool {
+        self.touched || self.is_open()
+    }
+
+    /// For a stage that changes roles of a database: whether another server may be its writer now, or none.
+    pub fn may_have_moved_a_writer(&self) -> bool {
+        let done = matches!(self.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
+        (done && self.touched) || self.is_open() || self.doubtful || self.shut.is_some()
+    }
+
+    /// Whether the whole execution starts nothing new until an operator decides.
+    pub fn holds_all(&self) -> bool {
+        matches!(self.phase, Phase::Declined | Phase::Fenced | Phase::Failed)
+    }
+
+    /// Whether an operator must decide before this stage can go on.
+    pub fn waits_for_operator(&self) -> bool {
+        self.holds_all() || matches!(self.phase, Phase::Asking { .. } | Phase::Unresolved { .. })
+    }
+
+    /// When its timeout passes, once that has begun to run.
+    pub fn deadline(&self) -> Option<Mono> {
+        self.clock.map(|clock| clock + self.plan.policy.timeout)
+    }
+
+    /// The number of the attempt that a call belongs to.
+    pub fn attempt_of(&self, act: Act) -> u32 {
+        match act {
+            Act::Apply => self.attempts + 1,
+            Act::Observe => self.attempts,
+        }
+    }
+
+    /// Time limit of one call to the agent.
+    pub fn call_timeout(&self, act: Act, now: Mono) -> Duration {
+        const CALL_MIN: Duration = Duration::from_secs(1);
+        let whole = self.plan.policy.attempt_timeout;
+        let Some(clock) = self.clock else { return whole };
+        let elapsed = now.since(clock);
+        let mut timeout = match act {
+            Act::Apply => whole.min(self.plan.policy.timeout.saturating_sub(elapsed)),
+            Act::Observe => whole,
+        };
+        if deferrable(&self.plan.op) && !self.contacted {
+            // An address that drops packets silently must not use up more time than `DEFER_AFTER`.
+            timeout = timeout.min(DEFER_AFTER.saturating_sub(elapsed));
+        }
+        timeout.max(CALL_MIN.min(whole))
+    }
+
+    /// Decides what follows from an outcome.
+    pub fn judge(&self, act: Act, outcome: &Outcome, lost: bool, now: Mono, rng: &mut fastrand::Rng) -> Then {
+        let elapsed = self.clock.map_or(Duration::ZERO, |clock| now.since(clock));
+        let case = Case {
+            op: &self.plan.op,
+            retry: &self.plan.policy.retry,
+            act,
+            tries: self.tries,
+            looks: self.looks,
+            elapsed,
+            left: self.plan.policy.timeout.saturating_sub(elapsed),
+            lost,
+        };
+        let then = judge::judge(&case, outcome, rng);
+        let looked_enough = act == Act::Observe && !lost && self.looks + 1 >= judge::LOOKS_MIN;
+        let then = match then {
+            // Further checks only serve to spare an operator, and this stage never waits for one.
+            Then::Look { .. } if looked_enough && self.plan.policy.on_failure == OnFailure::Continue => {
+                Then::Unresolved
+            }
+            then => then,
+        };
+        self.without_waiting(then, judge::words(outcome))
+    }
+
+    /// For `on_failure: continue`, where nobody waits for the stage: what would need an operator
+    /// gives it up instead.
+    fn without_waiting(&self, then: Then, heard: &str) -> Then {
+        if self.plan.policy.on_failure != OnFailure::Continue {
+            return then;
+        }
+        match then {
+            Then::Unresolved => Then::Fail { why: format!("nobody can tell whether it was done: {heard}") },
+            Then::Fenced => Then::Fail { why: format!("someone else owns its target now: {heard}") },
+            // The question is all that an approval is for.
+            Then::Ask if matches!(self.plan.op, Op::Approval(_)) => then,
+            Then::Ask => Then::Fail {
+                why: format!("it asked for a decision, and `on_failure: continue` waits for none: {heard}"),
+            },
+            then => then,
+        }
+    }
+
+    /// The record that gives up a stage which waits for an operator although `on_failure` is
+    /// `continue`. An earlier version let such stages wait. An approval waits until its time is up, and for
+    /// good once it is declined.
+    pub fn give_up(&self, of: Subject) -> Option<Record> {
+        if self.plan.policy.on_failure != OnFailure::Continue || matches!(self.plan.op, Op::Approval(_)) {
+            return None;
+        }
+        match &self.phase {
+            Phase::Unresolved { apply } => {
+                let outcome = Outcome::Unknown { reason: self.words.clone(), shut: None };
+                let then = self.without_waiting(Then::Unresolved, &self.words);
+                Some(Record::Answer(Box::new(Answer { of, intent: *apply, outcome, then, lost: false })))
+            }
+            Phase::Asking { .. } | Phase::Declined | Phase::Fenced => {
+                let by = By::itself("`on_failure` is `continue`");
+                Some(Record::Order(Order { of, what: Word::Skip, by }))
+            }
+            _ => None,
+        }
+    }
+
+    // ── what becomes of it ──
+
+    /// Applies the intent of a call.
+    pub fn intend(
+        &mut self,
+        act: Act,
+        attempt: u32,
+        token: Token,
+        at: Timestamp,
+        now: Mono,
+    ) -> Result<(), Illegal> {
+        if attempt != self.attempt_of(act) {
+            return Err(self.illegal(&format!("attempt {attempt} of it cannot come after {}", self.attempts)));
+        }
+        match (act, &self.phase) {
+            (Act::Apply, Phase::Waiting | Phase::Backoff { .. }) => {
+                self.attempts += 1;
+                self.tries += 1;
+                self.clock.get_or_insert(now);
+                self.began.get_or_insert(at);
+                self.phase = Phase::Running { intent: token };
+            }
+            (Act::Observe, Phase::Uncertain { apply, .. }) => {
+                self.phase = Phase::Looking { apply: *apply, intent: token };
+            }
+            _ => return Err(self.illegal("no call can follow")),
+        }
+        Ok(())
+    }
+
+    /// Whether an answer to this intent still matters, and whether its call was to act or to check.
+    pub fn awaits(&self, intent: u64) -> Option<Act> {
+        match &self.phase {
+            Phase::Running { intent: running } if running.index == intent => Some(Act::Apply),
+            Phase::Looking { intent: look, .. } if look.index == intent => Some(Act::Observe),
+            // The agent that made the attempt may still report how it ended.
+            Phase::Uncertain { apply, .. } | Phase::Looking { apply, .. } | Phase::Unresolved { apply }
+                if *apply == intent =>
+            {
+                Some(Act::Apply)
+            }
+            _ => None,
+        }
+    }
+
+    /// Applies the answer to a call.
+    pub fn answer(&mut self, answer: &Answer, at: Timestamp, now: Mono) -> Result<(), Illegal> {
+        let Some(act) = self.awaits(answer.intent) else {
+            return Err(self.illegal(&format!("no answer to {} is awaited", answer.intent)));
+        };
+        let fits = match (&answer.outcome, &answer.then) {
+            (Outcome::Applied { .. }, then) | (_, then @ Then::Done) => {
+                matches!((&answer.outcome, then), (Outcome::Applied { .. }, Then::Done))
+            }
+            (Outcome::Ask { .. }, Then::Ask) => true,
+            (_, Then::Ask) => false,
+            (Outcome::Unreachable { .. }, Then::Defer(_)) => true,
+            (_, Then::Defer(_)) => false,
+            // `judge` sees to the rest: it gives up an unknown outcome only if repeating is safe or
+            // nobody waits for the stage.
+            _ => true,
+        };
+        if !fits {
+            return Err(self.illegal("the decision does not fit the outcome"));
+        }
+        let apply = match &self.phase {
+            Phase::Running { intent } => intent.index,
+            Phase::Uncertain { apply, .. } | Phase::Looking { apply, .. } | Phase::Unresolved { apply } => {
+                *apply
+            }
+            _ => answer.intent,
+        };
+        judge::words(&answer.outcome).clone_into(&mut self.words);
+        let reached = !matches!(answer.outcome, Outcome::Unreachable { .. }) && !answer.lost;
+        self.contacted |= reached;
+        // An attempt that this program's restart cut short does not count, nor one that reached no
+        // target and may be deferred.
+        let free = answer.lost || (!reached && deferrable(&self.plan.op));
+        if act == Act::Apply && free {
+            self.tries = self.tries.saturating_sub(1);
+        }
+        let told = act == Act::Apply || matches!(answer.outcome, Outcome::NotApplied { .. });
+        self.looks = match (told, answer.lost) {
+            (true, _) => 0,
+            (false, true) => self.looks,
+            (false, false) => self.looks + 1,
+        };
+        if let Outcome::Applied { outputs, owed, also_owed, .. } = &answer.outcome {
+            self.unfenced.clone_from(also_owed);
+            self.outputs.clone_from(outputs);
+            let mut all = owed.as_deref().into_iter().chain(also_owed);
+            self.left_unfenced = all.find(|owed| owed.within().is_none()).map(|owed| owed.region.clone());
+        }
+        self.touched = match (&answer.outcome, self.plan.op.itself()) {
+            // A node that already was a reader has not changed, unless it was fenced.
+            (Outcome::Applied { outputs, .. }, Op::Database(op)) if op.role == DatabaseRole::Reader => {
+                self.touched || has_fenced(outputs)
+            }
+            (Outcome::Applied { .. } | Outcome::Unknown { .. }, _) => true,
+            // The fence may stand although the promotion has not happened.
+            (Outcome::NotApplied { .. }, Op::Database(_)) => true,
+            // A check speaks for all attempts so far, an attempt only for itself.
+            (Outcome::NotApplied { .. }, _) => self.touched && act == Act::Apply,
+            (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => self.touched,
+        };
+        let told = Shut::told(&answer.outcome, &self.plan.op, &self.words, at);
+        self.shut = match (self.shut.take(), told) {
+            (_, Some(Shut { lifted: true, .. })) => None,
+            (Some(earlier), Some(later)) => Some(Shut { since: earlier.since, ..later }),
+            (earlier, later) => later.or(earlier),
+        };
+        match &answer.then {
+            Then::Done => self.settle(Settled::Applied, at),
+            Then::Again { after } => self.phase = Phase::Backoff { until: now + *after },
+            Then::Look { after } => self.phase = Phase::Uncertain { apply, until: now + *after },
+            Then::Ask => {
+                self.asked.clone_from(&self.words);
+                self.hazards = match &answer.outcome {
+                    Outcome::Ask { hazards, .. } if !hazards.is_empty() => Some(hazards.clone()),
+                    _ => None,
+                };
+                self.phase = Phase::Asking { question: self.words.clone() };
+            }
+            Then::Unresolved => self.phase = Phase::Unresolved { apply },
+            Then::Fenced => self.phase = Phase::Fenced,
+            Then::Fail { why } => {
+                self.doubtful = match act {
+                    Act::Apply => matches!(answer.outcome, Outcome::Unknown { .. }),
+                    Act::Observe => !matches!(answer.outcome, Outcome::NotApplied { .. }),
+                };
+                why.clone_into(&mut self.words);
+                self.fail(at);
+            }
+            Then::Defer(owed) => {
+                owed.what.clone_into(&mut self.words);
+                self.settle(Settled::Deferred, at);
+            }
+        }
+        self.in_flight.clear(answer.intent, act);
+        Ok(())
+    }
+
+    /// Whether its time can run out now: between two attempts, or while people are asked for an approval.
+    pub fn can_expire(&self) -> bool {
+        match self.phase {
+            Phase::Backoff { .. } => true,
+            Phase::Asking { .. } => matches!(self.plan.op, Op::Approval(_)),
+            _ => false,
+        }
+    }
+
+    /// The stage's time is up.
+    pub fn expire(&mut self, at: Timestamp) -> Result<(), Illegal> {
+        if !self.can_expire() {
+            return Err(self.illegal("its time cannot be up"));
+        }
+        let heard = match self.phase {
+            Phase::Asking { .. } => "nobody has decided",
+            _ if self.words.is_empty() => "nothing was heard",
+            _ => &self.words,
+        };
+        let span = pointsman_base::show_span(self.plan.policy.timeout);
+        self.words = format!("its time of {span} was up: {heard}");
+        self.fail(at);
+        Ok(())
+    }
+
+    fn fail(&mut self, at: Timestamp) {
+        match self.plan.policy.on_failure {
+            OnFailure::Pause => self.phase = Phase::Failed,
+            OnFailure::Continue | OnFailure::Abort | OnFailure::Rollback => self.settle(Settled::Failed, at),
+        }
+    }
+
+    /// The stage has failed, and an operator must decide although its `on_failure` says otherwise.
+    pub fn needs_operator(&mut self, why: &str) {
+        self.words = format!("{}; {why}", self.words);
+        (self.phase, self.ended) = (Phase::Failed, None);
+    }
+
+    pub fn settle(&mut self, how: Settled, at: Timestamp) {
+        self.phase = Phase::Settled(how);
+        self.ended = Some(at);
+    }
+
+    /// The state in one word, as [`super::StageView`] shows it.
+    pub fn state(&self) -> StageState {
+        match &self.phase {
+            Phase::Waiting => StageState::Waiting,
+            Phase::Running { .. } => StageState::Running,
+            Phase::Backoff { .. } => StageState::BackingOff,
+            Phase::Uncertain { .. } => StageState::Uncertain,
+            Phase::Looking { .. } => StageState::Looking,
+            Phase::Unresolved { .. } => StageState::Unresolved,
+            Phase::Asking { .. } => StageState::Asking,
+            Phase::Declined => StageState::Declined,
+            Phase::Fenced => StageState::Fenced,
+            Phase::Failed | Phase::Settled(Settled::Failed) => StageState::Failed,
+            Phase::Settled(Settled::Applied) => StageState::Applied,
+            Phase::Settled(Settled::Vouched) => StageState::Vouched,
+            Phase::Settled(Settled::Skipped | Settled::LeftOut) => StageState::Skipped,
+            Phase::Settled(Settled::Deferred) => StageState::Deferred,
+        }
+    }
+
+    fn illegal(&self, what: &str) -> Illegal {
+        Illegal(format!("stage `{}` is {}: {what}", self.plan.name, self.state()))
+    }
+}

@@ -1,0 +1,455 @@
+//! How executions and obligations are shown to people and scripts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Now, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::execution::{Ending, Execution, Hold};
+use super::headline::{Move, headline};
+use super::obligation::Obligation;
+use super::part::Part;
+use super::prompt::command;
+use super::reason::moment;
+use super::record::{Cause, ObligationId, Word};
+use super::seen::Seen;
+use super::stage::{Phase, Stage};
+use super::{CountedLoss, Drill, ExecutionId, Hazard};
+
+/// The state of an execution.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// Something is under way, or will start without an operator.
+    Running,
+    /// It waits for an operator, or until new work is allowed again.
+    Paused,
+    /// A stage failed; it ends once nothing is under way.
+    Failing,
+    /// An operator cancelled it; it ends once nothing is under way.
+    Cancelling,
+    /// Over: everything was done.
+    Succeeded,
+    /// Over: some stage was skipped, is owed, or failed without stopping the rest.
+    SucceededWithExceptions,
+    /// Over: a stage failed.
+    Failed,
+    /// Over: an operator cancelled it.
+    Cancelled,
+}
+
+impl State {
+    /// The state as shown to people.
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Failing => "failing",
+            Self::Cancelling => "cancelling",
+            Self::Succeeded => "succeeded",
+            Self::SucceededWithExceptions => "succeeded with exceptions",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+        }
+    }
+
+    /// Whether it is over.
+    pub fn is_over(self) -> bool {
+        matches!(self, Self::Succeeded | Self::SucceededWithExceptions | Self::Failed | Self::Cancelled)
+    }
+}
+
+/// One execution, as shown.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ExecutionView {
+    /// Id of the execution.
+    pub id: ExecutionId,
+    /// The workflow's name.
+    pub workflow: String,
+    /// The hash of the workflow's file at admission.
+    pub hash: String,
+    /// The site that runs it, or has run it, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// Why it was started.
+    pub cause: Cause,
+    /// The region that is moved to.
+    pub activate: String,
+    /// The region that is left.
+    pub deactivate: String,
+    /// The state of the execution.
+    pub state: State,
+    /// Who can write now, or who gets the traffic; since when nobody can; and which command leads back.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub headline: String,
+    /// Reason for the state, where that is not plain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+    /// Why it stays open although the reason for its start is gone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stays_because: Option<String>,
+    /// What an operator must decide.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub decisions: Vec<Decision>,
+    /// When it was admitted.
+    pub started: Timestamp,
+    /// When it ended; `None` while it is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<Timestamp>,
+    /// Its stages, in the order of the file.
+    pub stages: Vec<StageView>,
+    /// The databases and services that it moves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
+    /// Its part in a whole drill.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<Drill>,
+    /// Lost transactions that agents have counted, also after its end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<CountedLoss>,
+}
+
+/// Something that an operator must decide.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Decision {
+    /// The stage; `None` if it is about the whole execution.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<String>,
+    /// Description of the decision.
+    pub what: String,
+    /// The orders that an operator may give.
+    pub choices: Vec<Word>,
+    /// The same orders as commands, the most likely one first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<String>,
+    /// The risks that an approval accepts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hazards: Vec<Hazard>,
+}
+
+/// The state of a stage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StageState {
+    /// Not begun yet.
+    Waiting,
+    /// A call is under way.
+    Running,
+    /// Waits for the next attempt.
+    BackingOff,
+    /// An attempt may have taken effect, and will be checked.
+    Uncertain,
+    /// That check is under way.
+    Looking,
+    /// Only an operator can tell whether it was done.
+    Unresolved,
+    /// Waits for an approval.
+    Asking,
+    /// An operator has declined.
+    Declined,
+    /// Another owner controls the target.
+    Fenced,
+    /// Given up.
+    Failed,
+    /// Done, according to its agent.
+    Applied,
+    /// Done, according to an operator.
+    Vouched,
+    /// Skipped by an operator, or because of its condition.
+    Skipped,
+    /// Not done, and owed as an obligation.
+    Deferred,
+    /// A state that a later release has introduced.
+    #[serde(other)]
+    Other,
+}
+
+impl StageState {
+    /// The state as written in JSON and tables.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+            Self::BackingOff => "backing_off",
+            Self::Uncertain => "uncertain",
+            Self::Looking => "looking",
+            Self::Unresolved => "unresolved",
+            Self::Asking => "asking",
+            Self::Declined => "declined",
+            Self::Fenced => "fenced",
+            Self::Failed => "failed",
+            Self::Applied => "applied",
+            Self::Vouched => "vouched",
+            Self::Skipped => "skipped",
+            Self::Deferred => "deferred",
+            Self::Other => "other",
+        }
+    }
+}
+
+impl std::fmt::Display for StageState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// One stage, as shown.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct StageView {
+    /// Name of the stage.
+    pub name: String,
+    /// Name of its agent.
+    pub agent: String,
+    /// The state of the stage.
+    pub state: StageState,
+    /// How often it was tried.
+    pub attempts: u32,
+    /// The newest text about it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub why: String,
+    /// Stages that must be settled before it begins, and are not yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waits_for: Vec<String>,
+    /// When its first call was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub began: Option<Timestamp>,
+    /// When it ended; `None` while it is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<Timestamp>,
+    /// When the next attempt or check starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<Timestamp>,
+    /// Values that its agent has returned.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outputs: BTreeMap<String, String>,
+}
+
+/// One obligation, as shown.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ObligationView {
+    /// Number of the obligation.
+    pub id: ObligationId,
+    /// Region that is kept out until the obligation is settled; with `within`, the name of a server.
+    pub region: String,
+    /// The region of that server, if it is the new writer's. This region is not kept out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub within: Option<String>,
+    /// What is owed.
+    pub what: String,
+    /// The execution that left it.
+    pub execution: ExecutionId,
+    /// The stage that left it.
+    pub stage: String,
+    /// When the obligation was opened.
+    pub since: Timestamp,
+    /// Attempts to settle it so far.
+    pub attempts: u32,
+    /// The newest text about it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub why: String,
+    /// When it is tried again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<Timestamp>,
+    /// Whether an operator must decide about it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_operator: bool,
+}
+
+impl Execution {
+    /// The execution as shown. `present` is the time and, if new work is not allowed, the reason;
+    /// it is `None` for the final view, which the journal keeps.
+    pub fn view(&self, present: Option<(Now, Option<&str>)>) -> ExecutionView {
+        let (state, why) = self.state(present.and_then(|(_, held)| held));
+        let mut view = ExecutionView {
+            id: self.id.clone(),
+            workflow: self.plan.workflow.clone(),
+            hash: self.plan.hash.clone(),
+            owner: None,
+            cause: self.cause.clone(),
+            activate: self.plan.activate.clone(),
+            deactivate: self.plan.deactivate.clone(),
+            state,
+            headline: String::new(),
+            why,
+            stays_because: self.stays_because.clone().filter(|_| !state.is_over()),
+            decisions: if state.is_over() { Vec::new() } else { self.decisions() },
+            started: self.started,
+            ended: None,
+            stages: self
+                .stages
+                .iter()
+                .filter(|stage| self.shows(stage))
+                .map(|stage| self.stage_view(stage, present.map(|(now, _)| now)))
+                .collect(),
+            moves: self.moves(),
+            drill: self.plan.drill.clone(),
+            losses: Vec::new(),
+        };
+        view.headline = headline(&view, &Seen::default());
+        view
+    }
+
+    fn state(&self, held: Option<&str>) -> (State, Option<String>) {
+        let exceptions: Vec<String> = self.exceptions().map(exception).collect();
+        match (&self.ending, self.is_over()) {
+            (Some(Ending::Failed { stage, why, .. }), over) => {
+                let state = if over { State::Failed } else { State::Failing };
+                (state, Some(format!("stage `{stage}` failed: {why}{}", self.undone_words())))
+            }
+            (Some(Ending::Cancelled(by)), true) => (State::Cancelled, Some(by.to_string())),
+            (Some(Ending::Cancelled(by)), false) => (State::Cancelling, Some(by.to_string())),
+            (None, true) if exceptions.is_empty() => (State::Succeeded, None),
+            (None, true) => (State::SucceededWithExceptions, Some(exceptions.join(", "))),
+            (None, false) => match (held, &self.hold) {
+                (Some(held), _) => (State::Paused, Some(held.to_owned())),
+                (None, Some(Hold::Operator(by))) => (State::Paused, Some(by.to_string())),
+                (None, Some(Hold::Timeout)) => {
+                    let time = pointsman_base::show_span(self.plan.timeout);
+                    (State::Paused, Some(format!("its time of {time} was up")))
+                }
+                (None, None) => match self.stages.iter().find(|stage| stage.waits_for_operator()) {
+                    Some(stage) => {
+                        let why =
+                            format!("stage `{}` is {}: {}", stage.plan.name, stage.state(), stage.words);
+                        (State::Paused, Some(why))
+                    }
+                    None => (State::Running, None),
+                },
+            },
+        }
+    }
+
+    /// What was undone after a failure, and what was not.
+    fn undone_words(&self) -> String {
+        let names = |done: bool| {
+            let each = self.stages.iter().enumerate();
+            let each = each.filter(|(at, _)| {
+                self.stages
+                    .iter()
+                    .any(|stage| stage.part == Part::Undoes(*at) && self.shows(stage) && stage.is_settled())
+            });
+            let names = each.filter(|(at, _)| self.was_undone(*at) == done);
+            names.map(|(_, stage)| format!("`{}`", stage.plan.name)).collect::<Vec<_>>().join(", ")
+        };
+        let (undone, left) = (names(true), names(false));
+        let undone = if undone.is_empty() { undone } else { format!("; undone: {undone}") };
+        let left = if left.is_empty() { left } else { format!("; not undone: {left}") };
+        undone + &left
+    }
+
+    fn decisions(&self) -> Vec<Decision> {
+        let whole = self.hold.as_ref().map(|hold| {
+            let choices = vec![Word::Resume, Word::Cancel];
+            let commands = choices.iter().map(|word| command(*word, &self.id.0, None)).collect();
+            Decision { stage: None, what: format!("paused ({hold})"), choices, commands, hazards: Vec::new() }
+        });
+        let ending = self.ending.is_some() || self.main_is_over();
+        // Of the stages that are left behind, only one whose outcome is unknown still needs an order.
+        let stages = self.stages.iter().filter(|stage| stage.waits_for_operator() && self.concerns(stage));
+        let stages = stages.map(|stage| {
+            let mut choices: Vec<Word> = stage.choices().to_vec();
+            choices.retain(|word| *word != Word::Skip || !stage.takes_several());
+            let mut what = format!("{}: {}", stage.state(), stage.words);
+            if let Some(why) = &stage.settled_itself {
+                // There is nothing left to approve: the first choice is to check again.
+                choices.retain(|word| *word != Word::Approve);
+                choices.insert(0, Word::Retry);
+                what.push_str(&format!(" (Since then: {why})"));
+            }
+            if !ending {
+                choices.push(Word::Cancel);
+            }
+            let commands = choices.iter().map(|word| self.command(*word, stage)).collect();
+            let hazards = stage.hazards.clone().filter(|_| matches!(stage.phase, Phase::Asking { .. }));
+            Decision {
+                stage: Some(stage.plan.name.clone()),
+                what,
+                choices,
+                commands,
+                hazards: hazards.unwrap_or_default(),
+            }
+        });
+        whole.into_iter().chain(stages).collect()
+    }
+
+    /// The command that gives this order to a stage. It names the stage only where that is necessary.
+    pub fn command(&self, word: Word, stage: &Stage) -> String {
+        let plain = word == Word::Cancel || self.meant(word).is_ok_and(|of| of == self.subject(stage));
+        command(word, &self.id.0, (!plain).then_some(&stage.plan.name))
+    }
+
+    fn stage_view(&self, stage: &Stage, now: Option<Now>) -> StageView {
+        let until = match &stage.phase {
+            Phase::Backoff { until } | Phase::Uncertain { until, .. } => Some(*until),
+            _ => None,
+        };
+        let next = now.zip(until).map(|(now, until)| now.after(until.since(now.mono)).wall);
+        let waits_for = match stage.phase {
+            Phase::Waiting => {
+                let needs = stage.plan.needs.iter().map(|need| &self.stages[*need]);
+                needs.filter(|need| !need.is_settled()).map(|need| need.plan.name.clone()).collect()
+            }
+            _ => Vec::new(),
+        };
+        StageView {
+            name: stage.plan.name.clone(),
+            agent: stage.plan.op.agent().to_owned(),
+            state: stage.state(),
+            attempts: stage.attempts,
+            why: stage.words.clone(),
+            waits_for,
+            began: stage.began,
+            ended: stage.ended,
+            next,
+            outputs: stage.outputs.clone(),
+        }
+    }
+}
+
+/// Describes a stage that ended without being done.
+fn exception(stage: &Stage) -> String {
+    let later = if stage.doubtful { ", and may still take effect" } else { "" };
+    format!("`{}` {}{later}", stage.plan.name, stage.state())
+}
+
+impl Obligation {
+    /// The obligation as shown.
+    pub fn view(&self, now: Now) -> ObligationView {
+        let next = self.next_try().map(|until| now.after(until.since(now.mono)).wall);
+        ObligationView {
+            id: self.id,
+            region: self.owed.region.clone(),
+            within: self.owed.within().map(str::to_owned),
+            what: self.owed.what.clone(),
+            execution: self.execution.clone(),
+            stage: self.stage.clone(),
+            since: self.since,
+            attempts: self.attempts,
+            why: self.words.clone(),
+            next,
+            waits_for_operator: self.waits_for_operator(),
+        }
+    }
+}
+
+impl ObligationView {
+    /// The region in which something is owed.
+    pub fn place(&self) -> &str {
+        self.within.as_deref().unwrap_or(&self.region)
+    }
+}
+
+impl ExecutionView {
+    /// Says that the execution is over, since when and why.
+    pub(super) fn end_words(&self) -> String {
+        let ended = self.ended.map_or_else(String::new, |ended| format!(" since {}", moment(ended)));
+        let why = self.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+        format!("`{}` is over{ended}{why}", self.id)
+    }
+
+    /// Time from its admission to its end, by the wall clock; `None` while it is open.
+    pub fn took(&self) -> Option<Duration> {
+        Duration::try_from(self.ended?.duration_since(self.started)).ok()
+    }
+}
