@@ -33,10 +33,10 @@ fn main() {
 fn case(file: &Path) -> Result<(), Failed> {
     let text = std::fs::read_to_string(file).map_err(|why| why.to_string())?;
     let source = SourceText::new(file.display().to_string(), text.clone());
-    let scenario = sim::parse(&source).map_err(|mistakes| mistakes.render(false))?;
+    let scenario = sim::parse(&source).map_err(|diagnostics| diagnostics.render(false))?;
     let load = |path: &Path| match sys::load(&file.parent().unwrap().join(path)) {
         Ok((setup, _)) => Ok(setup),
-        Err(mistakes) => Err(mistakes.render(false)),
+        Err(diagnostics) => Err(diagnostics.render(false)),
     };
     let setup = load(&scenario.config)?;
     let trace = sim::run(&scenario, &setup, &load)?;

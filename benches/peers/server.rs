@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use pointsman_decide::{Order, What};
+use pointsman_decide::{Order, OrderKind};
 use pointsman_io::Clock;
 use pointsman_region::OverrideKind;
 use pointsman_serve::mmsg::Batch;
@@ -368,13 +368,13 @@ impl Server {
         self.last_order_was_taken();
         let region = "us".to_owned();
         let what = match turn % 2 {
-            1 => What::Override {
+            1 => OrderKind::Override {
                 region,
                 kind: OverrideKind::Drain,
                 expires: Clock.now().after(Duration::from_secs(3600)).wall,
                 even_if_empty: false,
             },
-            _ => What::Release { region },
+            _ => OrderKind::Release { region },
         };
         let order = Order { owner: "bench".to_owned(), reason: "bench".to_owned(), what };
         let body = serde_json::to_string(&order).unwrap();

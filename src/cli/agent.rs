@@ -70,8 +70,8 @@ async fn serve(
 }
 
 fn load(bus: &Path) -> Result<Bus, Exit> {
-    let (bus, warnings) =
-        sys::load_bus(bus).map_err(|mistakes| Exit::unusable(&mistakes, mistakes.render(colour(true))))?;
+    let (bus, warnings) = sys::load_bus(bus)
+        .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
     complain(&warnings.render(colour(true)));
     Ok(bus)
 }

@@ -21,13 +21,13 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) ->
     let loaded = sys::load(file);
     let (setup, warnings) = match loaded {
         Ok(loaded) => loaded,
-        Err(mistakes) if mistakes.is_unreadable() => {
-            return Err(Exit::Missing(mistakes.render(colour(true))));
+        Err(diagnostics) if diagnostics.is_unreadable() => {
+            return Err(Exit::Missing(diagnostics.render(colour(true))));
         }
-        Err(mistakes) => {
-            let errors = mistakes.errors();
+        Err(diagnostics) => {
+            let errors = diagnostics.errors();
             let count = if errors == 1 { "1 mistake".to_owned() } else { format!("{errors} mistakes") };
-            return Err(Exit::No(format!("{}{}: {count}", mistakes.render(colour(true)), file.display())));
+            return Err(Exit::No(format!("{}{}: {count}", diagnostics.render(colour(true)), file.display())));
         }
     };
     complain(&warnings.render(colour(true)));
@@ -35,7 +35,7 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) ->
     if secrets {
         read_secrets(&setup.config)?;
         // `serve` also checks their content, for example that a TSIG secret is Base64.
-        sys::load_to_serve(file, None).map_err(|mistakes| Exit::No(mistakes.render(colour(true))))?;
+        sys::load_to_serve(file, None).map_err(|diagnostics| Exit::No(diagnostics.render(colour(true))))?;
     }
     let resolved = if resolve { Some(resolve_aliases(&setup)?) } else { None };
     let guarantees = setup.guarantees();

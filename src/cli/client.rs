@@ -10,7 +10,7 @@ use hyper::client::conn::http1;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use pointsman_admin::OrderAnswer;
-use pointsman_decide::{Order, What};
+use pointsman_decide::{Order, OrderKind};
 use pointsman_sys as sys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -30,12 +30,12 @@ fn socket(common: &Common) -> Result<PathBuf, Exit> {
     if let Some(path) = &common.control {
         return Ok(path.clone());
     }
-    sys::control_socket(&common.config).map_err(|mistakes| {
+    sys::control_socket(&common.config).map_err(|diagnostics| {
         let config = common.config.display();
         Exit::Missing(format!(
             "{}the control socket is named in {config}, which cannot be read; name another \
              configuration with -c or in {CONFIG_VARIABLE}, or the socket with --control",
-            mistakes.render(super::text::colour(true))
+            diagnostics.render(super::text::colour(true))
         ))
     })
 }
@@ -54,7 +54,7 @@ pub(super) fn order(
     common: &Common,
     owner: Option<String>,
     reason: String,
-    what: What,
+    what: OrderKind,
 ) -> Result<String, Exit> {
     let order = Order { owner: owner.unwrap_or_else(whoami), reason, what };
     let answer: OrderAnswer = ask(common, Method::POST, "/v1/orders", &[], Some(&order))?;

@@ -65,10 +65,10 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
     complain(&notes.iter().map(|note| format!("{note}\n")).collect::<String>());
     let config = to.join("pointsman.yaml");
     // gdnsd serves some zones with mistakes that Pointsman refuses.
-    if let Err(mistakes) = sys::load(&config) {
+    if let Err(diagnostics) = sys::load(&config) {
         let words =
             "was written, and has mistakes: correct them there, or in gdnsd's files and convert again";
-        return Err(Exit::No(format!("{}{} {words}", mistakes.render(colour(true)), config.display())));
+        return Err(Exit::No(format!("{}{} {words}", diagnostics.render(colour(true)), config.display())));
     }
     let count = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
     let gone = if left_out == 0 {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 use pointsman_geo::{Facts, Known, World};
 use pointsman_sys as sys;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use super::text::{colour, complain, print, print_json};
 use super::{Done, Exit};
 
 pub(super) fn run(common: &Common, addresses: &[IpAddr]) -> Done {
-    let no = |mistakes: Mistakes| Exit::unusable(&mistakes, mistakes.render(colour(true)));
+    let no = |diagnostics: Diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true)));
     let (config, _) = sys::load_config(&common.config).map_err(no)?;
     let (world, warnings) = sys::load_world(&config.geo).map_err(no)?;
     complain(&warnings.render(colour(true)));

@@ -17,7 +17,7 @@ use super::{Done, Exit};
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     let (config, _) = sys::load_config(&common.config)
-        .map_err(|mistakes| Exit::unusable(&mistakes, mistakes.render(colour(true))))?;
+        .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
     let GuardArguments { cluster, region, data, name, lease, stops_within, sites, log, .. } = arguments;
     let no = |why: String| Exit::No(why);
     let unknown = |kind: &str, name: &str| no(format!("{} has no {kind} `{name}`", common.config.display()));

@@ -13,9 +13,9 @@ use super::text::{Cell, Paint, ago, colour, complain, painted, print, print_json
 use super::{Done, Exit};
 
 pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
-    let (config, warnings) = sys::load_config(&common.config).map_err(|mistakes| {
-        let shown = mistakes.render(colour(true));
-        match mistakes.is_unreadable() {
+    let (config, warnings) = sys::load_config(&common.config).map_err(|diagnostics| {
+        let shown = diagnostics.render(colour(true));
+        match diagnostics.is_unreadable() {
             true => Exit::Missing(shown),
             false => Exit::No(format!("{shown}{} has mistakes", common.config.display())),
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pointsman_decide::{WayOut, What};
+use pointsman_decide::{OrderKind, WayOut};
 use pointsman_workflow::{ExecutionView, State};
 
 use super::args::{Common, Why};
@@ -22,7 +22,7 @@ pub(super) fn region(common: &Common, region: &str, why: &Why) -> Done {
     for WayOut { what, order, .. } in ways {
         let Some(order) = order else { continue };
         complain(&format!("moving {} out of {region}", what.join(" and ")));
-        let runs = matches!(order, What::Run { .. });
+        let runs = matches!(order, OrderKind::Run { .. });
         let said = order::ask(common, why.clone(), order)?;
         match runs {
             true => follow(common, region, &said)?,

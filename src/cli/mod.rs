@@ -31,7 +31,7 @@ use std::process::ExitCode;
 
 use args::{Arguments, Command};
 use clap::FromArgMatches as _;
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 use pointsman_demo as demo;
 use pointsman_sys as sys;
 
@@ -49,8 +49,8 @@ type Done = Result<(), Exit>;
 
 impl Exit {
     /// The exit for a file that has mistakes or cannot be read. `words`: the message to print.
-    fn unusable(mistakes: &Mistakes, words: String) -> Self {
-        match mistakes.is_unreadable() {
+    fn unusable(diagnostics: &Diagnostics, words: String) -> Self {
+        match diagnostics.is_unreadable() {
             true => Self::Missing(words),
             false => Self::No(words),
         }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
-use pointsman_decide::{EvenIf, What};
+use pointsman_decide::{EvenIf, OrderKind};
 use pointsman_io::Clock;
 use pointsman_region::OverrideKind;
 use pointsman_workflow::quoted;
@@ -26,10 +26,10 @@ pub(super) fn region(common: &Common, region: Region) -> Done {
         }
         Region::Force(word) => (OverrideKind::Force, word),
         Region::Hold(word) => (OverrideKind::Hold, word),
-        Region::Release { region, why } => return give(common, why, What::Release { region }),
+        Region::Release { region, why } => return give(common, why, OrderKind::Release { region }),
     };
     let RegionWord { region, expires, even_if_empty, why } = word;
-    give(common, why, What::Override { region, kind, expires: from_now(expires), even_if_empty })
+    give(common, why, OrderKind::Override { region, kind, expires: from_now(expires), even_if_empty })
 }
 
 pub(super) fn dial(
@@ -41,19 +41,19 @@ pub(super) fn dial(
     why: Why,
 ) -> Done {
     let (shares, even_if) = (shares.into_iter().collect(), even_if.into());
-    give(common, why, What::Dial { service, shares, expires: expires.map(from_now), even_if })
+    give(common, why, OrderKind::Dial { service, shares, expires: expires.map(from_now), even_if })
 }
 
 pub(super) fn release_dial(common: &Common, service: String, why: Why) -> Done {
-    give(common, why, What::ReleaseDial { service })
+    give(common, why, OrderKind::ReleaseDial { service })
 }
 
 pub(super) fn automation(common: &Common, automation: AutomationCommand) -> Done {
     match automation {
         AutomationCommand::Off { expires, why } => {
-            give(common, why, What::AutomationOff { expires: from_now(expires) })
+            give(common, why, OrderKind::AutomationOff { expires: from_now(expires) })
         }
-        AutomationCommand::On { why } => give(common, why, What::AutomationOn),
+        AutomationCommand::On { why } => give(common, why, OrderKind::AutomationOn),
     }
 }
 
@@ -64,13 +64,13 @@ pub(super) fn reload(common: &Common, zone: Option<&str>) -> Done {
 }
 
 /// Gives an order, and prints the daemon's answer.
-pub(super) fn give(common: &Common, why: Why, what: What) -> Done {
+pub(super) fn give(common: &Common, why: Why, what: OrderKind) -> Done {
     text::print(&format!("{}\n", ask(common, why, what)?));
     Ok(())
 }
 
 /// Gives an order, and returns the daemon's answer.
-pub(super) fn ask(common: &Common, why: Why, what: What) -> Result<String, Exit> {
+pub(super) fn ask(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
     let options = options(common);
     let owner = why.owner.clone().filter(|owner| !is_set(OWNER_VARIABLE, owner.as_ref()));
     let pasted = |said: &str| pasted(said, &options, owner.as_deref());

@@ -30,7 +30,7 @@ pub(super) fn run(
     parameters: &BTreeMap<String, String>,
 ) -> Done {
     let (setup, warnings) = sys::load(&common.config)
-        .map_err(|mistakes| Exit::unusable(&mistakes, mistakes.render(colour(true))))?;
+        .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
     complain(&warnings.render(colour(true)));
     let (config, known) = (&setup.config, &setup.workflows);
     let mut uses = known.iter().zip(&config.workflows);

@@ -38,8 +38,8 @@ enum End {
 }
 
 pub(super) fn run(common: &Common, names: &[String]) -> Done {
-    let (config, warnings) =
-        sys::load_config(&common.config).map_err(|mistakes| Exit::Missing(mistakes.render(colour(true))))?;
+    let (config, warnings) = sys::load_config(&common.config)
+        .map_err(|diagnostics| Exit::Missing(diagnostics.render(colour(true))))?;
     complain(&warnings.render(colour(true)));
     let mut wanted = Vec::new();
     for name in names {

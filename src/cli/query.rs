@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{CheckId, Index as _, Mistakes, Named, Prefix, hex};
+use pointsman_base::{CheckId, Diagnostics, Index as _, Named, Prefix, hex};
 use pointsman_control as control;
 use pointsman_decide::{Daemon, Lookup, Restored, Setup};
 use pointsman_dns::{Asker, Transport, WorkerState, answer};
@@ -171,8 +171,8 @@ impl Answered {
 /// The table that the configuration gives while nothing is known about its regions, and whether the name
 /// belongs to a service.
 fn config_table(path: &Path, name: &Name) -> Result<(Arc<Table>, bool), Exit> {
-    let (setup, _) =
-        sys::load(path).map_err(|mistakes| Exit::unusable(&mistakes, mistakes.render(colour(true))))?;
+    let (setup, _) = sys::load(path)
+        .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
     let storeless = Some("a query needs no store".to_owned());
     let dynamic = setup.service_of(name).is_some();
     let lookups = look_up(&setup, name)?;
@@ -230,16 +230,16 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
     };
     let is_open = stated.is_none();
     let candidates = stated.into_iter().chain(std::iter::successors(guessed, Name::parent));
-    let mut troubles: Vec<Mistakes> = Vec::new();
+    let mut troubles: Vec<Diagnostics> = Vec::new();
     for apex in candidates {
         match sys::load_zone(file, &apex) {
             Ok((zone, warnings)) => {
                 complain(&warnings.render(colour(true)));
                 let (image, _) = Image::with_services(&[zone], &Named::default())
-                    .map_err(|mistakes| Exit::No(mistakes.render(colour(true))))?;
+                    .map_err(|diagnostics| Exit::No(diagnostics.render(colour(true))))?;
                 return Ok(Arc::new(Table::new(pointsman_base::Generation(1), image, Vec::new())));
             }
-            Err(mistakes) => troubles.push(mistakes),
+            Err(diagnostics) => troubles.push(diagnostics),
         }
     }
     let first = troubles.first().cloned().unwrap_or_default();

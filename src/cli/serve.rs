@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use pointsman_admin as admin;
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 use pointsman_config::{Balanced, Carries, Config, Mode};
 use pointsman_control::{self as control, End, Options, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide::Setup;
@@ -22,11 +22,11 @@ use super::text::{colour, complain};
 use super::{Done, Exit, upgrade};
 
 pub(super) fn run(common: &Common, log: Format) -> Done {
-    let refused = |mistakes: Mistakes| {
+    let refused = |diagnostics: Diagnostics| {
         let config = common.config.display();
-        let what = if mistakes.is_unreadable() { "cannot be read" } else { "has mistakes" };
-        let shown = mistakes.render(colour(true));
-        Exit::unusable(&mistakes, format!("{shown}{config} {what}; nothing was started"))
+        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has mistakes" };
+        let shown = diagnostics.render(colour(true));
+        Exit::unusable(&diagnostics, format!("{shown}{config} {what}; nothing was started"))
     };
     let starting = Systemd::new().starting();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -49,8 +49,8 @@ pub(super) fn run(common: &Common, log: Format) -> Done {
     let (setup, warnings) = sys::load_to_serve(&common.config, None).map_err(refused)?;
     none_is_dropped(&setup).map_err(refused)?;
     complain(&warnings.render(colour(true)));
-    for (zone, mistakes) in &setup.refused {
-        let shown = mistakes.render(colour(true));
+    for (zone, diagnostics) in &setup.refused {
+        let shown = diagnostics.render(colour(true));
         complain(&format!("{shown}{zone} {}\n", setup.in_place_of(zone)));
     }
     sys::start_logging(log).map_err(Exit::Missing)?;
@@ -84,12 +84,12 @@ pub(super) fn run(common: &Common, log: Format) -> Done {
 
 /// Refuses to take over from another daemon if a zone would be lost: the other one may serve from memory what
 /// can no longer be loaded.
-fn none_is_dropped(setup: &Setup) -> Result<(), Mistakes> {
+fn none_is_dropped(setup: &Setup) -> Result<(), Diagnostics> {
     let vacant = setup.refused.iter().filter(|(zone, _)| setup.image.is_vacant(zone.as_wire()));
-    let mut mistakes = Mistakes::default();
-    vacant.for_each(|(_, why)| mistakes.extend(why.clone()));
-    match Predecessor::is_there() && !mistakes.is_empty() {
-        true => Err(mistakes),
+    let mut diagnostics = Diagnostics::default();
+    vacant.for_each(|(_, why)| diagnostics.extend(why.clone()));
+    match Predecessor::is_there() && !diagnostics.is_empty() {
+        true => Err(diagnostics),
         false => Ok(()),
     }
 }

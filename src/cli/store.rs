@@ -1,6 +1,6 @@
 //! `store`: commands for the daemon's stored state.
 
-use pointsman_decide::What;
+use pointsman_decide::OrderKind;
 
 use super::args::{Common, StoreCommand};
 use super::{Done, order};
@@ -8,7 +8,7 @@ use super::{Done, order};
 pub(super) fn run(common: &Common, command: StoreCommand) -> Done {
     match command {
         StoreCommand::Adopt { from, why } => {
-            order::give(common, why, from.map_or(What::Adopt, |site| What::AdoptCopy { site }))
+            order::give(common, why, from.map_or(OrderKind::Adopt, |site| OrderKind::AdoptCopy { site }))
         }
     }
 }

@@ -5,7 +5,7 @@ use pointsman_base::{SourceText, Timestamp};
 use pointsman_config::WorkflowUse;
 use pointsman_control as control;
 use pointsman_decide::view::Status;
-use pointsman_decide::{EvenIf, What};
+use pointsman_decide::{EvenIf, OrderKind};
 use pointsman_io::Clock;
 use pointsman_sys as sys;
 use pointsman_workflow::{
@@ -33,7 +33,7 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
         WorkflowCommand::Run { workflow, from, to, parameters, even_if, even_if_contradictory, why } => {
             let even_if = EvenIf { contradictory: even_if_contradictory, ..even_if.into() };
             let parameters = parameters.into_iter().collect();
-            let run = What::Run { workflow, activate: to, deactivate: from, parameters, even_if };
+            let run = OrderKind::Run { workflow, activate: to, deactivate: from, parameters, even_if };
             order::give(common, why, run)
         }
         WorkflowCommand::Drill { workflow, from, to, percent, whole, expires, why } => {
@@ -41,7 +41,7 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
             order::give(
                 common,
                 why,
-                What::Drill { workflow, activate: to, deactivate: from, percent, whole, expires },
+                OrderKind::Drill { workflow, activate: to, deactivate: from, percent, whole, expires },
             )
         }
         WorkflowCommand::Approve(guarded) => steer_guarded(common, guarded, Word::Approve),
@@ -63,11 +63,11 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
 
 /// Checks workflow files one by one, with the code that also loads them.
 fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
-    let (config, _) = sys::load_config(&common.config).map_err(|mistakes| {
+    let (config, _) = sys::load_config(&common.config).map_err(|diagnostics| {
         let config = common.config.display();
-        let what = if mistakes.is_unreadable() { "cannot be read" } else { "has mistakes" };
-        let shown = mistakes.render(colour(true));
-        Exit::unusable(&mistakes, format!("{shown}workflows are checked against {config}, which {what}"))
+        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has mistakes" };
+        let shown = diagnostics.render(colour(true));
+        Exit::unusable(&diagnostics, format!("{shown}workflows are checked against {config}, which {what}"))
     })?;
     let uses: Vec<WorkflowUse> = match files.is_empty() {
         true => config.workflows.clone(),
@@ -102,8 +102,8 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
                 complain(&warnings.render(colour(true)));
                 print(&format!("{name} is sound: {}\n", describe(&workflow)));
             }
-            Err(mistakes) => {
-                complain(&mistakes.render(colour(true)));
+            Err(diagnostics) => {
+                complain(&diagnostics.render(colour(true)));
                 bad += 1;
             }
         }
@@ -364,7 +364,7 @@ fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> D
             subject(view.id, stage)
         }
     };
-    order::give(common, why, What::Steer { of: of.clone(), word, even_if })?;
+    order::give(common, why, OrderKind::Steer { of: of.clone(), word, even_if })?;
     if let (Subject::Execution(id), Word::Cancel) = (of, word)
         && let Ok(view) = client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[])
         && !view.decisions.is_empty()

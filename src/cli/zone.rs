@@ -1,6 +1,6 @@
 //! `zone`: the records of a zone as they are served, and what dynamic updates have changed.
 
-use pointsman_decide::What;
+use pointsman_decide::OrderKind;
 
 use super::args::{Common, ZoneCommand};
 use super::text::{print, print_json};
@@ -18,7 +18,7 @@ pub(super) fn run(common: &Common, command: ZoneCommand) -> Done {
             Ok(())
         }
         ZoneCommand::Reset { zone, name, rtype, why } => {
-            order::give(common, why, What::ResetUpdates { zone, name, rtype })
+            order::give(common, why, OrderKind::ResetUpdates { zone, name, rtype })
         }
     }
 }

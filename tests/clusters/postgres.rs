@@ -292,7 +292,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
     let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
     let config = match config::parse(&SourceText::new("c.yaml", text), &around) {
         Ok((config, _)) => config,
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     };
     let (id, group) = config.groups.iter().next().unwrap();
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);

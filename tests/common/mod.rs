@@ -56,7 +56,7 @@ pub fn config(text: &str) -> Arc<Config> {
     };
     match pointsman_config::parse(&SourceText::new("test.yaml", text), &around) {
         Ok((config, _)) => Arc::new(config),
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
 }
 

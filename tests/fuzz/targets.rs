@@ -80,8 +80,8 @@ pub fn zone_file(input: &[u8]) {
     let mut no_files = |_: &Path| Err("no files here".to_owned());
     let zone = match zone::parse(&SourceText::from_octets("zone", input.to_vec()), &apex, &mut no_files) {
         Ok((zone, _)) => zone,
-        Err(mistakes) => {
-            assert!(!mistakes.render(false).is_empty(), "a refusal has a reason");
+        Err(diagnostics) => {
+            assert!(!diagnostics.render(false).is_empty(), "a refusal has a reason");
             return;
         }
     };

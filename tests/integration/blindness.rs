@@ -105,7 +105,7 @@ fn setup(regions: usize, told: usize, anchors: bool) -> Config {
         Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
     match config::parse(&SourceText::new("c.yaml", text), &around) {
         Ok((config, _)) => config,
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
 }
 

@@ -192,7 +192,7 @@ fn configurations_load() {
             // A whole configuration is there to be copied.
             let copied = example.contains("version: 1");
             match sys::load(&file) {
-                Err(mistakes) => writeln!(wrong, "{page}:\n{}", mistakes.render(false)).unwrap(),
+                Err(diagnostics) => writeln!(wrong, "{page}:\n{}", diagnostics.render(false)).unwrap(),
                 Ok((_, warnings)) if copied && !warnings.is_empty() => {
                     writeln!(wrong, "{page}:\n{}", warnings.render(false)).unwrap();
                 }

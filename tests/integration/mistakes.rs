@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman_base::{Mistakes, Severity, SourceText};
+use pointsman_base::{Diagnostics, Severity, SourceText};
 use pointsman_config::yaml::{self, Node, Value};
 use pointsman_config::{self as config, Environment};
 use pointsman_sys as sys;
@@ -158,7 +158,7 @@ fn jargon(message: &str) -> Option<&str> {
 }
 
 /// Reads each text with its mistake; returns a line for each message that is wrong or missing.
-fn complaints(source: &Arc<SourceText>, read: impl Fn(&Arc<SourceText>) -> Mistakes) -> Vec<String> {
+fn complaints(source: &Arc<SourceText>, read: impl Fn(&Arc<SourceText>) -> Diagnostics) -> Vec<String> {
     let changes = Changes::of(source);
     assert!(changes.len() > 50, "{}", changes.len());
     let mut complaints = Vec::new();
@@ -166,22 +166,23 @@ fn complaints(source: &Arc<SourceText>, read: impl Fn(&Arc<SourceText>) -> Mista
     let picked = every(20, source.name());
     let some = changes.into_iter().enumerate().filter(|(nth, _)| picked(*nth));
     for (_, Changed { text, line, what }) in some {
-        let mistakes = read(&SourceText::new(source.name(), text.clone()));
+        let diagnostics = read(&SourceText::new(source.name(), text.clone()));
         let shown = text.lines().nth(line - 1).unwrap_or_default().trim();
         let mut complain =
             |why: &str| complaints.push(format!("{}:{line}: {what}: {why}\n    {shown}", source.name()));
-        for mistake in mistakes.iter() {
-            let help = mistake.help.as_deref().unwrap_or_default();
-            if let Some(word) = jargon(&mistake.message).or_else(|| jargon(help)) {
-                complain(&format!("says `{word}`: {mistake}"));
+        for diagnostic in diagnostics.iter() {
+            let help = diagnostic.help.as_deref().unwrap_or_default();
+            if let Some(word) = jargon(&diagnostic.message).or_else(|| jargon(help)) {
+                complain(&format!("says `{word}`: {diagnostic}"));
             }
         }
-        let errors: Vec<_> = mistakes.iter().filter(|mistake| mistake.severity == Severity::Error).collect();
-        let there = |mistake: &&pointsman_base::Mistake| {
-            let place = &mistake.place;
+        let errors: Vec<_> =
+            diagnostics.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).collect();
+        let there = |diagnostic: &&pointsman_base::Diagnostic| {
+            let place = &diagnostic.place;
             // A value that is checked only after parts of the text were combined is quoted in the message
             // instead of located.
-            place.source().line_column(place.span().start).0 == line || mistake.message.contains("150%")
+            place.source().line_column(place.span().start).0 == line || diagnostic.message.contains("150%")
         };
         match errors.first() {
             Some(first) if what == "a quoted number" => complain(&format!("refused: {first}")),
@@ -256,10 +257,10 @@ fn natural_guesses_get_their_fix_and_secrets_are_not_repeated() {
         let text = format!(
             "version: 1\nmode: answer\nsite: {{name: s}}\nlisten: {{dns: [\"127.0.0.1:0\"]}}\n{text}\n"
         );
-        let mistakes =
+        let diagnostics =
             config::parse(&SourceText::new("c.yaml", text), &around).map_or_else(|all| all, |it| it.1);
-        let shown = mistakes.render(false) + &mistakes.to_string();
-        assert!(mistakes.to_string().contains(fix) && !shown.contains("hunter2"), "{fix}: {shown}");
+        let shown = diagnostics.render(false) + &diagnostics.to_string();
+        assert!(diagnostics.to_string().contains(fix) && !shown.contains("hunter2"), "{fix}: {shown}");
     }
 }
 

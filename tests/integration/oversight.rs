@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_decide::oversight::AlertKind;
-use pointsman_decide::{Daemon, EvenIf, LeaderWrite, Order, Restored, Setup, SharedEvent, What};
+use pointsman_decide::{Daemon, EvenIf, LeaderWrite, Order, OrderKind, Restored, Setup, SharedEvent};
 use pointsman_sim::World;
 use pointsman_sys as sys;
 use pointsman_workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, Outcome, PROMOTION};
@@ -35,7 +35,7 @@ impl Sites {
         std::fs::write(&file, text).unwrap();
         let loaded = sys::load(&file);
         std::fs::remove_file(&file).unwrap();
-        let (setup, _) = loaded.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+        let (setup, _) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let now = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
         let daemons = [1, 2].map(|seed| {
             let mut daemon =
@@ -122,7 +122,7 @@ impl Sites {
 fn the_next_leader_restores_fences_and_resolves_alerts_without_repeating_them() {
     let mut sites = Sites::new();
     sites.run("wss", 5);
-    let what = What::Run {
+    let what = OrderKind::Run {
         workflow: "move".to_owned(),
         activate: Some("ams".to_owned()),
         deactivate: "fra".to_owned(),

@@ -199,7 +199,7 @@ impl Found {
 #[test]
 fn the_references_load() {
     let loaded = sys::load(&root().join(CONFIG));
-    let (setup, warnings) = loaded.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+    let (setup, warnings) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     assert!(warnings.is_empty(), "{}", warnings.render(false));
     let files: Vec<&Path> = setup.config.workflows.iter().map(|workflow| workflow.file.as_path()).collect();
     assert!(files.contains(&root().join(WORKFLOW).as_path()), "{CONFIG} names {files:?}");
@@ -208,7 +208,7 @@ fn the_references_load() {
 #[test]
 fn the_examples_load() {
     let loaded = sys::load(&root().join("config/shop.yaml"));
-    let (setup, warnings) = loaded.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+    let (setup, warnings) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     assert!(warnings.is_empty(), "{}", warnings.render(false));
     // Every workflow file is used by one of the configurations.
     let used = |file: &Path| {

@@ -39,7 +39,7 @@ fn work(name: &str, services: usize, regions: usize) -> u64 {
     std::fs::write(home.join("c.yaml"), text).unwrap();
     let before = octets();
     let loaded = sys::load(&home.join("c.yaml"));
-    let (setup, _) = loaded.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+    let (setup, _) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     assert_eq!(setup.guarantees().len(), services);
     let storeless = Some("a test needs no store".to_owned());
     let mut daemon = Daemon::new(setup, Restored::nothing(), storeless, fastrand::Rng::with_seed(1));

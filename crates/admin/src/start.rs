@@ -8,7 +8,7 @@ use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use metrics::counter;
 use pointsman_control::DaemonStopped;
-use pointsman_decide::{EvenIf, Order, What};
+use pointsman_decide::{EvenIf, Order, OrderKind};
 use serde::Deserialize;
 
 use super::api::Shared;
@@ -63,6 +63,6 @@ async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Ord
     let parameters = parameters.into_iter().map(|(name, value)| (name, text(value))).collect();
     setup.admit(name, &parameters).map_err(|why| Refused::new(StatusCode::CONFLICT, "rubbish", why))?;
     let (workflow, even_if) = (name.to_owned(), EvenIf::default());
-    let what = What::Run { workflow, activate: to, deactivate: from, parameters, even_if };
+    let what = OrderKind::Run { workflow, activate: to, deactivate: from, parameters, even_if };
     Ok(Order { owner: "webhook".to_owned(), reason, what })
 }

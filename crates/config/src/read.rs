@@ -13,7 +13,7 @@ mod tree;
 
 use std::fmt;
 
-use pointsman_base::{Mistakes, SourceSpan};
+use pointsman_base::{Diagnostics, SourceSpan};
 use serde::de::{self, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use self::fault::Step;
@@ -24,7 +24,7 @@ use super::yaml::{Node, Value};
 const ROUNDS_MAX: usize = 60;
 
 /// Reads a type from a tree. `None` if nothing usable is left of it.
-pub fn read<T: DeserializeOwned>(node: &Node, mistakes: &mut Mistakes) -> Option<T> {
+pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> Option<T> {
     let mut tree = node.clone();
     let mut cut: Vec<SourceSpan> = Vec::new();
     for _ in 0..ROUNDS_MAX {
@@ -42,15 +42,15 @@ pub fn read<T: DeserializeOwned>(node: &Node, mistakes: &mut Mistakes) -> Option
             if guesses::is_secret(&keys, found) {
                 (fault.message, fault.secret) = ("expected a mapping, found a text".to_owned(), true);
             }
-            let mistake = mistakes.error(&place, fault.message).maybe_help(help);
+            let diagnostic = diagnostics.error(&place, fault.message).maybe_help(help);
             if fault.secret {
-                mistake.secret();
+                diagnostic.secret();
             }
         }
         let parent = cut_out(&mut tree, &fault.path)?;
         cut.push(parent);
     }
-    mistakes.error(&node.place, "too many mistakes; the rest of this part was not read");
+    diagnostics.error(&node.place, "too many mistakes; the rest of this part was not read");
     None
 }
 

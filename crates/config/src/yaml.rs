@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use pointsman_base::{Mistakes, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_yaml::{Location, Spanned};
 
@@ -101,7 +101,7 @@ const BYTES_MAX: usize = 64 << 20;
 /// # Errors
 /// The first syntax error, duplicate key, tab or alias bomb: what follows it cannot be read
 /// reliably. Also a file that is too large or not UTF-8.
-pub fn parse(source: &Arc<SourceText>) -> Result<Node, Mistakes> {
+pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
     if source.text().len() > BYTES_MAX {
         return Err(only(
             SourceSpan::whole(source),
@@ -109,11 +109,11 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Mistakes> {
         ));
     }
     if let Some(at) = source.foreign() {
-        let mut mistakes = Mistakes::default();
-        mistakes
+        let mut diagnostics = Diagnostics::default();
+        diagnostics
             .error(&SourceSpan::new(source, at..at + 1), "this is not UTF-8, which YAML has to be")
             .help("save the file as UTF-8; `iconv -f latin1 -t utf-8` makes it of Latin-1");
-        return Err(mistakes);
+        return Err(diagnostics);
     }
     let options = serde_yaml::options! {
         // `on`, `off`, `yes` and `no` are texts in our files, not booleans.
@@ -132,22 +132,22 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Mistakes> {
             // A duplicate key is wrong right where the parser noticed it.
             let began =
                 begins(source.text(), noticed.span().start).filter(|_| !message.starts_with("duplicate"));
-            let mut mistakes = Mistakes::default();
+            let mut diagnostics = Diagnostics::default();
             match began {
                 Some(Trouble { at, message, help }) => {
-                    mistakes.error(&SourceSpan::new(source, at), message).help(help)
+                    diagnostics.error(&SourceSpan::new(source, at), message).help(help)
                 }
-                None => mistakes.error(&noticed, message),
+                None => diagnostics.error(&noticed, message),
             };
-            Err(mistakes)
+            Err(diagnostics)
         }
     }
 }
 
-fn only(place: SourceSpan, message: String) -> Mistakes {
-    let mut mistakes = Mistakes::default();
-    mistakes.error(&place, message);
-    mistakes
+fn only(place: SourceSpan, message: String) -> Diagnostics {
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.error(&place, message);
+    diagnostics
 }
 
 /// The reader's message without the position and snippet that it repeats.
@@ -178,7 +178,7 @@ fn place(source: &Arc<SourceText>, at: Location) -> SourceSpan {
     SourceSpan::new(source, start..start.saturating_add(len))
 }
 
-fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Mistakes> {
+fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostics> {
     let place = place(source, raw.referenced);
     let value = match raw.value {
         Raw::Null => Value::Null,

@@ -51,11 +51,12 @@ impl Reloader {
 async fn read(base: &Arc<Setup>) -> Result<Arc<Setup>, String> {
     let base = Arc::clone(base);
     let read = tokio::task::spawn_blocking(move || {
-        let (world, warnings) = sys::load_world(&base.config.geo).map_err(|mistakes| mistakes.brief())?;
+        let (world, warnings) =
+            sys::load_world(&base.config.geo).map_err(|diagnostics| diagnostics.brief())?;
         for warning in warnings.iter() {
             warn!("{warning}");
         }
-        base.with_world(world).map_err(|mistakes| mistakes.brief())
+        base.with_world(world).map_err(|diagnostics| diagnostics.brief())
     });
     read.await.unwrap_or_else(|why| Err(why.to_string()))
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
-use pointsman_decide::{Order, Setup, What};
+use pointsman_decide::{Order, OrderKind, Setup};
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
 use pointsman_probe::Inbox;
@@ -96,7 +96,7 @@ struct Tended {
     made: Vec<(u16, pointsman_sign::Role)>,
     turns: Vec<Turn>,
     /// Gives the zone's newest keys to all sites.
-    offer: Option<What>,
+    offer: Option<OrderKind>,
 }
 
 impl Keeper {

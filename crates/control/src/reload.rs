@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 use pointsman_config::ZoneFile;
 use pointsman_decide::{self as decide, Compiled, INLINE_NAMES_MAX, Setup};
 use pointsman_io::Clock;
@@ -73,8 +73,8 @@ impl Reloader {
     /// The daemon has ended.
     pub async fn settle(&self) -> Result<Option<String>, String> {
         let (setup, _) = self.keep_zones(None).await.map_err(|gone| gone.to_string())?;
-        for (zone, mistakes) in &setup.refused {
-            let why = mistakes.brief();
+        for (zone, diagnostics) in &setup.refused {
+            let why = diagnostics.brief();
             error!(event = "zone.refused", %zone, "{zone} {}: {why}", setup.in_place_of(zone));
         }
         let each = setup.refused.keys().map(|zone| refused(&setup, zone));
@@ -159,7 +159,7 @@ impl Reloader {
     async fn take_over(
         &self,
         zone: Option<Name>,
-        read: impl FnOnce(&Setup) -> Result<(Arc<Setup>, Mistakes), Mistakes> + Send + 'static,
+        read: impl FnOnce(&Setup) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
         consolation: &str,
     ) -> Result<String, String> {
         let _turn = self.turn.lock().await;
@@ -171,7 +171,7 @@ impl Reloader {
 
     async fn replace(
         &self,
-        read: impl FnOnce(&Setup) -> Result<(Arc<Setup>, Mistakes), Mistakes> + Send + 'static,
+        read: impl FnOnce(&Setup) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
         consolation: &str,
     ) -> Result<String, ReloadRefused> {
         let gone = |gone: DaemonStopped| gone.to_string();
@@ -259,13 +259,13 @@ impl Reloader {
 
 /// Lists the mistakes in a zone, and what is served instead.
 fn refused(setup: &Setup, zone: &Name) -> String {
-    let shown = setup.refused.get(zone).map_or_else(String::new, |mistakes| mistakes.render(false));
+    let shown = setup.refused.get(zone).map_or_else(String::new, |diagnostics| diagnostics.render(false));
     format!("{shown}{zone} {}", setup.in_place_of(zone))
 }
 
 /// Runs blocking work on another thread, logs its warnings, and renders its mistakes for a person.
 async fn aside(
-    work: impl FnOnce() -> Result<(Arc<Setup>, Mistakes), Mistakes> + Send + 'static,
+    work: impl FnOnce() -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
     consolation: &str,
 ) -> Result<Arc<Setup>, ReloadRefused> {
     match spawn_blocking(work).await.map_err(|why| why.to_string())? {
@@ -275,11 +275,11 @@ async fn aside(
             }
             Ok(setup)
         }
-        Err(mistakes) => {
-            let errors = mistakes.errors();
+        Err(diagnostics) => {
+            let errors = diagnostics.errors();
             let plural = if errors == 1 { "" } else { "s" };
-            let words = format!("{}{errors} mistake{plural}; {consolation}", mistakes.render(false));
-            Err(ReloadRefused { words, brief: mistakes.brief() })
+            let words = format!("{}{errors} mistake{plural}; {consolation}", diagnostics.render(false));
+            Err(ReloadRefused { words, brief: diagnostics.brief() })
         }
     }
 }

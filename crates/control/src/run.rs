@@ -37,8 +37,8 @@ use pointsman_base::{Mono, Now, show_span};
 use pointsman_cluster::NodeView;
 use pointsman_config::Mode;
 use pointsman_decide::{
-    Amended, Compiled, Daemon, Order, OrderResult, Setup, SharedEvent, SharedWork, StoreMode, Ticket, What,
-    Write,
+    Amended, Compiled, Daemon, Order, OrderKind, OrderResult, Setup, SharedEvent, SharedWork, StoreMode,
+    Ticket, Write,
 };
 use pointsman_dns::Counts;
 use pointsman_io::{Certificate, Clock, Net, PemFiles};
@@ -526,7 +526,7 @@ impl Control {
     }
 
     fn order(&mut self, order: Order, reply: oneshot::Sender<Result<String, String>>) {
-        if order.what == What::Adopt && self.daemon.decides() {
+        if order.what == OrderKind::Adopt && self.daemon.decides() {
             return self.fences.look(&self.daemon, Some((order, reply)));
         }
         match self.daemon.order(order, Clock.now()) {

@@ -6,7 +6,7 @@
 
 use pointsman_base::SecretRef;
 use pointsman_config::{Config, Dnssec, EtcdStore, Mode, ZoneFile};
-use pointsman_decide::What;
+use pointsman_decide::OrderKind;
 use pointsman_io::read_secret_now;
 use pointsman_log::info;
 use pointsman_sign::{KeyCipher, KeySync, SharedKeys};
@@ -31,7 +31,7 @@ pub(super) struct Sharing {
 impl Sharing {
     /// Takes over newer keys from the store. If those in the zone's directory are newer, returns the order that gives
     /// them to all sites.
-    pub(super) fn sync(&self, zone: &Name, dnssec: &Dnssec) -> Result<Option<What>, String> {
+    pub(super) fn sync(&self, zone: &Name, dnssec: &Dnssec) -> Result<Option<OrderKind>, String> {
         let cipher = cipher(&self.secret)?;
         let directory = KeyDirectory::lock(&dnssec.directory)?;
         let (ours, last) = (directory.bundle()?, directory.mark());
@@ -45,7 +45,7 @@ impl Sharing {
                 let version = known.unwrap_or_default() + 1;
                 let keys = cipher.seal(zone, &ours, version, &SystemRandom::new())?;
                 let before = shared.map(|keys| keys.mark.digest.clone());
-                Ok(Some(What::ShareKeys { zone: zone.to_string(), before, keys }))
+                Ok(Some(OrderKind::ShareKeys { zone: zone.to_string(), before, keys }))
             }
             (KeySync::Same, Some(shared), _) if last.as_ref() != Some(&shared.mark) => {
                 directory.set_mark(&shared.mark).map(|()| None)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{base64, show_span};
-use pointsman_decide::{Order, Setup, What};
+use pointsman_decide::{Order, OrderKind, Setup};
 use pointsman_dns::{update_reply, update_zone};
 use pointsman_io::Clock;
 use pointsman_log::warn;
@@ -197,7 +197,7 @@ fn admit(
         let why = format!("overload: {PENDING_MAX} updates are waiting for their answers");
         return Err(admitted.answer(Rcode::SERVFAIL, Some((Cause::Overload, why))));
     }
-    let what = What::Update {
+    let what = OrderKind::Update {
         zone: apex.to_string(),
         message: base64(&message),
         client: address,

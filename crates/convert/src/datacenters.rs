@@ -1,6 +1,6 @@
 //! Resources that choose among datacenters: `metafo` and `geoip`. A datacenter is made of another plugin's resource.
 
-use pointsman_base::{Mistakes, SourceSpan, nearest};
+use pointsman_base::{Diagnostics, SourceSpan, nearest};
 
 use super::geo::{GeoMap, Order};
 use super::groups::{self, Settings, Use};
@@ -54,7 +54,13 @@ struct Choice<'c> {
 
 impl<'c> Resources<'c> {
     /// The plan of `PLUGIN!RESOURCE`. `place`: where that is written.
-    pub fn answer(&self, plugin: &str, name: &str, place: &SourceSpan, notes: &mut Mistakes) -> Read<Answer> {
+    pub fn answer(
+        &self,
+        plugin: &str,
+        name: &str,
+        place: &SourceSpan,
+        notes: &mut Diagnostics,
+    ) -> Read<Answer> {
         self.resolve(plugin, name, place, None, 0, notes)
     }
 
@@ -66,7 +72,7 @@ impl<'c> Resources<'c> {
         place: &SourceSpan,
         datacenter: Option<Use<'_>>,
         depth: usize,
-        notes: &mut Mistakes,
+        notes: &mut Diagnostics,
     ) -> Read<Answer> {
         if depth > DEPTH_MAX {
             return wrong(
@@ -149,7 +155,7 @@ impl<'c> Resources<'c> {
         skips: bool,
         map: Option<&GeoMap>,
         depth: usize,
-        notes: &mut Mistakes,
+        notes: &mut Diagnostics,
     ) -> Read<Plan> {
         let names = if skips && names.len() > 1 { &names[1..] } else { names };
         let mut parts = Vec::new();
@@ -178,7 +184,7 @@ impl<'c> Resources<'c> {
         skips: bool,
         undefined_ok: bool,
         depth: usize,
-        notes: &mut Mistakes,
+        notes: &mut Diagnostics,
     ) -> Read<Answer> {
         let Some(name) = choice.value.map()?.get("map") else {
             return wrong(&choice.value.place, "this resource names no `map`", "add `map => NAME`");
@@ -240,7 +246,7 @@ impl<'c> Resources<'c> {
         value: &'c Value,
         used: Use<'_>,
         depth: usize,
-        notes: &mut Mistakes,
+        notes: &mut Diagnostics,
     ) -> Read<Plan> {
         let plugin = choice.plugin.map(Value::text).transpose()?.unwrap_or("multifo");
         match &value.kind {
@@ -296,8 +302,8 @@ fn find<'m>(map: &'m Map, name: &str, whose: &str, place: &SourceSpan) -> Read<&
 }
 
 /// Refuses plugins that gdnsd does not bring. Returns notes on settings that have no counterpart.
-pub fn check_plugins(plugins: &Map) -> Read<Mistakes> {
-    let mut notes = Mistakes::default();
+pub fn check_plugins(plugins: &Map) -> Read<Diagnostics> {
+    let mut notes = Diagnostics::default();
     for entry in &plugins.entries {
         let key = entry.key.as_str();
         if !PLUGINS.contains(&key) {

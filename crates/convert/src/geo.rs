@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-use pointsman_base::{Mistakes, Prefix};
+use pointsman_base::{Diagnostics, Prefix};
 
 use super::vscf::{self, Kind, Map, Value};
 use super::write::{list, word};
@@ -36,7 +36,7 @@ pub struct GeoMap {
     pub database: Option<PathBuf>,
     /// A list of networks with their labels, as Pointsman reads it; empty without `nets`.
     pub networks: String,
-    pub notes: Mistakes,
+    pub notes: Diagnostics,
 }
 
 /// The datacenters that a client may be led to.
@@ -62,7 +62,7 @@ struct Reader {
     located: Option<Vec<String>>,
     /// What clients are matched by, with the values, by kind of condition and order.
     areas: Vec<(&'static str, Order, Vec<String>)>,
-    notes: Mistakes,
+    notes: Diagnostics,
 }
 
 impl Reader {
@@ -108,7 +108,7 @@ impl Reader {
                 );
             }
         }
-        let mut reader = Self { datacenters, located, areas: Vec::new(), notes: Mistakes::default() };
+        let mut reader = Self { datacenters, located, areas: Vec::new(), notes: Diagnostics::default() };
         let limit = map.number("auto_dc_limit", 0..=u32::MAX, AUTO_LIMIT)?;
         if let Some(located) =
             reader.located.as_ref().filter(|located| limit > 0 && located.len() > limit as usize)

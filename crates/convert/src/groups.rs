@@ -1,6 +1,6 @@
 //! Resources that list addresses or names: `simplefo`, `multifo`, `weighted` and `static`.
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 
 use super::monitors::ServiceTypes;
 use super::plan::{Checks, Place, Plan, Quorum, as_one};
@@ -95,7 +95,7 @@ pub fn plan<'c>(
     settings: Settings<'c>,
     types: &ServiceTypes,
     used: Use<'_>,
-    notes: &mut Mistakes,
+    notes: &mut Diagnostics,
 ) -> Read<Plan> {
     let one = |value: &'c Value, settings: Settings<'c>| family(plugin, value, settings, types);
     let families = match &value.kind {
@@ -206,7 +206,7 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
 }
 
 /// Puts the families of a resource together.
-fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Mistakes) -> Plan {
+fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagnostics) -> Plan {
     let is_datacenter = used.resource.is_some();
     let place = |group: &str, name: String, checks: Checks, answers: Vec<Target>| {
         let resource = used.resource.unwrap_or_default().to_owned();
@@ -264,7 +264,7 @@ fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Mista
 
 impl Family {
     /// What it takes for the family to count as up; `None` if it always does. `matters`: the other family depends on it.
-    fn quorum(&self, matters: bool, value: &Value, notes: &mut Mistakes) -> Option<Quorum> {
+    fn quorum(&self, matters: bool, value: &Value, notes: &mut Diagnostics) -> Option<Quorum> {
         let always: u64 =
             self.members.iter().filter(|member| member.checks.is_empty()).map(|member| member.weight).sum();
         let needed = self.needed.saturating_sub(always);

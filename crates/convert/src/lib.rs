@@ -9,7 +9,7 @@
 //! ```
 //!
 //! gdnsd monitors addresses, Pointsman regions. `plan` says how one becomes the other. What has no counterpart is never
-//! guessed at: a note says so on standard error and in the new files. Such a note is a warning among [`Mistakes`]; an
+//! guessed at: a note says so on standard error and in the new files. Such a note is a warning among [`Diagnostics`]; an
 //! error is a mistake that gdnsd would refuse as well.
 
 mod datacenters;
@@ -29,10 +29,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman_base::{Mistakes, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 use vscf::{Map, Value};
 
-type Read<T> = Result<T, Mistakes>;
+type Read<T> = Result<T, Diagnostics>;
 
 /// Where the files of a configuration come from.
 pub trait Files {
@@ -53,7 +53,7 @@ pub struct Converted {
     /// The new files by their relative paths; `pointsman.yaml` is one of them.
     pub files: BTreeMap<PathBuf, Vec<u8>>,
     /// What behaves otherwise than before, and names that are not answered any more.
-    pub notes: Mistakes,
+    pub notes: Diagnostics,
     /// How many services and zones there are, and names that are left out.
     pub counts: [usize; 3],
 }
@@ -62,7 +62,7 @@ pub struct Converted {
 ///
 /// # Errors
 /// The first mistake in the configuration.
-pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Mistakes> {
+pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Diagnostics> {
     let path = home.join("config");
     // gdnsd does without this file as well.
     let config = if files.exists(&path) { vscf::read(files, &path)? } else { Map::default() };
@@ -87,7 +87,7 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Mi
     }
     let texts = zones.texts;
     let counts = [services.all.len(), apexes.len(), services.left_out.iter().len()];
-    let mut notes = Mistakes::default();
+    let mut notes = Diagnostics::default();
     let of_maps = maps.iter().map(|map| &map.notes);
     let of_services = services.all.iter().map(|service| &service.notes);
     for more in [&options.notes, &types.notes, &of_plugins].into_iter().chain(of_maps).chain(of_services) {
@@ -112,10 +112,10 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Mi
 
 /// A warning for each state that gdnsd's `admin_state` forces. Orders are no part of a configuration, so without one
 /// a datacenter that was taken out would get clients again.
-fn forced_states(files: &dyn Files, options: Option<&Value>) -> Read<Mistakes> {
+fn forced_states(files: &dyn Files, options: Option<&Value>) -> Read<Diagnostics> {
     let directory = options.map(Value::map).transpose()?.and_then(|options| options.get("state_dir"));
     let path = Path::new(directory.map_or(Ok("/var/lib/gdnsd"), Value::text)?).join("admin_state");
-    let mut notes = Mistakes::default();
+    let mut notes = Diagnostics::default();
     if !files.exists(&path) {
         return Ok(notes);
     }
@@ -168,16 +168,16 @@ impl fmt::Display for Target {
 
 /// A mistake of the configuration, with its cure.
 fn wrong<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
-    let mut mistakes = Mistakes::default();
-    mistakes.error(place, words).help(help);
-    Err(mistakes)
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.error(place, words).help(help);
+    Err(diagnostics)
 }
 
 /// Something that Pointsman cannot do, and what to do instead. The names that need it are left out.
 fn no_counterpart<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
-    let mut mistakes = Mistakes::default();
-    mistakes.warn(place, words).help(help);
-    Err(mistakes)
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.warn(place, words).help(help);
+    Err(diagnostics)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 
 use super::vscf::{Map, Value};
 use super::write::{host, list, word};
@@ -20,7 +20,7 @@ const EXTFILE_HOME: &str = "/var/lib/gdnsd/extfile/";
 pub struct ServiceTypes {
     types: BTreeMap<String, ServiceType>,
     /// What behaves otherwise than in gdnsd.
-    pub notes: Mistakes,
+    pub notes: Diagnostics,
 }
 
 struct ServiceType {
@@ -40,7 +40,7 @@ enum Monitor {
 
 impl ServiceTypes {
     pub fn read(types: Option<&Value>) -> Read<Self> {
-        let mut all = Self { types: BTreeMap::new(), notes: Mistakes::default() };
+        let mut all = Self { types: BTreeMap::new(), notes: Diagnostics::default() };
         for (name, monitor) in [("up", Monitor::Up), ("down", Monitor::Down)] {
             let schedule = "interval: 10s, timeout: 5s, rise: 1, fall: 1".to_owned();
             all.types.insert(name.to_owned(), ServiceType { monitor, schedule });

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 
 use super::vscf::{Entry, Kind, Map, Value};
 use super::write::word;
@@ -91,7 +91,7 @@ pub struct Options {
     pub ttls: Ttls,
     /// Whether the client subnet of queries counts.
     pub ecs: bool,
-    pub notes: Mistakes,
+    pub notes: Diagnostics,
 }
 
 /// Limits of TTLs in seconds.
@@ -106,7 +106,7 @@ impl Options {
     pub fn read(options: Option<&Value>) -> Read<Self> {
         let none = Map::default();
         let map = options.map(Value::map).transpose()?.unwrap_or(&none);
-        let mut notes = Mistakes::default();
+        let mut notes = Diagnostics::default();
         let names: Vec<_> =
             KNOWN.into_iter().chain(NO_COUNTERPART.map(|(name, _)| name)).chain(RETIRED).collect();
         map.only(&names, "gdnsd")?;
@@ -133,7 +133,7 @@ impl Options {
     }
 }
 
-fn note(Entry { key, place, .. }: &Entry, notes: &mut Mistakes) {
+fn note(Entry { key, place, .. }: &Entry, notes: &mut Diagnostics) {
     if let Some((_, instead)) = NO_COUNTERPART.iter().find(|(name, _)| name == key) {
         notes.warn(place, format!("`{key}` has no counterpart")).help(*instead);
     } else if RETIRED.contains(&key.as_str()) {
@@ -145,7 +145,7 @@ fn any(port: u16) -> Vec<String> {
     [format!("0.0.0.0:{port}"), format!("[::]:{port}")].map(|address| word(&address)).into()
 }
 
-fn listen(value: &Value, port: u16, notes: &mut Mistakes) -> Read<Vec<String>> {
+fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>> {
     let address = |text: &str, value: &Value| match (text.parse::<SocketAddr>(), text.parse::<IpAddr>()) {
         (Ok(address), _) => Ok(word(&address.to_string())),
         (_, Ok(address)) => Ok(word(&SocketAddr::new(address, port).to_string())),
@@ -184,7 +184,7 @@ fn listen(value: &Value, port: u16, notes: &mut Mistakes) -> Read<Vec<String>> {
     }
 }
 
-fn dns(map: &Map, notes: &mut Mistakes) -> Read<Vec<String>> {
+fn dns(map: &Map, notes: &mut Diagnostics) -> Read<Vec<String>> {
     let mut dns = Vec::new();
     if map.get("tcp_timeout").is_some() {
         // gdnsd waits for twice the time that it tells clients.

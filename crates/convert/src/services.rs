@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Mistakes, SourceSpan};
+use pointsman_base::{Diagnostics, SourceSpan};
 use pointsman_wire::Name;
 
 use super::datacenters::Resources;
@@ -17,7 +17,7 @@ pub struct Services<'c> {
     pub resources: &'c Resources<'c>,
     pub all: Vec<Service>,
     /// Names that nothing answers any more, with the reasons.
-    pub left_out: Mistakes,
+    pub left_out: Diagnostics,
     known: BTreeMap<(String, u32, u32), Result<usize, String>>,
 }
 
@@ -32,12 +32,12 @@ pub struct Service {
     pub ecs: bool,
     /// Names are answered by their addresses, because other regions give addresses.
     pub by_alias: bool,
-    pub notes: Mistakes,
+    pub notes: Diagnostics,
 }
 
 impl<'c> Services<'c> {
     pub fn new(resources: &'c Resources<'c>) -> Self {
-        Self { resources, all: Vec::new(), left_out: Mistakes::default(), known: BTreeMap::new() }
+        Self { resources, all: Vec::new(), left_out: Diagnostics::default(), known: BTreeMap::new() }
     }
 
     /// Adds a name to the service of a resource. The inner error says why nothing can answer it.
@@ -77,7 +77,7 @@ impl<'c> Services<'c> {
     }
 
     fn service(&self, plugin: &str, resource: &str, ttl: (u32, u32), place: &SourceSpan) -> Read<Service> {
-        let mut notes = Mistakes::default();
+        let mut notes = Diagnostics::default();
         let answer = self.resources.answer(plugin, resource, place, &mut notes)?;
         let (policy, all_down) = answer.plan.finished();
         let leads = |place: &&Place| place.answers.iter().any(|target| matches!(target, Target::Name(_)));

@@ -427,7 +427,7 @@ mod tests {
 
     fn parsed(files: &[(&str, &str)]) -> Result<String, String> {
         let map = read(&Texts(files), Path::new("config"));
-        map.map(|map| shown(&Kind::Map(map))).map_err(|mistakes| mistakes.to_string())
+        map.map(|map| shown(&Kind::Map(map))).map_err(|diagnostics| diagnostics.to_string())
     }
 
     #[test]

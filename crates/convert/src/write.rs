@@ -5,7 +5,7 @@ use std::fmt::{Display, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 use pointsman_wire::Name;
 
 use super::Target;
@@ -25,7 +25,7 @@ pub struct Config<'c> {
     pub options: &'c Options,
     pub types: &'c ServiceTypes,
     /// Notes on settings of plugins.
-    pub plugins: &'c Mistakes,
+    pub plugins: &'c Diagnostics,
     pub maps: &'c [GeoMap],
     pub services: &'c [Service],
     /// The apex and the file of each zone.
@@ -242,7 +242,7 @@ fn answers(targets: &[Target], by_alias: bool) -> String {
 }
 
 /// Notes as comments, one in a line.
-fn comments(notes: &Mistakes, indent: &str) -> String {
+fn comments(notes: &Diagnostics, indent: &str) -> String {
     notes.iter().map(|note| format!("{indent}# {note}\n")).collect()
 }
 

@@ -11,7 +11,7 @@ use super::show::moment;
 use super::sites::spare_sites;
 use super::state_view::StateView;
 use super::trigger::{objection, target_objection};
-use super::{Guard, What};
+use super::{Guard, OrderKind};
 
 /// A reason to refuse an order or a start.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,7 +61,7 @@ impl Objection {
 ///
 /// # Errors
 /// An obligation that must be settled first, because no flag overrides it.
-pub(super) fn overriding_all(what: What, objections: Vec<Objection>) -> Result<What, ObligationId> {
+pub(super) fn overriding_all(what: OrderKind, objections: Vec<Objection>) -> Result<OrderKind, ObligationId> {
     objections.into_iter().try_fold(what, |what, objection| match objection.kind {
         Obstacle::Guard(guard) => Ok(what.overriding(guard)),
         Obstacle::Owed(obligation) => Err(obligation),

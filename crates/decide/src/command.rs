@@ -5,43 +5,43 @@ use std::time::Duration;
 use pointsman_base::{Timestamp, show_span};
 use pointsman_workflow::{Subject, Word, quoted};
 
-use super::{Guard, What};
+use super::{Guard, OrderKind};
 
 /// The command that gives this order with this reason.
-pub fn command(what: &What, reason: &str, now: Timestamp) -> String {
+pub fn command(what: &OrderKind, reason: &str, now: Timestamp) -> String {
     let q = quoted;
     let order = match what {
-        What::Override { region, kind, expires, .. } => {
+        OrderKind::Override { region, kind, expires, .. } => {
             format!("region {} {} --expires {}", kind.word(), q(region), span(*expires, now))
         }
-        What::Release { region } => format!("region release {}", q(region)),
-        What::Dial { service, shares, expires, .. } => {
+        OrderKind::Release { region } => format!("region release {}", q(region)),
+        OrderKind::Dial { service, shares, expires, .. } => {
             let shares: String =
                 shares.iter().map(|(region, share)| format!(" {}={share}", q(region))).collect();
             let expires = expires.map(|expires| format!(" --expires {}", span(expires, now)));
             format!("dial {}{shares}{}", q(service), expires.unwrap_or_default())
         }
-        What::ReleaseDial { service } => format!("dial {} --release", q(service)),
-        What::AutomationOff { expires } => format!("automation off --expires {}", span(*expires, now)),
-        What::AutomationOn => "automation on".to_owned(),
-        What::Adopt => "store adopt".to_owned(),
-        What::AdoptCopy { site } => format!("store adopt --from {}", q(site)),
-        What::Update { zone, .. } => format!("zone export {}", q(zone)),
-        What::ResetUpdates { zone, name, rtype } => {
+        OrderKind::ReleaseDial { service } => format!("dial {} --release", q(service)),
+        OrderKind::AutomationOff { expires } => format!("automation off --expires {}", span(*expires, now)),
+        OrderKind::AutomationOn => "automation on".to_owned(),
+        OrderKind::Adopt => "store adopt".to_owned(),
+        OrderKind::AdoptCopy { site } => format!("store adopt --from {}", q(site)),
+        OrderKind::Update { zone, .. } => format!("zone export {}", q(zone)),
+        OrderKind::ResetUpdates { zone, name, rtype } => {
             let of = name.iter().chain(rtype).map(|word| format!(" {}", q(word)));
             format!("zone reset {}{}", q(zone), of.collect::<String>())
         }
-        What::ShareKeys { zone, .. } => format!("keys status {}", q(zone)),
-        What::Run { workflow, activate, deactivate, parameters, .. } => {
+        OrderKind::ShareKeys { zone, .. } => format!("keys status {}", q(zone)),
+        OrderKind::Run { workflow, activate, deactivate, parameters, .. } => {
             let to = activate.as_ref().map_or(String::new(), |region| format!(" --to {}", q(region)));
             let given =
                 parameters.iter().map(|(name, value)| format!(" --set {}", q(&format!("{name}={value}"))));
             format!("workflow run {} --from {}{to}{}", q(workflow), q(deactivate), given.collect::<String>())
         }
-        What::EndDrill { workflow, activate, deactivate, .. } => {
+        OrderKind::EndDrill { workflow, activate, deactivate, .. } => {
             format!("workflow run {} --from {} --to {}", q(workflow), q(deactivate), q(activate))
         }
-        What::Drill { workflow, activate, deactivate, percent, whole, expires } => {
+        OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires } => {
             let to = activate.as_ref().map_or(String::new(), |region| format!(" --to {}", q(region)));
             let share = if *whole { "--whole".to_owned() } else { format!("--percent {percent}") };
             format!(
@@ -51,7 +51,7 @@ pub fn command(what: &What, reason: &str, now: Timestamp) -> String {
                 span(*expires, now)
             )
         }
-        What::Steer { of, word, .. } => {
+        OrderKind::Steer { of, word, .. } => {
             let (word, outcome) = match word {
                 Word::Applied => ("resolve", " --as applied"),
                 Word::NotApplied => ("resolve", " --as not-applied"),
@@ -84,14 +84,14 @@ mod tests {
     use super::*;
     use crate::EvenIf;
 
-    fn shown(what: &What) -> String {
+    fn shown(what: &OrderKind) -> String {
         command(what, "it's time", Timestamp::UNIX_EPOCH)
     }
 
     #[test]
     fn an_order_is_shown_as_it_is_typed() {
         let even_if = EvenIf { unfit: true, standby: true, contradictory: true };
-        let run = |activate: Option<&str>| What::Run {
+        let run = |activate: Option<&str>| OrderKind::Run {
             workflow: "failover".into(),
             activate: activate.map(str::to_owned),
             deactivate: "fra".into(),
@@ -104,17 +104,22 @@ mod tests {
         );
         assert_eq!(shown(&run(None)), r"pointsman workflow run failover --from fra --reason 'it'\''s time'");
         let shares = [("fra".to_owned(), 100)].into();
-        let dial = What::Dial { service: "shop".into(), shares, expires: None, even_if };
+        let dial = OrderKind::Dial { service: "shop".into(), shares, expires: None, even_if };
         assert!(shown(&dial).starts_with(
             "pointsman dial shop fra=100 --even-if-unfit --even-if-standby --even-if-contradictory --reason "
         ));
         let expires = Timestamp::from_millisecond(7_199_700).unwrap();
-        let drain =
-            What::Override { region: "fra".into(), kind: OverrideKind::Drain, expires, even_if_empty: true };
+        let drain = OrderKind::Override {
+            region: "fra".into(),
+            kind: OverrideKind::Drain,
+            expires,
+            even_if_empty: true,
+        };
         assert!(
             shown(&drain).starts_with("pointsman region drain fra --expires 2h --even-if-empty --reason ")
         );
-        let steer = |of: Subject, word: Word| shown(&What::Steer { of, word, even_if: EvenIf::default() });
+        let steer =
+            |of: Subject, word: Word| shown(&OrderKind::Steer { of, word, even_if: EvenIf::default() });
         let execution = ExecutionId("failover-7-abcd".into());
         let stage = Subject::Stage { execution, stage: "promote".into() };
         assert!(

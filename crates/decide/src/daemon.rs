@@ -37,7 +37,7 @@ use std::sync::Arc;
 use pointsman_base::{Expiry, Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_cluster::Round;
 use pointsman_config::Config;
-use pointsman_health::{Look, Sample};
+use pointsman_health::{EarlyProbe, Sample};
 use pointsman_region::{Duty, Known, Override};
 use pointsman_sign::{SharedKeys, ZoneKeys};
 use pointsman_table::{Image, Signed, Table};
@@ -97,7 +97,7 @@ pub struct Effects {
     /// Calls that agents must perform; each ends with [`Daemon::outcome`].
     pub calls: Vec<Call>,
     /// Targets to probe before their next turn.
-    pub looks: Vec<Look>,
+    pub looks: Vec<EarlyProbe>,
 }
 
 /// What happened since the last aftermath, and what must be written.

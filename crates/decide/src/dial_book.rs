@@ -151,7 +151,7 @@ mod tests {
         let around =
             Environment { directory: "/etc".into(), state: None, runtime: None, processors: 1, site: None };
         config::parse(&SourceText::new("pointsman.yaml", text), &around)
-            .map_or_else(|mistakes| panic!("{}", mistakes.render(false)), |(config, _)| config)
+            .map_or_else(|diagnostics| panic!("{}", diagnostics.render(false)), |(config, _)| config)
     }
 
     fn dial(region: &str, index: u64) -> Dial {

@@ -15,7 +15,7 @@ use super::conclude::shares_words;
 use super::daemon::Daemon;
 use super::obey::DialRefused;
 use super::trigger::target_objection;
-use super::{EvenIf, Guard, What};
+use super::{EvenIf, Guard, OrderKind};
 
 impl Daemon {
     pub(super) fn perform_dial(&mut self, call: &Call, op: &DialOp, now: Now) -> Outcome {
@@ -38,7 +38,7 @@ impl Daemon {
         }
         if let Some((service, why)) = self.worsens(op).filter(|_| !op.even_if_unfit) {
             let (service, shares, even_if) = (service.to_owned(), op.shares.clone(), EvenIf::default());
-            let dial = What::Dial { service, shares, expires: None, even_if }.overriding(Guard::Unfit);
+            let dial = OrderKind::Dial { service, shares, expires: None, even_if }.overriding(Guard::Unfit);
             return again(format!(
                 "{why}; to send clients there all the same: `{}`",
                 command(&dial, "…", now.wall)

@@ -22,7 +22,7 @@ use pointsman_workflow::{
 
 use super::daemon::Daemon;
 use super::schedule::is_due;
-use super::{EvenIf, Event, OVERRIDE_SPAN_MAX, Order, What};
+use super::{EvenIf, Event, OVERRIDE_SPAN_MAX, Order, OrderKind};
 
 /// What the name of a drill adds to that of its workflow. With a name of its own it never keeps the workflow from
 /// starting.
@@ -38,7 +38,7 @@ impl Daemon {
     /// Orders for whole drills that became due between two moments, each with the name of its workflow: to stop a drill
     /// that is still moving things, and to move back what it has moved.
     pub(super) fn drills_to_end(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
-        let order = |workflow: &str, reason: String, what: What| {
+        let order = |workflow: &str, reason: String, what: OrderKind| {
             (workflow.to_owned(), Order { owner: "drill".to_owned(), reason, what })
         };
         let open = self.engine.whole_drills().filter_map(|(id, plan, until)| {
@@ -46,7 +46,7 @@ impl Daemon {
             let from = until.min(now);
             is_due(from, BACK_EVERY[0], after, now).then(|| {
                 let (of, word, even_if) = (Subject::Execution(id.clone()), Word::Cancel, EvenIf::default());
-                order(&plan.workflow, why, What::Steer { of, word, even_if })
+                order(&plan.workflow, why, OrderKind::Steer { of, word, even_if })
             })
         });
         let mut due: Vec<_> = open.collect();
@@ -64,7 +64,7 @@ impl Daemon {
                 due.push(order(
                     &view.workflow,
                     why,
-                    What::EndDrill {
+                    OrderKind::EndDrill {
                         execution: view.id.clone(),
                         workflow: view.workflow.clone(),
                         activate: view.deactivate.clone(),

@@ -13,7 +13,7 @@ use super::admit::{Objection, Obstacle};
 use super::command::command;
 use super::state_view::StateView;
 use super::trigger::target_objection;
-use super::{Guard, What};
+use super::{Guard, OrderKind};
 
 /// A plan, and which of its stages are still to come.
 pub(super) struct Stages<'a> {
@@ -49,7 +49,7 @@ impl StateView<'_> {
     /// The objections, and the command that gives the order all the same.
     pub(super) fn pass(
         &self,
-        what: &What,
+        what: &OrderKind,
         objections: Vec<Objection>,
         reason: &str,
         now: Now,
@@ -61,7 +61,7 @@ impl StateView<'_> {
         for Objection { why, kind } in objections {
             match kind {
                 Obstacle::Owed(id) => {
-                    let paid = command(&What::resolve(id), reason, now.wall);
+                    let paid = command(&OrderKind::resolve(id), reason, now.wall);
                     return Err(format!("{why}\nonce somebody has seen to that:\n  {paid}"));
                 }
                 Obstacle::Guard(guard) if what.overrides(guard) => {
@@ -87,11 +87,11 @@ impl StateView<'_> {
     }
 
     /// All objections to an order.
-    pub(super) fn against(&self, what: &What, now: Now) -> Vec<Objection> {
+    pub(super) fn against(&self, what: &OrderKind, now: Now) -> Vec<Objection> {
         let mut objections = match what {
-            What::Override { region, kind: OverrideKind::Drain, .. } => self.against_draining(region),
-            What::Dial { service, shares, .. } => self.against_dial(service, shares, now),
-            What::Steer { of, word, .. } => self.against_steering(of, *word, now),
+            OrderKind::Override { region, kind: OverrideKind::Drain, .. } => self.against_draining(region),
+            OrderKind::Dial { service, shares, .. } => self.against_dial(service, shares, now),
+            OrderKind::Steer { of, word, .. } => self.against_steering(of, *word, now),
             _ => Vec::new(),
         };
         objections.dedup();

@@ -13,7 +13,7 @@ use super::admit::{Initiator, Obstacle};
 use super::command::command;
 use super::daemon::Daemon;
 use super::state_view::StateView;
-use super::{EvenIf, What};
+use super::{EvenIf, OrderKind};
 
 /// Things that stay in a region, and the order that moves them out.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub struct WayOut {
     /// Names of services with clients there, and of clusters with their writer there.
     pub what: Vec<String>,
     /// The order that moves them; `None` if that is impossible at present.
-    pub order: Option<What>,
+    pub order: Option<OrderKind>,
     /// Why there is no such order; empty if there is one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
@@ -134,7 +134,7 @@ impl StateView<'_> {
         services.chain(clusters.map(|id| format!("the writer of {}", config.clusters.name(*id)))).collect()
     }
 
-    fn way_by(&self, workflow: &Workflow, region: RegionId, now: Now) -> Result<What, String> {
+    fn way_by(&self, workflow: &Workflow, region: RegionId, now: Now) -> Result<OrderKind, String> {
         let config = &self.setup.config;
         let wish = Wish { deactivate: Some(region), activate: None };
         let ends = self.ends(workflow, wish, &|_| true)?;
@@ -144,7 +144,7 @@ impl StateView<'_> {
         let against = against.filter(|against| !matches!(against.kind, Obstacle::Closed | Obstacle::Busy));
         let against: Vec<_> = against.map(|against| against.why).collect();
         match against.is_empty() {
-            true => Ok(What::Run {
+            true => Ok(OrderKind::Run {
                 workflow: plan.workflow,
                 activate: Some(plan.activate),
                 deactivate: plan.deactivate,
@@ -157,7 +157,12 @@ impl StateView<'_> {
 
     /// A dial that moves a service out of a region: to where its other clients are, else to the first region of its
     /// policy that no guard objects to.
-    pub(super) fn way_by_dial(&self, service: ServiceId, region: RegionId, now: Now) -> Result<What, String> {
+    pub(super) fn way_by_dial(
+        &self,
+        service: ServiceId,
+        region: RegionId,
+        now: Now,
+    ) -> Result<OrderKind, String> {
         let config = &self.setup.config;
         let name = |region: RegionId| config.regions.name(region).to_string();
         let dialled = self.traffic.dial(service).map(|dial| dial.shares.clone()).unwrap_or_default();
@@ -168,7 +173,7 @@ impl StateView<'_> {
         let mut why = "no other region serves it".to_owned();
         for shares in Some(others).filter(|others| !others.is_empty()).into_iter().chain(each) {
             let service = config.services.name(service).to_string();
-            let dial = What::Dial { service, shares, expires: None, even_if: EvenIf::default() };
+            let dial = OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() };
             match self.against(&dial, now).into_iter().next() {
                 None => return Ok(dial),
                 Some(against) => why = against.why,

@@ -54,7 +54,7 @@ pub use daemon::{Aftermath, Daemon, Effects, OrderResult, Restored};
 pub use event::{Answer, Event, SitesEvent};
 pub use journal::Write;
 pub use leave::WayOut;
-pub use order::{EvenIf, Guard, OVERRIDE_SPAN_MAX, Order, What};
+pub use order::{EvenIf, Guard, OVERRIDE_SPAN_MAX, Order, OrderKind};
 pub use ready::{Prospect, ReadinessBasis};
 pub use report::{Report, Step, Written, report, report_begins};
 pub use sense::{Change, GroupState, HealthTracker};

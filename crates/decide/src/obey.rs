@@ -15,7 +15,7 @@ use super::admit::Initiator;
 use super::conclude::shares_words;
 use super::daemon::{Daemon, Off, OrderResult};
 use super::keys::StateKey;
-use super::{Event, OVERRIDE_SPAN_MAX, Order, What};
+use super::{Event, OVERRIDE_SPAN_MAX, Order, OrderKind};
 
 impl Daemon {
     /// Carries out an operator's order, or hands it to the workflow engine.
@@ -56,7 +56,7 @@ impl Daemon {
         let ticket = self.ticket(&order.what);
         let done = |words: String| OrderResult::Done { words, ticket };
         match order.what.clone() {
-            What::Override { region, kind, expires, even_if_empty: _ } => {
+            OrderKind::Override { region, kind, expires, even_if_empty: _ } => {
                 let id = self.view().region(&region)?;
                 expiry(expires, now)?;
                 // Only one order per region: if this one replaced the other, the other would not be back when this
@@ -94,7 +94,7 @@ impl Daemon {
                 };
                 Ok(done(said + &stays))
             }
-            What::Release { region } => {
+            OrderKind::Release { region } => {
                 let id = self.view().region(&region)?;
                 let held: Vec<_> = self.traffic.held_services(id).collect();
                 let word = self.traffic.release(id);
@@ -137,7 +137,7 @@ impl Daemon {
                 }
                 Ok(done(said))
             }
-            What::Dial { service, shares, expires, even_if: _ } => {
+            OrderKind::Dial { service, shares, expires, even_if: _ } => {
                 let switched_by = self.switched_by(&service)?;
                 if let Some(expires) = expires {
                     expiry(expires, now)?;
@@ -178,7 +178,7 @@ impl Daemon {
                 };
                 Ok(done(format!("{service} is dialled: {words}{until}")))
             }
-            What::ReleaseDial { service } => {
+            OrderKind::ReleaseDial { service } => {
                 if self.switched_by(&service)? == SwitchedBy::Workflow {
                     return Err(stays_dialled(&service));
                 }
@@ -196,7 +196,7 @@ impl Daemon {
                 self.events.push(Event::DialReleased { service: service.clone(), by, reason });
                 Ok(done(format!("the policy of {service} decides again; it was dialled: {was}")))
             }
-            What::AutomationOff { expires } => {
+            OrderKind::AutomationOff { expires } => {
                 expiry(expires, now)?;
                 let off = Off { owner: order.owner, reason: order.reason, expires: expires.into() };
                 self.outbox.put(StateKey::Automation, &off);
@@ -208,7 +208,7 @@ impl Daemon {
                     "automation is off until {until}: no workflow starts or goes on; answers still follow health"
                 )))
             }
-            What::AutomationOn => {
+            OrderKind::AutomationOn => {
                 if self.off.take().is_none() {
                     return Err("automation is on already".to_owned());
                 }
@@ -221,17 +221,17 @@ impl Daemon {
                     false => format!("automation is on; this may start now: {}", listed(&held)),
                 }))
             }
-            What::Run { workflow, activate, deactivate, parameters, even_if: _ } => {
+            OrderKind::Run { workflow, activate, deactivate, parameters, even_if: _ } => {
                 let plan = self.plan(&workflow, activate.as_deref(), &deactivate, &parameters)?;
                 let given = parameters.iter().map(|(name, value)| format!("{name}={value}"));
                 let given = given.collect::<Vec<_>>().join(", ");
                 self.run(plan, order, &given, now)
             }
-            What::EndDrill { execution, .. } => {
+            OrderKind::EndDrill { execution, .. } => {
                 let plan = self.way_back(&execution, now.wall)?;
                 self.run(plan, order, "", now)
             }
-            What::Drill { workflow, activate, deactivate, percent, whole, expires } => {
+            OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires } => {
                 expiry(expires, now)?;
                 let earnest = self.plan(&workflow, activate.as_deref(), &deactivate, &BTreeMap::new())?;
                 if whole {
@@ -242,26 +242,26 @@ impl Daemon {
                 self.run(plan, order, "", now)
             }
             // Sites of all releases read the response code from the text.
-            What::Update { zone, message, client, unsigned } => {
+            OrderKind::Update { zone, message, client, unsigned } => {
                 let key = Name::parse(&order.owner).ok().filter(|_| !unsigned);
                 Ok(match self.update(&zone, &message, &Sender { key, address: client }, now) {
                     Ok(()) => self.once_served(Rcode::NOERROR.to_string(), ticket),
                     Err(refusal) => done(format!("{} {}", refusal.rcode, refusal.why)),
                 })
             }
-            What::ResetUpdates { zone, name, rtype } => {
+            OrderKind::ResetUpdates { zone, name, rtype } => {
                 let words = self.reset_updates(&zone, name.as_deref(), rtype.as_deref(), order.owner, now)?;
                 Ok(self.once_served(words, ticket))
             }
-            What::ShareKeys { zone, before, keys } => {
+            OrderKind::ShareKeys { zone, before, keys } => {
                 let sites = self.sites.as_mut().ok_or("the sites share no store")?;
                 sites.share_keys(&zone, before.as_deref(), &keys)?;
                 Ok(done(format!("all sites get the keys of {zone}")))
             }
-            What::Adopt | What::AdoptCopy { .. } => {
+            OrderKind::Adopt | OrderKind::AdoptCopy { .. } => {
                 Err("give this order to a running daemon, at its own site".to_owned())
             }
-            What::Steer { of, word, even_if: _ } => {
+            OrderKind::Steer { of, word, even_if: _ } => {
                 let why = self.view().pass(
                     &order.what,
                     self.view().against(&order.what, now),

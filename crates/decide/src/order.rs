@@ -17,13 +17,13 @@ pub struct Order {
     /// Reason given for the order.
     pub reason: String,
     /// What must be done.
-    pub what: What,
+    pub what: OrderKind,
 }
 
 /// What an order does.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum What {
+pub enum OrderKind {
     /// Drains, forces or holds a region.
     Override {
         /// Name of the region.
@@ -206,7 +206,7 @@ impl Guard {
     }
 }
 
-impl What {
+impl OrderKind {
     /// The order that declares an obligation fulfilled.
     pub(super) fn resolve(obligation: ObligationId) -> Self {
         Self::Steer { of: Subject::Obligation(obligation), word: Word::Applied, even_if: EvenIf::default() }
@@ -260,13 +260,13 @@ mod tests {
             r#"{"run":{"workflow":"failover","activate":null,"deactivate":"eu"}}"#,
             r#"{"steer":{"of":{"stage":{"execution":"failover-7-abcd","stage":"promote"}},"word":"approve"}}"#,
         ] {
-            let what: What = serde_json::from_str(json).unwrap();
+            let what: OrderKind = serde_json::from_str(json).unwrap();
             assert_eq!(serde_json::to_string(&what).unwrap(), json);
             assert!(Guard::ALL.into_iter().all(|guard| !what.overrides(guard)), "{json}");
             let overriding = what.overriding(Guard::Unfit);
             let json = serde_json::to_string(&overriding).unwrap();
             assert!(json.contains(r#""even_if_unfit":true"#), "{json}");
-            assert_eq!(serde_json::from_str::<What>(&json).unwrap(), overriding);
+            assert_eq!(serde_json::from_str::<OrderKind>(&json).unwrap(), overriding);
         }
     }
 }

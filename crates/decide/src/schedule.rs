@@ -9,7 +9,7 @@ use pointsman_config::{Mode, Scheduled, WorkflowUse};
 use super::daemon::Daemon;
 use super::show::moment;
 use super::switchover::PATRONI;
-use super::{EvenIf, Order, What};
+use super::{EvenIf, Order, OrderKind};
 
 /// How late something may still begin, for example because the machine was suspended.
 const LATE_MAX: Duration = Duration::from_secs(300);
@@ -47,15 +47,15 @@ impl Daemon {
     pub(super) fn tell_refusal(&mut self, order: &Order, why: Option<&String>) {
         let Some(why) = why else { return };
         let (workflow, what, once) = match (&order.what, order.owner.as_str()) {
-            (What::EndDrill { execution, workflow, .. }, _) => {
+            (OrderKind::EndDrill { execution, workflow, .. }, _) => {
                 (workflow, "does not run back after its drill, and is tried again", Some(&execution.0))
             }
-            (What::Run { workflow, .. }, PATRONI) => (
+            (OrderKind::Run { workflow, .. }, PATRONI) => (
                 workflow,
                 "does not send clients after their writer, and is tried again",
                 Some(&order.reason),
             ),
-            (What::Run { workflow, .. } | What::Drill { workflow, .. }, SCHEDULE) => {
+            (OrderKind::Run { workflow, .. } | OrderKind::Drill { workflow, .. }, SCHEDULE) => {
                 (workflow, "was due by its schedule, and did not start", None)
             }
             _ => return,
@@ -80,18 +80,18 @@ impl Daemon {
         schedules.chain(use_.token.as_ref().map(|_| "a webhook".to_owned()))
     }
 
-    fn scheduled(&self, workflow: &str, scheduled: &Scheduled, now: Timestamp) -> What {
+    fn scheduled(&self, workflow: &str, scheduled: &Scheduled, now: Timestamp) -> OrderKind {
         let name = |region| self.setup.config.regions.name(region).to_string();
         let (workflow, deactivate) = (workflow.to_owned(), name(scheduled.from));
         let activate = scheduled.to.map(name);
         match scheduled.drill {
             Some(drill) => {
                 let (percent, whole, expires) = (drill.percent, drill.whole, now + drill.lasts);
-                What::Drill { workflow, activate, deactivate, percent, whole, expires }
+                OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires }
             }
             None => {
                 let (parameters, even_if) = (Default::default(), EvenIf::default());
-                What::Run { workflow, activate, deactivate, parameters, even_if }
+                OrderKind::Run { workflow, activate, deactivate, parameters, even_if }
             }
         }
     }

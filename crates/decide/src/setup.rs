@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Index as _, Mistakes, SecretRef, ServiceId, show_span};
+use pointsman_base::{Diagnostics, Index as _, SecretRef, ServiceId, show_span};
 use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
 use pointsman_geo::World;
 use pointsman_region::{Audience, Guarantee, Waits, guarantee};
@@ -44,7 +44,7 @@ pub struct Setup {
     /// The keys of signed zones at the time when this setup was made; they are rolled while it is in use.
     pub keys: Vec<Arc<ZoneKeys>>,
     /// Zones whose files or keys have mistakes. They are served as before, or are vacant.
-    pub refused: BTreeMap<Name, Mistakes>,
+    pub refused: BTreeMap<Name, Diagnostics>,
     pub(super) evaluate_update: Evaluate,
     names: HashMap<Name, ServiceId>,
 }
@@ -183,7 +183,7 @@ impl Setup {
 
     /// The same setup, with these zones marked as refused.
     #[must_use]
-    pub fn with_refused(&self, refused: BTreeMap<Name, Mistakes>) -> Arc<Self> {
+    pub fn with_refused(&self, refused: BTreeMap<Name, Diagnostics>) -> Arc<Self> {
         Arc::new(Self { refused, ..self.clone() })
     }
 
@@ -197,20 +197,20 @@ impl Setup {
     ///
     /// # Errors
     /// A service or a view has too many classes of clients.
-    pub fn with_world(&self, world: Arc<World>) -> Result<Arc<Self>, Mistakes> {
+    pub fn with_world(&self, world: Arc<World>) -> Result<Arc<Self>, Diagnostics> {
         let audiences = Audience::of_all(&self.config.services, &world).map_err(|(service, why)| {
-            let mut mistakes = Mistakes::default();
-            mistakes.error(&self.config.services[service].place, why.to_string());
-            mistakes
+            let mut diagnostics = Diagnostics::default();
+            diagnostics.error(&self.config.services[service].place, why.to_string());
+            diagnostics
         })?;
         let views = || self.config.zones.iter().flat_map(|zone| &zone.views);
         let labels = views().map(|view| view.label.as_str()).collect();
         let viewers = Viewers::new(&labels, &world).map_err(|why| {
-            let mut mistakes = Mistakes::default();
+            let mut diagnostics = Diagnostics::default();
             if let Some(view) = views().next() {
-                mistakes.error(&view.place, why.to_string());
+                diagnostics.error(&view.place, why.to_string());
             }
-            mistakes
+            diagnostics
         })?;
         // The zones stay the same.
         let changes = vec![Change::None; self.config.zones.len()];
@@ -268,14 +268,14 @@ impl Setup {
     }
 
     /// Errors for objectives that the configuration cannot meet.
-    pub fn broken_objectives(&self) -> Mistakes {
-        let mut mistakes = Mistakes::default();
+    pub fn broken_objectives(&self) -> Diagnostics {
+        let mut diagnostics = Diagnostics::default();
         for (service, guarantee) in self.guarantees_of(|service| service.objectives.rto.is_some()) {
             let Some(rto) = service.objectives.rto else { continue };
             if guarantee.staleness_max > rto {
                 let slowest = guarantee.detection.iter().max_by_key(|(_, detection)| detection.within);
                 let slowest = slowest.map_or(String::new(), |(_, detection)| detection.check.clone());
-                mistakes
+                diagnostics
                     .error(
                         &service.place,
                         format!(
@@ -293,6 +293,6 @@ impl Setup {
                     ));
             }
         }
-        mistakes
+        diagnostics
     }
 }

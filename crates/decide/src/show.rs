@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{
-    Generation, Health, Mistakes, Mono, Now, Prefix, ServiceId, Timestamp, listed, show_span,
+    Diagnostics, Generation, Health, Mono, Now, Prefix, ServiceId, Timestamp, listed, show_span,
 };
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::Duty;
@@ -307,7 +307,7 @@ impl Daemon {
             updated: image.updates().get(zone.name.as_wire()).map_or(0, |updates| updates.size().sets),
             conflicts: image.zone(zone.name.as_wire()).map_or(0, |number| image.names_in_conflict(number)),
             update_problems: self.update_problems(image, &zone.name),
-            refused: self.setup.refused.get(&zone.name).map(Mistakes::brief),
+            refused: self.setup.refused.get(&zone.name).map(Diagnostics::brief),
             vacant: image.is_vacant(zone.name.as_wire()),
         });
         views.collect()

@@ -15,7 +15,7 @@ use super::event::SitesEvent;
 use super::sites::trigger_name;
 use super::trigger::TriggerState;
 use super::watch::{TOLD_AFTER, Watch};
-use super::{Daemon, EvenIf, Event, What, command};
+use super::{Daemon, EvenIf, Event, OrderKind, command};
 
 /// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within 10 s.
 const STALLED_AFTER: Duration = Duration::from_secs(8);
@@ -203,7 +203,7 @@ impl Daemon {
         let command = command(&order, &format!("{region} is lost"), now.wall);
         let remark = match order {
             _ if !is_possible => "; the command is refused until that is repaired",
-            What::Dial { .. } if self.sites.as_ref().is_some_and(|sites| sites.cut_off().is_some()) => {
+            OrderKind::Dial { .. } if self.sites.as_ref().is_some_and(|sites| sites.cut_off().is_some()) => {
                 "; give the command at every site, because it holds only where it is given"
             }
             _ => "",
@@ -237,7 +237,7 @@ impl Daemon {
     }
 
     /// The order that comes first in getting clients out of the region, and whether it would be accepted now.
-    fn stall_override(&self, watch: &Watch, now: Now) -> (What, bool) {
+    fn stall_override(&self, watch: &Watch, now: Now) -> (OrderKind, bool) {
         let config = &self.setup.config;
         let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup));
         let ends = self.view().ends(workflow, Wish::of(trigger), &|_| true);
@@ -256,13 +256,13 @@ impl Daemon {
         let dial =
             || switched.into_iter().find_map(|service| self.view().way_by_dial(service, from, now).ok());
         let first = match () {
-            () if self.is_recovering() => Some(What::AdoptCopy { site: "SITE".to_owned() }),
-            () if self.off.is_some() && self.view().has_leader() => Some(What::AutomationOn),
-            () if is_closed && self.disarmed().is_some() => Some(What::Adopt),
+            () if self.is_recovering() => Some(OrderKind::AdoptCopy { site: "SITE".to_owned() }),
+            () if self.off.is_some() && self.view().has_leader() => Some(OrderKind::AutomationOn),
+            () if is_closed && self.disarmed().is_some() => Some(OrderKind::Adopt),
             () if is_closed => dial(),
             () => None,
         };
-        let run = What::Run {
+        let run = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: plan.map(|plan| plan.activate),
             deactivate: config.regions.name(from).to_string(),
@@ -270,7 +270,10 @@ impl Daemon {
             even_if: EvenIf::default(),
         };
         let is_possible = first.is_some() || !is_closed;
-        (first.unwrap_or_else(|| overriding_all(run, objections).unwrap_or_else(What::resolve)), is_possible)
+        (
+            first.unwrap_or_else(|| overriding_all(run, objections).unwrap_or_else(OrderKind::resolve)),
+            is_possible,
+        )
     }
 }
 

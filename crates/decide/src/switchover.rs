@@ -12,7 +12,7 @@ use pointsman_workflow::Workflow;
 use super::daemon::Daemon;
 use super::schedule::is_due;
 use super::show::moment;
-use super::{EvenIf, Order, What};
+use super::{EvenIf, Order, OrderKind};
 
 /// The owner of these orders.
 pub(super) const PATRONI: &str = "patroni";
@@ -68,7 +68,7 @@ impl Daemon {
         if self.engine.settled().any(|view| view.workflow == workflow.name && view.ended > Some(moved)) {
             return None;
         }
-        let what = What::Run {
+        let what = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: Some(to.to_string()),
             deactivate: from.to_string(),

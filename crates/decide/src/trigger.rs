@@ -421,7 +421,7 @@ store: {embedded: {path: state}}
         };
         match config::parse(&SourceText::new("pointsman.yaml", CONFIG), &around) {
             Ok((config, _)) => config,
-            Err(mistakes) => panic!("{}", mistakes.render(false)),
+            Err(diagnostics) => panic!("{}", diagnostics.render(false)),
         }
     }
 

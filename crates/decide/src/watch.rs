@@ -16,7 +16,7 @@ use super::guard::Stages;
 use super::sites::trigger_name;
 use super::stall::Outage;
 use super::trigger::{TriggerState, objection};
-use super::{EvenIf, Event, Setup, What};
+use super::{EvenIf, Event, OrderKind, Setup};
 
 /// The triggers of all workflows, and the starts that they have asked for.
 #[derive(Debug, Default)]
@@ -309,7 +309,7 @@ impl Daemon {
             Some(Objection { kind: Obstacle::Cooldown(until), .. }) => return TriggerForecast::Later(until),
             Some(objection) => objection.why,
         };
-        let run = What::Run {
+        let run = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: Some(to.to_string()),
             deactivate: from.to_string(),

@@ -180,7 +180,7 @@ mod tests {
             let config = write(&directory, &places).unwrap();
             let loaded = sys::load(&config);
             std::fs::remove_dir_all(&directory).unwrap();
-            let (_, warnings) = loaded.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+            let (_, warnings) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
             assert!(warnings.is_empty(), "{}", warnings.render(false));
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::{Health, show_span};
 use pointsman_control::{self as control, Handle, Options};
-use pointsman_decide::{Daemon, EvenIf, Order, What};
+use pointsman_decide::{Daemon, EvenIf, Order, OrderKind};
 use pointsman_serve::Sockets;
 use pointsman_sys::{self as sys, Systemd};
 use pointsman_workflow::State;
@@ -39,7 +39,7 @@ pub async fn tell(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<(
         timeline.line(Who::World, "─────", "etcd and PostgreSQL are running");
     }
     let config = files::write(directory.path(), &world.places()).map_err(|why| why.to_string())?;
-    let (setup, _) = sys::load(&config).map_err(|mistakes| mistakes.render(false))?;
+    let (setup, _) = sys::load(&config).map_err(|diagnostics| diagnostics.render(false))?;
     let sockets = Sockets::bind(&setup.config.listen.dns, 1).map_err(|why| why.to_string())?;
     let server = sockets.udp_addresses()[0];
     let (tell, told) = mpsc::unbounded_channel();
@@ -135,7 +135,7 @@ async fn play(timeline: Timeline, handle: &Handle, world: &mut World, shared: &S
     let order = Order {
         owner: "you".to_owned(),
         reason: "eu-west is healthy again".to_owned(),
-        what: What::Run {
+        what: OrderKind::Run {
             workflow: "petstore-failover".to_owned(),
             activate: Some("eu-west".to_owned()),
             deactivate: "us-east".to_owned(),

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use pointsman_base::{FileStamp, Mistakes, Prefix, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, FileStamp, Prefix, SourceSpan, SourceText};
 
 use super::facts::Facts;
 use super::runs::Runs;
@@ -24,8 +24,8 @@ pub const LABEL_MAX: usize = 63;
 ///
 /// # Errors
 /// Every mistake in the list. That a network stands twice with the same label is only a warning.
-pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Mistakes), Mistakes> {
-    let mut mistakes = Mistakes::default();
+pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Diagnostics), Diagnostics> {
+    let mut diagnostics = Diagnostics::default();
     let mut labels: BTreeMap<Prefix, (&str, SourceSpan)> = BTreeMap::new();
     for words in lines(source.text()) {
         let place = |word: &str| {
@@ -35,11 +35,13 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Mistakes), Mis
         let (network, label) = match words[..] {
             [network, label] => (network, label),
             [network] => {
-                mistakes.error(&place(network), "a label is missing").help("a line is `192.0.2.0/24 label`");
+                diagnostics
+                    .error(&place(network), "a label is missing")
+                    .help("a line is `192.0.2.0/24 label`");
                 continue;
             }
             _ => {
-                mistakes
+                diagnostics
                     .error(&place(words[2]), "there is more than a network and a label")
                     .help("a line is `192.0.2.0/24 label`; a label has no spaces, a comment begins with #");
                 continue;
@@ -47,7 +49,7 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Mistakes), Mis
         };
         let fits = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
         if label.len() > LABEL_MAX || !label.chars().all(fits) {
-            mistakes
+            diagnostics
                 .error(&place(label), format!("`{label}` is not a label"))
                 .help(format!("up to {LABEL_MAX} ASCII letters, digits and -_./:"));
             continue;
@@ -55,17 +57,17 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Mistakes), Mis
         let prefix: Prefix = match network.parse() {
             Ok(prefix) => prefix,
             Err(why) => {
-                mistakes.error(&place(network), format!("{why}"));
+                diagnostics.error(&place(network), format!("{why}"));
                 continue;
             }
         };
         match labels.get(&prefix) {
             None => drop(labels.insert(prefix, (label, place(network)))),
             Some((other, first)) if *other == label => {
-                mistakes.warn(&place(network), format!("{prefix} stands at {first} already"));
+                diagnostics.warn(&place(network), format!("{prefix} stands at {first} already"));
             }
             Some((other, first)) => {
-                mistakes
+                diagnostics
                     .error(
                         &place(network),
                         format!("{prefix} is `{other}` at {first}, and cannot be `{label}` too"),
@@ -74,11 +76,11 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Mistakes), Mis
             }
         }
     }
-    if labels.is_empty() && !mistakes.fatal() {
-        mistakes.warn(&SourceSpan::whole(source), "the list has no networks");
+    if labels.is_empty() && !diagnostics.fatal() {
+        diagnostics.warn(&SourceSpan::whole(source), "the list has no networks");
     }
     let layer = layer(source.name(), &labels);
-    mistakes.unless_fatal(Some(layer))
+    diagnostics.unless_fatal(Some(layer))
 }
 
 /// The words of each line, up to a comment; lines without any are left out.

@@ -15,7 +15,7 @@ fn layer(name: &str) -> Layer {
 }
 
 fn list(text: &str) -> Layer {
-    parse_networks(&SourceText::new("list", text)).map_err(|mistakes| mistakes.render(false)).unwrap().0
+    parse_networks(&SourceText::new("list", text)).map_err(|diagnostics| diagnostics.render(false)).unwrap().0
 }
 
 fn world(layers: impl IntoIterator<Item = Layer>) -> World {
@@ -143,9 +143,11 @@ fn the_longest_prefix_of_a_list_wins_and_lists_overlay() {
 fn mistakes_in_a_list_have_their_places() {
     let text =
         "10.0.0.1/8 a\n10.0.0.0/8\n10.0.0.0/8 b\n 10.0.0.0/8 c d\n10.0.0.0/8 e\nx y\n::/0 ü\n10.0.0.0/8 b\n";
-    let mistakes = parse_networks(&SourceText::new("n.txt", text)).unwrap_err();
-    let told: Vec<String> =
-        mistakes.iter().map(|mistake| format!("{:?}: {}", mistake.place, mistake.message)).collect();
+    let diagnostics = parse_networks(&SourceText::new("n.txt", text)).unwrap_err();
+    let told: Vec<String> = diagnostics
+        .iter()
+        .map(|diagnostic| format!("{:?}: {}", diagnostic.place, diagnostic.message))
+        .collect();
     assert_eq!(
         told,
         [

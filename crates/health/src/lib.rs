@@ -6,6 +6,6 @@ mod sample;
 mod window;
 
 pub use dates::Dates;
-pub use look::{Look, Target};
+pub use look::{EarlyProbe, Target};
 pub use sample::{Finding, Sample};
 pub use window::{Verdict, Window};

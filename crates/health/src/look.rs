@@ -13,7 +13,7 @@ pub enum Target {
 
 /// A request to probe a target before its next scheduled turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Look {
+pub struct EarlyProbe {
     /// The target to probe.
     pub target: Target,
     /// When to probe it.

@@ -11,7 +11,7 @@ use metrics::{Gauge, counter, gauge};
 use pointsman_base::{CheckId, GroupId, Mono};
 use pointsman_cluster::{Facts, Linearizable, NodeView, Round};
 use pointsman_config::{CheckKind, Config, Schedule};
-use pointsman_health::{Finding, Look, Sample, Target as Probed};
+use pointsman_health::{EarlyProbe, Finding, Sample, Target as Probed};
 use pointsman_io::{Clock, Net, show};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
@@ -58,7 +58,7 @@ pub enum Report {
 pub struct Probes {
     net: Net,
     inbox: Inbox,
-    looks: mpsc::Sender<Vec<Look>>,
+    looks: mpsc::Sender<Vec<EarlyProbe>>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<Carried>,
 }
@@ -85,7 +85,7 @@ impl Probes {
 
     /// Requests probes of targets before their turn. If too many requests are waiting, these are dropped: each
     /// target still has its regular turn.
-    pub fn look(&self, looks: Vec<Look>) {
+    pub fn look(&self, looks: Vec<EarlyProbe>) {
         if !looks.is_empty() {
             let _ = self.looks.try_send(looks);
         }
@@ -240,7 +240,7 @@ impl Running {
     async fn run(
         mut self,
         mut stopped: oneshot::Receiver<()>,
-        mut wanted: mpsc::Receiver<Vec<Look>>,
+        mut wanted: mpsc::Receiver<Vec<EarlyProbe>>,
     ) -> Carried {
         loop {
             self.start_due();
@@ -269,8 +269,8 @@ impl Running {
         self.carry()
     }
 
-    fn hasten(&mut self, looks: Vec<Look>) {
-        for Look { target, at } in looks {
+    fn hasten(&mut self, looks: Vec<EarlyProbe>) {
+        for EarlyProbe { target, at } in looks {
             // The targets are sorted: checks by id, then groups by id.
             let slot = match target {
                 Probed::Check(wanted) => self.targets.binary_search_by(|of| match of.what {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use pointsman_base::{Mistakes, nearest};
+use pointsman_base::{Diagnostics, nearest};
 use pointsman_config::{Config, Country, Who};
 use pointsman_geo::{Code, World};
 
@@ -60,15 +60,15 @@ impl<'w> Known<'w> {
 
 /// A warning for each policy rule and view that names a value which no client network has, so that it never holds, and
 /// for each policy by distance if no data say where clients are.
-pub fn idle_rules(config: &Config, world: &World) -> Mistakes {
-    let (mut mistakes, services) = (Mistakes::default(), &config.services);
+pub fn idle_rules(config: &Config, world: &World) -> Diagnostics {
+    let (mut diagnostics, services) = (Diagnostics::default(), &config.services);
     let views = config.zones.iter().flat_map(|zone| &zone.views);
     let views: Vec<_> =
         views.map(|view| (Who::Networks(vec![view.label.clone()]), view.place.clone())).collect();
     if views.is_empty()
         && services.values().all(|service| service.rules.is_empty() && service.nearest.is_empty())
     {
-        return mistakes;
+        return diagnostics;
     }
     let known = Known::of(world);
     for (who, place) in services.values().flat_map(|service| &service.rules).chain(&views) {
@@ -81,7 +81,7 @@ pub fn idle_rules(config: &Config, world: &World) -> Mistakes {
                 }
                 _ => None,
             };
-            mistakes.warn(place, message).help(match meant {
+            diagnostics.warn(place, message).help(match meant {
                 Some(meant) => format!("did you mean `{meant}`?"),
                 None => {
                     "list a database or a list of networks that does under `geo:`, or take it out".to_owned()
@@ -91,7 +91,7 @@ pub fn idle_rules(config: &Config, world: &World) -> Mistakes {
     }
     if !known.has_locations {
         for place in services.values().flat_map(|service| &service.nearest) {
-            mistakes
+            diagnostics
                 .warn(
                     place,
                     "nothing tells where clients are: the first fit region is `nearest` to everybody",
@@ -101,5 +101,5 @@ pub fn idle_rules(config: &Config, world: &World) -> Mistakes {
                 );
         }
     }
-    mistakes
+    diagnostics
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pointsman_base::{CheckId, GroupId, Index, Mistakes, Named, RegionId, show_span};
+use pointsman_base::{CheckId, Diagnostics, GroupId, Index, Named, RegionId, show_span};
 use pointsman_config::{CheckKind, Config, Endpoint, Schedule};
 
 use super::bounds::JITTER;
@@ -214,11 +214,11 @@ impl ProbeTargets {
 pub(super) const CONFIRM_MAX: Duration = Duration::from_secs(60);
 
 /// A warning for each region whose silence would be noticed too late to show that this site is cut off.
-pub fn late_domains(config: &Config) -> Mistakes {
-    let mut mistakes = Mistakes::default();
+pub fn late_domains(config: &Config) -> Diagnostics {
+    let mut diagnostics = Diagnostics::default();
     let targets = ProbeTargets::of(config);
     if targets.anchors.is_some() || targets.domains.len() < 2 {
-        return mistakes;
+        return diagnostics;
     }
     for (domain, regions) in targets.domains.iter().enumerate().filter(|(one, _)| targets.is_needed(*one)) {
         let own = targets.targets().filter(|target| target.who == TargetOwner::FailureDomain(domain));
@@ -232,12 +232,12 @@ pub fn late_domains(config: &Config) -> Mistakes {
             let words = format!(
                 "if this site is cut off, `{name}` is missed after {soonest}, and others are withdrawn after {most}"
             );
-            mistakes
+            diagnostics
                 .warn(&config.regions[*region].place, words)
                 .help("give it a check with a shorter `interval` or `ttl`, or name anchors in `self_check`");
         }
     }
-    mistakes
+    diagnostics
 }
 
 fn target(who: TargetOwner, schedule: &Schedule) -> Target {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use pointsman_base::{CheckId, Mono, Now, Timestamp};
 use pointsman_config::CheckKind;
 use pointsman_decide::oversight::DatabaseEvent;
-use pointsman_decide::{Daemon, EvenIf, Event, Guard, Order, OrderResult, Setup, What, Write, command};
-use pointsman_health::{Look, Target};
+use pointsman_decide::{Daemon, EvenIf, Event, Guard, Order, OrderKind, OrderResult, Setup, Write, command};
+use pointsman_health::{EarlyProbe, Target};
 use pointsman_region::OverrideKind;
 use pointsman_workflow::{Call, ObligationId, Op, Outcome, Subject, Word};
 
@@ -209,7 +209,7 @@ impl<'a> Run<'a> {
                 self.plan(self.now.mono + takes, Due::Outcome(Box::new(call), Box::new(outcome)));
             }
         }
-        for Look { target, at } in effects.looks {
+        for EarlyProbe { target, at } in effects.looks {
             let at = at.max(self.now.mono + Duration::from_millis(1));
             if self.turns.get(&target).is_some_and(|turn| at < *turn) {
                 self.probe(target, at);
@@ -362,7 +362,7 @@ impl<'a> Run<'a> {
         let even_if = EvenIf::default();
         let span = |text: &str| pointsman_base::parse_span(text);
         let expires = |text: &str| Ok::<_, String>(self.now.after(span(text)?).wall);
-        let steer = |word: Word, of: Subject| What::Steer { of, word, even_if };
+        let steer = |word: Word, of: Subject| OrderKind::Steer { of, word, even_if };
         let subject = |execution: &str, stage: Option<&&str>| -> Result<Subject, String> {
             if let Ok(number) = execution.parse() {
                 return Ok(Subject::Obligation(ObligationId(number)));
@@ -375,7 +375,7 @@ impl<'a> Run<'a> {
             })
         };
         let what = match words.as_slice() {
-            [word @ ("drain" | "force" | "hold"), region, span] => What::Override {
+            [word @ ("drain" | "force" | "hold"), region, span] => OrderKind::Override {
                 region: (*region).to_owned(),
                 kind: match *word {
                     "drain" => OverrideKind::Drain,
@@ -385,9 +385,9 @@ impl<'a> Run<'a> {
                 expires: expires(span)?,
                 even_if_empty: false,
             },
-            ["release", region] => What::Release { region: (*region).to_owned() },
-            ["undial", service] => What::ReleaseDial { service: (*service).to_owned() },
-            ["dial", service, shares @ ..] => What::Dial {
+            ["release", region] => OrderKind::Release { region: (*region).to_owned() },
+            ["undial", service] => OrderKind::ReleaseDial { service: (*service).to_owned() },
+            ["dial", service, shares @ ..] => OrderKind::Dial {
                 service: (*service).to_owned(),
                 shares: shares
                     .iter()
@@ -401,9 +401,9 @@ impl<'a> Run<'a> {
                     .transpose()?,
                 even_if,
             },
-            ["automation", "off", span] => What::AutomationOff { expires: expires(span)? },
-            ["automation", "on"] => What::AutomationOn,
-            ["drill", workflow, from, percent, span] => What::Drill {
+            ["automation", "off", span] => OrderKind::AutomationOff { expires: expires(span)? },
+            ["automation", "on"] => OrderKind::AutomationOn,
+            ["drill", workflow, from, percent, span] => OrderKind::Drill {
                 workflow: (*workflow).to_owned(),
                 activate: None,
                 deactivate: (*from).to_owned(),
@@ -414,7 +414,7 @@ impl<'a> Run<'a> {
                 },
                 expires: expires(span)?,
             },
-            ["run", workflow, from, to @ ..] => What::Run {
+            ["run", workflow, from, to @ ..] => OrderKind::Run {
                 workflow: (*workflow).to_owned(),
                 activate: to.first().map(|to| (*to).to_owned()),
                 deactivate: (*from).to_owned(),

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use pointsman_base::{Mistakes, SourceText};
+use pointsman_base::{Diagnostics, SourceText};
 use pointsman_config::Span;
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml;
@@ -88,9 +88,9 @@ pub struct Act {
 ///
 /// # Errors
 /// Every mistake in it.
-pub fn parse(source: &Arc<SourceText>) -> Result<Scenario, Mistakes> {
+pub fn parse(source: &Arc<SourceText>) -> Result<Scenario, Diagnostics> {
     let tree = yaml::parse(source)?;
-    let mut mistakes = Mistakes::default();
-    let scenario = read(&tree, &mut mistakes);
-    mistakes.unless_fatal(scenario).map(|(scenario, _)| scenario)
+    let mut diagnostics = Diagnostics::default();
+    let scenario = read(&tree, &mut diagnostics);
+    diagnostics.unless_fatal(scenario).map(|(scenario, _)| scenario)
 }

@@ -1,12 +1,12 @@
 //! Warns of ALIAS records whose addresses secondary servers do not get.
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 use pointsman_config::{Config, DynamicNames};
 use pointsman_wire::{RecordType, ShowName};
 use pointsman_zone::Zone;
 
 /// Checks the zones that others may fetch.
-pub(super) fn check_aliases(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
+pub(super) fn check_aliases(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
     for file in config.zones.iter().filter(|file| !file.transfer.allow.is_empty()) {
         if file.transfer.dynamic_names == DynamicNames::CurrentAnswer {
             continue;
@@ -27,7 +27,7 @@ pub(super) fn check_aliases(zones: &[Zone], config: &Config, mistakes: &mut Mist
                 "`serial: increment` and `dynamic_names: current_answer` hand out the addresses of the moment"
             }
         };
-        mistakes
+        diagnostics
             .warn(
                 &alias.place(0),
                 format!(
@@ -60,9 +60,9 @@ mod tests {
         let apex = Name::parse("x.test").unwrap();
         let zone =
             pointsman_zone::parse(&SourceText::new("x", text), &apex, &mut |_| Err(String::new())).unwrap().0;
-        let mut mistakes = Mistakes::default();
-        check_aliases(&[zone], &config, &mut mistakes);
-        mistakes.iter().map(ToString::to_string).collect()
+        let mut diagnostics = Diagnostics::default();
+        check_aliases(&[zone], &config, &mut diagnostics);
+        diagnostics.iter().map(ToString::to_string).collect()
     }
 
     #[test]

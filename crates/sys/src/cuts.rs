@@ -5,13 +5,13 @@
 //! that the lower zone has no DS record, the NSEC record must list NS (RFC 4035 §5.2). Without NS it proves
 //! that there is no delegation, and the whole lower zone is bogus.
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 use pointsman_config::Config;
 use pointsman_wire::{Name, RecordType};
 use pointsman_zone::Zone;
 
 /// Checks that every zone that lies below another one is delegated in it.
-pub(super) fn check_cuts(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
+pub(super) fn check_cuts(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
     // The content of a vacant zone is unknown, so neither it nor what it delegates can be checked.
     for child in zones.iter().filter(|zone| !zone.is_empty()) {
         let apex = child.apex();
@@ -24,18 +24,19 @@ pub(super) fn check_cuts(zones: &[Zone], config: &Config, mistakes: &mut Mistake
         let upper = parent.apex();
         let is_signed = config.zones.iter().any(|file| file.name == *upper && file.dnssec.is_some());
         let message = format!("the zone {upper} has no NS record at {apex}, which is a zone here too");
-        let mistake = match is_signed {
-            true => mistakes
+        let diagnostic = match is_signed {
+            true => diagnostics
                 .error(&file.place, format!("{message}: {upper} is signed, and proves that there is none")),
-            false => mistakes.warn(&file.place, message),
+            false => diagnostics.warn(&file.place, message),
         };
-        mistake.help(format!("delegate it in the file of {upper}, with the NS records of {apex}'s own file"));
-        warn_occluded(parent, apex, mistakes);
+        diagnostic
+            .help(format!("delegate it in the file of {upper}, with the NS records of {apex}'s own file"));
+        warn_occluded(parent, apex, diagnostics);
     }
 }
 
 /// Warns of records that the upper zone has at or below the lower zone's apex: they are never answered.
-fn warn_occluded(parent: &Zone, apex: &Name, mistakes: &mut Mistakes) {
+fn warn_occluded(parent: &Zone, apex: &Name, diagnostics: &mut Diagnostics) {
     let owners = parent.owners().filter(|owner| pointsman_wire::is_at_or_under(owner.name(), apex.as_wire()));
     let Some(set) = owners.flat_map(|owner| owner.sets()).find(|set| set.rtype() != RecordType::DS) else {
         return;
@@ -43,7 +44,7 @@ fn warn_occluded(parent: &Zone, apex: &Name, mistakes: &mut Mistakes) {
     // One warning is enough: the other records stand beside it.
     let message =
         format!("this lies in the zone {apex}, which is served from its own file: it is never answered");
-    mistakes.warn(&set.place(0), message).help("move it to that file");
+    diagnostics.warn(&set.place(0), message).help("move it to that file");
 }
 
 #[cfg(test)]
@@ -75,11 +76,11 @@ zones:
             let source = SourceText::new(name, format!("{APEX}{more}"));
             let read =
                 pointsman_zone::parse(&source, &Name::parse(name).unwrap(), &mut |_| Err(String::new()));
-            read.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false))).0
+            read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false))).0
         };
-        let mut mistakes = Mistakes::default();
-        check_cuts(&[zone("x.test", records), zone("sub.x.test", "")], &config, &mut mistakes);
-        mistakes.iter().map(|mistake| (mistake.severity, mistake.to_string())).collect()
+        let mut diagnostics = Diagnostics::default();
+        check_cuts(&[zone("x.test", records), zone("sub.x.test", "")], &config, &mut diagnostics);
+        diagnostics.iter().map(|diagnostic| (diagnostic.severity, diagnostic.to_string())).collect()
     }
 
     #[test]

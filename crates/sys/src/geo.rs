@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use pointsman_base::{FileStamp, Mistakes, SourceText};
+use pointsman_base::{Diagnostics, FileStamp, SourceText};
 use pointsman_config::{Geo, GeoFile};
 use pointsman_geo::{Layer, World, parse_networks, read_mmdb};
 
@@ -21,63 +21,64 @@ pub fn geo_stamps(geo: &Geo) -> Vec<Option<FileStamp>> {
 ///
 /// # Errors
 /// Every file that cannot be read, at its place in the configuration, and every mistake in lists of networks.
-pub fn load_world(geo: &Geo) -> Result<(Arc<World>, Mistakes), Mistakes> {
-    let mut mistakes = Mistakes::default();
+pub fn load_world(geo: &Geo) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
+    let mut diagnostics = Diagnostics::default();
     let mut layers = Vec::new();
     for file in &geo.databases {
         let read = |bytes: Vec<u8>| {
-            read_mmdb(&file.path.display().to_string(), &bytes).map_err(|why| mistake(file, &why.to_string()))
+            read_mmdb(&file.path.display().to_string(), &bytes)
+                .map_err(|why| diagnostic(file, &why.to_string()))
         };
         match bytes(file).and_then(|(bytes, stamp)| Ok(read(bytes)?.stamped(stamp))) {
             Ok(layer) => layers.push(layer),
-            Err(more) => mistakes.extend(more),
+            Err(more) => diagnostics.extend(more),
         }
     }
     for file in &geo.networks {
         match bytes(file).and_then(|(bytes, stamp)| list(file, bytes, stamp)) {
             Ok((layer, warnings)) => {
-                mistakes.extend(warnings);
+                diagnostics.extend(warnings);
                 layers.push(layer);
             }
-            Err(more) => mistakes.extend(more),
+            Err(more) => diagnostics.extend(more),
         }
     }
-    if mistakes.fatal() {
-        return Err(mistakes.sorted());
+    if diagnostics.fatal() {
+        return Err(diagnostics.sorted());
     }
     match World::build(layers) {
-        Ok(world) => Ok((Arc::new(world), mistakes.sorted())),
-        Err(why) => Err(geo.files().next().map_or_else(Mistakes::default, |file| {
-            let mut mistakes = Mistakes::default();
-            mistakes.error(&file.place, why.to_string());
-            mistakes
+        Ok(world) => Ok((Arc::new(world), diagnostics.sorted())),
+        Err(why) => Err(geo.files().next().map_or_else(Diagnostics::default, |file| {
+            let mut diagnostics = Diagnostics::default();
+            diagnostics.error(&file.place, why.to_string());
+            diagnostics
         })),
     }
 }
 
-fn list(file: &GeoFile, bytes: Vec<u8>, stamp: FileStamp) -> Result<(Layer, Mistakes), Mistakes> {
+fn list(file: &GeoFile, bytes: Vec<u8>, stamp: FileStamp) -> Result<(Layer, Diagnostics), Diagnostics> {
     // Comments may be in any encoding; everything else is ASCII.
     let (layer, warnings) = parse_networks(&SourceText::from_octets(file.path.display().to_string(), bytes))?;
     Ok((layer.stamped(stamp), warnings))
 }
 
 /// The content of a file. Fails if the file changed while it was read.
-fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Mistakes> {
+fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
     let unreadable = |why: io::Error| {
-        let mut mistakes = Mistakes::default();
-        mistakes
+        let mut diagnostics = Diagnostics::default();
+        diagnostics
             .error(&file.place, format!("cannot read {}: {why}", file.path.display()))
             .help("a relative path starts at the directory of the configuration file");
-        mistakes
+        diagnostics
     };
     let before = stamp(&file.path).map_err(unreadable)?;
     if before.size > SIZE_MAX {
-        return Err(mistake(file, &format!("{} bytes are more than {SIZE_MAX}", before.size)));
+        return Err(diagnostic(file, &format!("{} bytes are more than {SIZE_MAX}", before.size)));
     }
     let bytes = std::fs::read(&file.path).map_err(unreadable)?;
     let after = stamp(&file.path).map_err(unreadable)?;
     if before != after || after.size != bytes.len() as u64 {
-        return Err(mistake(
+        return Err(diagnostic(
             file,
             "it was written to while it was read: rename a finished file into its place",
         ));
@@ -85,8 +86,8 @@ fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Mistakes> {
     Ok((bytes, after))
 }
 
-fn mistake(file: &GeoFile, what: &str) -> Mistakes {
-    let mut mistakes = Mistakes::default();
-    mistakes.error(&file.place, format!("{}: {what}", file.path.display()));
-    mistakes
+fn diagnostic(file: &GeoFile, what: &str) -> Diagnostics {
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.error(&file.place, format!("{}: {what}", file.path.display()));
+    diagnostics
 }

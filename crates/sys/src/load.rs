@@ -6,7 +6,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use pointsman_base::{Mistakes, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 use pointsman_config::{self as config, Bus, Config, Environment, SerialPolicy, ZoneFile};
 use pointsman_decide::Setup;
 use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
@@ -44,7 +44,7 @@ pub fn name_site(site: String) {
 ///
 /// # Errors
 /// Every mistake in the configuration, its zones, keys and workflows. Warnings are returned with the setup.
-pub fn load(path: &Path) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
+pub fn load(path: &Path) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     load_with(path, Older::Nowhere, |_, _| Vec::new())
 }
 
@@ -58,14 +58,14 @@ pub fn load(path: &Path) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
 /// Otherwise the whole configuration is refused, as it is if all zones would be vacant.
 /// # Errors
 /// As for [`load`]; also secrets that cannot be read or are invalid.
-pub fn load_to_serve(path: &Path, before: Option<&Setup>) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
+pub fn load_to_serve(path: &Path, before: Option<&Setup>) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     let mut transfer_keys = Arc::default();
-    let secrets = |config: &Config, mistakes: &mut Mistakes| {
+    let secrets = |config: &Config, diagnostics: &mut Diagnostics| {
         match load_transfer_keys(config) {
             Ok(keys) => transfer_keys = keys,
-            Err(more) => mistakes.extend(more),
+            Err(more) => diagnostics.extend(more),
         }
-        cookie_secrets(config, mistakes)
+        cookie_secrets(config, diagnostics)
     };
     let (setup, warnings) = load_with(path, Older::than_after(before), secrets)?;
     Ok((setup.armed(transfer_keys, before), warnings))
@@ -80,7 +80,7 @@ pub fn load_to_serve(path: &Path, before: Option<&Setup>) -> Result<(Arc<Setup>,
 ///
 /// # Errors
 /// Keys cannot be made, advanced or read.
-pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
+pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     let (config, now) = (&*setup.config, Clock.now().wall);
     let older = Older::than_after(before);
     let (mut keyless, warnings) = prepare_keys(config, older, now)?;
@@ -97,7 +97,7 @@ pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, M
 }
 
 /// A copy of the setup in which these zones are vacant. Fails if no zone with content would be left.
-fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<Setup>, Mistakes> {
+fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<Setup>, Diagnostics> {
     let config = &setup.config;
     let contents = config.zones.iter().map(|ZoneFile { name, .. }| match zones.contains_key(name) {
         true => zone::vacant(name),
@@ -105,12 +105,12 @@ fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<S
     });
     let contents: Vec<_> = contents.collect();
     if contents.iter().all(Zone::is_empty) {
-        let mut mistakes = all_of(zones);
-        mistakes.extend(all_of(setup.refused.clone()));
-        return Err(mistakes.sorted());
+        let mut diagnostics = all_of(zones);
+        diagnostics.extend(all_of(setup.refused.clone()));
+        return Err(diagnostics.sorted());
     }
     // Warnings about the other zones were reported when their files were read.
-    let (image, _) = Image::build(&contents, config).map_err(Mistakes::sorted)?;
+    let (image, _) = Image::build(&contents, config).map_err(Diagnostics::sorted)?;
     let mut setup = setup.with_image(image);
     for (name, why) in zones {
         setup.refused.entry(name).or_default().extend(why);
@@ -121,26 +121,26 @@ fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<S
 fn load_with(
     path: &Path,
     older: Older<'_>,
-    secrets: impl FnOnce(&Config, &mut Mistakes) -> Vec<CookieSecret>,
-) -> Result<(Arc<Setup>, Mistakes), Mistakes> {
-    let (config, mut mistakes) = load_config(path)?;
-    check_certificate(&config, &mut mistakes);
-    let cookie_secrets = secrets(&config, &mut mistakes);
-    let image = load_image(&config, older, &mut mistakes);
-    let workflows = load_workflows(&config, &mut mistakes);
+    secrets: impl FnOnce(&Config, &mut Diagnostics) -> Vec<CookieSecret>,
+) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
+    let (config, mut diagnostics) = load_config(path)?;
+    check_certificate(&config, &mut diagnostics);
+    let cookie_secrets = secrets(&config, &mut diagnostics);
+    let image = load_image(&config, older, &mut diagnostics);
+    let workflows = load_workflows(&config, &mut diagnostics);
     let world = load_world(&config.geo).map(|(world, warnings)| {
-        mistakes.extend(warnings);
+        diagnostics.extend(warnings);
         world
     });
     let world = world.unwrap_or_else(|more| {
-        mistakes.extend(more);
+        diagnostics.extend(more);
         Arc::default()
     });
-    check_dropped(&config, older, Clock.now().wall, &mut mistakes);
+    check_dropped(&config, older, Clock.now().wall, &mut diagnostics);
     match image {
-        Some((_, refused)) if mistakes.fatal() => {
-            mistakes.extend(all_of(refused));
-            Err(mistakes.sorted())
+        Some((_, refused)) if diagnostics.fatal() => {
+            diagnostics.extend(all_of(refused));
+            Err(diagnostics.sorted())
         }
         Some((image, refused)) => {
             let (keys, mut keyless) = load_keys(&config, Clock.now().wall);
@@ -148,40 +148,40 @@ fn load_with(
             // them.
             keyless.retain(|name, _| !older.may_vacate(name));
             if !keyless.is_empty() {
-                mistakes.extend(all_of(keyless));
-                return Err(mistakes.sorted());
+                diagnostics.extend(all_of(keyless));
+                return Err(diagnostics.sorted());
             }
             let dns_runtime = DnsRuntime::new(&config, cookie_secrets);
-            mistakes.extend(idle_rules(&config, &world));
-            mistakes.extend(late_domains(&config));
+            diagnostics.extend(idle_rules(&config, &world));
+            diagnostics.extend(late_domains(&config));
             let setup = Setup::new(Arc::new(config), image, workflows, keys, pointsman_rfc2136::evaluate)
                 .with_world(world);
             let setup = setup.map_err(|more| {
-                mistakes.extend(more);
-                std::mem::take(&mut mistakes).sorted()
+                diagnostics.extend(more);
+                std::mem::take(&mut diagnostics).sorted()
             })?;
             let setup = setup.with_dns_runtime(dns_runtime).with_refused(refused);
-            mistakes.extend(setup.broken_objectives());
-            mistakes.unless_fatal(Some(setup)).map(|(setup, warnings)| (setup, warnings.sorted()))
+            diagnostics.extend(setup.broken_objectives());
+            diagnostics.unless_fatal(Some(setup)).map(|(setup, warnings)| (setup, warnings.sorted()))
         }
-        None => Err(mistakes.sorted()),
+        None => Err(diagnostics.sorted()),
     }
 }
 
 /// Checks well-formed zone files against the configuration. The names of services are checked when the image
 /// is built.
-pub(super) fn check_zones(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
-    check_signing(zones, config, mistakes);
-    check_cuts(zones, config, mistakes);
-    check_targets(zones, config, mistakes);
-    check_aliases(zones, config, mistakes);
+pub(super) fn check_zones(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
+    check_signing(zones, config, diagnostics);
+    check_cuts(zones, config, diagnostics);
+    check_targets(zones, config, diagnostics);
+    check_aliases(zones, config, diagnostics);
 }
 
 /// Reads only the configuration file itself.
 ///
 /// # Errors
 /// Every mistake in the file.
-pub fn load_config(path: &Path) -> Result<(Config, Mistakes), Mistakes> {
+pub fn load_config(path: &Path) -> Result<(Config, Diagnostics), Diagnostics> {
     config::parse(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
 }
 
@@ -189,7 +189,7 @@ pub fn load_config(path: &Path) -> Result<(Config, Mistakes), Mistakes> {
 ///
 /// # Errors
 /// Every mistake in the file.
-pub fn load_bus(path: &Path) -> Result<(Bus, Mistakes), Mistakes> {
+pub fn load_bus(path: &Path) -> Result<(Bus, Diagnostics), Diagnostics> {
     config::parse_bus(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
 }
 
@@ -197,7 +197,7 @@ pub fn load_bus(path: &Path) -> Result<(Bus, Mistakes), Mistakes> {
 ///
 /// # Errors
 /// The file cannot be read, or is not YAML.
-pub fn control_socket(path: &Path) -> Result<PathBuf, Mistakes> {
+pub fn control_socket(path: &Path) -> Result<PathBuf, Diagnostics> {
     config::control_socket(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
 }
 
@@ -205,7 +205,7 @@ pub fn control_socket(path: &Path) -> Result<PathBuf, Mistakes> {
 ///
 /// # Errors
 /// Every mistake in the file and in those that it includes.
-pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Mistakes), Mistakes> {
+pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Diagnostics), Diagnostics> {
     parse_zone(&read(path, ZONE_BYTES_MAX)?, path, origin)
 }
 
@@ -214,26 +214,26 @@ pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Mistakes), Mistake
 ///
 /// # Errors
 /// There is no such zone, or every mistake in its file.
-pub fn reload_zone(setup: &Setup, name: &Name) -> Result<(Setup, Mistakes), Mistakes> {
+pub fn reload_zone(setup: &Setup, name: &Name) -> Result<(Setup, Diagnostics), Diagnostics> {
     let config = &setup.config;
     let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
-        return Ok((setup.clone(), Mistakes::default()));
+        return Ok((setup.clone(), Diagnostics::default()));
     };
-    let (zone, mut mistakes) = read_zone(file).map_err(Mistakes::sorted)?;
+    let (zone, mut diagnostics) = read_zone(file).map_err(Diagnostics::sorted)?;
     let mut zones = vec![zone];
-    check_signing(&zones, config, &mut mistakes);
-    check_targets(&zones, config, &mut mistakes);
-    check_aliases(&zones, config, &mut mistakes);
+    check_signing(&zones, config, &mut diagnostics);
+    check_targets(&zones, config, &mut diagnostics);
+    check_aliases(&zones, config, &mut diagnostics);
     zones.extend(outlines(&setup.image, name));
-    check_cuts(&zones, config, &mut mistakes);
-    if mistakes.fatal() {
-        return Err(mistakes.sorted());
+    check_cuts(&zones, config, &mut diagnostics);
+    if diagnostics.fatal() {
+        return Err(diagnostics.sorted());
     }
-    let (image, more) = setup.image.with_zone(&zones[0], &config.services).map_err(Mistakes::sorted)?;
-    mistakes.extend(more);
+    let (image, more) = setup.image.with_zone(&zones[0], &config.services).map_err(Diagnostics::sorted)?;
+    diagnostics.extend(more);
     let mut setup = setup.with_image(image);
     setup.refused.remove(name);
-    Ok((setup, mistakes.sorted()))
+    Ok((setup, diagnostics.sorted()))
 }
 
 /// The zones above and below one, with only their SOA records and their delegations of each other.
@@ -256,7 +256,7 @@ fn outlines(image: &Image, apex: &Name) -> Vec<Zone> {
 }
 
 /// Reads the file of a zone that the configuration names, and those of its views.
-pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Mistakes), Mistakes> {
+pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), Diagnostics> {
     let source = named(&zone.file, &zone.place)?;
     let (mut read, mut warnings) = parse_zone(&source, &zone.file, &zone.name)?;
     // The digest (RFC 8976) no longer matches once the serial is changed, and a secondary that verifies it
@@ -270,7 +270,7 @@ pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Mistakes), Mis
             .warn(&place, message)
             .help("`serial: keep` hands the zone out as it stands in the file, with its digest");
     }
-    let (mut views, mut wrong) = (Vec::new(), Mistakes::default());
+    let (mut views, mut wrong) = (Vec::new(), Diagnostics::default());
     for view in &zone.views {
         let parsed = named(&view.file, &view.place).and_then(|source| {
             zone::parse_view(&source, &zone.name, &mut |include: &Path| included(&view.file, include))
@@ -289,7 +289,11 @@ pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Mistakes), Mis
     Ok((read.with_views(views), warnings))
 }
 
-fn parse_zone(source: &Arc<SourceText>, path: &Path, origin: &Name) -> Result<(Zone, Mistakes), Mistakes> {
+fn parse_zone(
+    source: &Arc<SourceText>,
+    path: &Path,
+    origin: &Name,
+) -> Result<(Zone, Diagnostics), Diagnostics> {
     zone::parse(source, origin, &mut |include: &Path| included(path, include))
 }
 
@@ -309,40 +313,40 @@ fn included(path: &Path, include: &Path) -> Result<Arc<SourceText>, String> {
 }
 
 /// Checks that the configured certificate can be shown to clients.
-fn check_certificate(config: &Config, mistakes: &mut Mistakes) {
+fn check_certificate(config: &Config, diagnostics: &mut Diagnostics) {
     let Some(files) = &config.tls else { return };
     match Identity::read(&PemFiles::from(files)) {
         Ok(identity) if identity.ends() <= Clock.now().wall => {
-            mistakes
+            diagnostics
                 .warn(&files.certificate_place, format!("the certificate expired at {}", identity.ends()))
                 .help("clients that check certificates will not connect; once it is renewed it is taken into use by itself");
         }
         Ok(_) => {}
-        Err(Unusable::Certificate(why)) => drop(mistakes.error(&files.certificate_place, why)),
-        Err(Unusable::Key(why)) => drop(mistakes.error(&files.key_place, why)),
+        Err(Unusable::Certificate(why)) => drop(diagnostics.error(&files.certificate_place, why)),
+        Err(Unusable::Key(why)) => drop(diagnostics.error(&files.key_place, why)),
     }
     if is_open_to_everybody(&files.key) {
-        mistakes
+        diagnostics
             .warn(&files.key_place, format!("everybody on this machine can read {}", files.key.display()))
             .help("`chmod o-rw` it; a group that the daemon is in may read it");
     }
 }
 
-fn load_workflows(config: &Config, mistakes: &mut Mistakes) -> Vec<Workflow> {
+fn load_workflows(config: &Config, diagnostics: &mut Diagnostics) -> Vec<Workflow> {
     let mut workflows: Vec<Workflow> = Vec::new();
     for use_ in &config.workflows {
         let read = named(&use_.file, &use_.place).and_then(|source| workflow::parse(&source, use_, config));
         match read {
             Ok((workflow, warnings)) => {
-                mistakes.extend(warnings);
+                diagnostics.extend(warnings);
                 if workflows.iter().any(|other| other.name == workflow.name) {
-                    mistakes
+                    diagnostics
                         .error(&use_.place, format!("there are two workflows named `{}`", workflow.name))
                         .help("a workflow is named by its `name:`, or by its file");
                 }
                 workflows.push(workflow);
             }
-            Err(more) => mistakes.extend(more),
+            Err(more) => diagnostics.extend(more),
         }
     }
     workflows
@@ -350,13 +354,13 @@ fn load_workflows(config: &Config, mistakes: &mut Mistakes) -> Vec<Workflow> {
 
 /// Reads a file that the configuration names. If that fails, the mistake points to its place in the
 /// configuration.
-fn named(path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Mistakes> {
+fn named(path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Diagnostics> {
     regular(path).map(|octets| SourceText::from_octets(path.display().to_string(), octets)).map_err(|why| {
-        let mut mistakes = Mistakes::default();
-        mistakes
+        let mut diagnostics = Diagnostics::default();
+        diagnostics
             .error(place, format!("cannot read {}: {why}", path.display()))
             .help("a relative path starts at the directory of the configuration file");
-        mistakes
+        diagnostics
     })
 }
 
@@ -377,7 +381,7 @@ pub(super) fn regular(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Reads a file named on the command line, which may be a pipe.
-fn read(path: &Path, bytes_max: u64) -> Result<Arc<SourceText>, Mistakes> {
+fn read(path: &Path, bytes_max: u64) -> Result<Arc<SourceText>, Diagnostics> {
     let name = path.display().to_string();
     let octets = File::open(path).and_then(|file| {
         let mut octets = Vec::new();
@@ -388,7 +392,7 @@ fn read(path: &Path, bytes_max: u64) -> Result<Arc<SourceText>, Mistakes> {
     });
     octets
         .map(|octets| SourceText::from_octets(&name, octets))
-        .map_err(|why| Mistakes::unreadable(&name, why))
+        .map_err(|why| Diagnostics::unreadable(&name, why))
 }
 
 fn surroundings(path: &Path) -> Environment {

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use pointsman_base::{Mistakes, Secret};
+use pointsman_base::{Diagnostics, Secret};
 use pointsman_config::{Config, CookieHandling};
 use pointsman_io::read_secret_now;
 use pointsman_table::{COOKIE_SECRET_OCTETS, CookieSecret};
@@ -10,7 +10,7 @@ use ring::rand::SystemRandom;
 
 /// The secrets from which DNS cookies are computed. If the configuration names none, a random one is used
 /// until the process ends, so that a reload invalidates no client's cookie.
-pub(super) fn cookie_secrets(config: &Config, mistakes: &mut Mistakes) -> Vec<CookieSecret> {
+pub(super) fn cookie_secrets(config: &Config, diagnostics: &mut Diagnostics) -> Vec<CookieSecret> {
     let cookies = &config.dns_options.cookies;
     if cookies.handling == CookieHandling::Off {
         return Vec::new();
@@ -24,13 +24,13 @@ pub(super) fn cookie_secrets(config: &Config, mistakes: &mut Mistakes) -> Vec<Co
             Ok(secret) => match parse(&secret) {
                 Some(secret) => secrets.push(secret),
                 None => {
-                    mistakes
+                    diagnostics
                         .error(said_at, format!("the secret in {place} is not 32 hexadecimal digits"))
                         .help("`openssl rand -hex 16` makes one");
                 }
             },
             Err(why) => {
-                mistakes.error(said_at, why.words);
+                diagnostics.error(said_at, why.words);
             }
         }
     }

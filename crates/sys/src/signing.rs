@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Mistakes, show_span};
+use pointsman_base::{Diagnostics, show_span};
 use pointsman_config::{Config, Dnssec};
 use pointsman_wire::{Name, RecordType};
 use pointsman_zone::Zone;
@@ -14,15 +14,15 @@ const PROOFS: [RecordType; 4] =
 const KEYS: [RecordType; 3] = [RecordType::DNSKEY, RecordType::CDS, RecordType::CDNSKEY];
 
 /// Checks zones for records that only signing may create, and signed zones for TTLs that are too long.
-pub(super) fn check_signing(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
-    check_records(zones, config, mistakes);
-    check_ttls(zones, config, mistakes);
+pub(super) fn check_signing(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
+    check_records(zones, config, diagnostics);
+    check_ttls(zones, config, diagnostics);
 }
 
 /// A zone that is signed here must not contain signatures, nor the keys that made them. One that is not
 /// signed here must not contain signatures either: they would be left out of answers, and validators that
 /// follow the parent to the zone's keys would take every answer for a forged one.
-fn check_records(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
+fn check_records(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
     for zone in zones {
         let apex = zone.apex();
         let is_signed = config.zones.iter().any(|file| file.name == *apex && file.dnssec.is_some());
@@ -50,13 +50,13 @@ fn check_records(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
                 ),
             ),
         };
-        mistakes.error(&set.place(0), message).help(help);
+        diagnostics.error(&set.place(0), message).help(help);
     }
 }
 
 /// A rollover waits until no cache needs the old key. That time is computed from `max_ttl`, so no record set
 /// of a signed zone may have a longer TTL.
-fn check_ttls(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
+fn check_ttls(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
     let signed = |name: &Name| {
         let zone = config.zones.iter().filter(|zone| name.is_at_or_under(&zone.name));
         zone.max_by_key(|zone| zone.name.as_wire().len())?.dnssec.as_ref()
@@ -70,7 +70,7 @@ fn check_ttls(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
         // One report is enough: the others are as easily found.
         if let Some(set) = sets.into_iter().find(|set| too_long(seconds(set.ttl()), dnssec)) {
             let max = show_span(dnssec.policy.timing.max_ttl);
-            mistakes
+            diagnostics
                 .error(
                     &set.place(0),
                     format!(
@@ -87,7 +87,7 @@ fn check_ttls(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
                 continue;
             };
             let max = show_span(dnssec.policy.timing.max_ttl);
-            mistakes
+            diagnostics
                 .error(
                     place,
                     format!(

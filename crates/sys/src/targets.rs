@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use pointsman_base::Mistakes;
+use pointsman_base::Diagnostics;
 use pointsman_config::Config;
 use pointsman_wire::{
     Name, RecordType, ShowName, is_at_or_under, is_wildcard, parent, split_rdata, suffixes,
@@ -19,7 +19,7 @@ const LEADING: [RecordType; 5] =
 const TOLD_MAX: usize = 100;
 
 /// Checks the targets of all records in zones and in the answers of services.
-pub(super) fn check_targets(zones: &[Zone], config: &Config, mistakes: &mut Mistakes) {
+pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
     let known = Known::of(zones, config);
     for zone in zones {
         let mut told = 0;
@@ -40,7 +40,7 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, mistakes: &mut Mist
                     set.rtype(),
                     ShowName(missing)
                 );
-                mistakes.warn(&set.place(nth), message).help(cure(missing, apex));
+                diagnostics.warn(&set.place(nth), message).help(cure(missing, apex));
             }
         }
     }
@@ -60,7 +60,7 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, mistakes: &mut Mist
                     .map(|zone| zone.apex().as_wire())
                     .filter(|apex| is_at_or_under(missing, apex));
                 let cure = cure(missing, apex.max_by_key(|apex| apex.len()).unwrap_or(&[0]));
-                mistakes.warn(&service.place, message).help(cure);
+                diagnostics.warn(&service.place, message).help(cure);
             }
         }
     }
@@ -145,18 +145,18 @@ services: {{web: {{names: [web.shop.test], policy: {{failover: [eu]}}, answers: 
 "
         );
         let read = parse(&SourceText::new("c.yaml", text), &around);
-        let (config, _) = read.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+        let (config, _) = read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let zone = |name: &str, more: &str| {
             let text = format!("$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n{more}");
             let apex = Name::parse(name).unwrap();
             let read =
                 pointsman_zone::parse(&SourceText::new(name, text), &apex, &mut |_| Err(String::new()));
-            read.unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false))).0
+            read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false))).0
         };
-        let mut mistakes = Mistakes::default();
+        let mut diagnostics = Diagnostics::default();
         let zones = [zone("shop.test", records), zone("other.test", "www A 192.0.2.2\n")];
-        check_targets(&zones, &config, &mut mistakes);
-        mistakes.iter().map(|mistake| (mistake.severity, mistake.to_string())).collect()
+        check_targets(&zones, &config, &mut diagnostics);
+        diagnostics.iter().map(|diagnostic| (diagnostic.severity, diagnostic.to_string())).collect()
     }
 
     const FINE: &str = "{a: [192.0.2.1]}";

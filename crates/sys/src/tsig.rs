@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pointsman_base::{Mistakes, from_base64};
+use pointsman_base::{Diagnostics, from_base64};
 use pointsman_config::Config;
 use pointsman_io::read_secret_now;
 use pointsman_transfer::{Key, SECRET_OCTETS_MIN, TsigKeys};
@@ -11,21 +11,21 @@ use pointsman_transfer::{Key, SECRET_OCTETS_MIN, TsigKeys};
 ///
 /// # Errors
 /// Every secret that is missing or invalid. Messages never contain its value.
-pub fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Mistakes> {
-    let mut mistakes = Mistakes::default();
+pub fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagnostics> {
+    let mut diagnostics = Diagnostics::default();
     let mut keys = Vec::new();
     for key in &config.keys {
         let secret = match read_secret_now(&key.secret) {
             Ok(secret) => secret,
             Err(why) => {
-                mistakes.error(&key.place, format!("key {}: {}", key.name, why.words));
+                diagnostics.error(&key.place, format!("key {}: {}", key.name, why.words));
                 continue;
             }
         };
         let octets = from_base64(secret.reveal());
         let (is_base64, octets) = (octets.is_some(), octets.unwrap_or_default());
         if !is_base64 {
-            mistakes
+            diagnostics
                 .error(&key.place, format!("key {}: the secret in {} is not base 64", key.name, key.secret))
                 .help("it must hold only the text that `tsig-keygen` or `keymgr -t` prints after `secret`, without quotes");
         } else if octets.len() < SECRET_OCTETS_MIN {
@@ -35,10 +35,10 @@ pub fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Mistakes> {
                 key.secret,
                 octets.len()
             );
-            mistakes.error(&key.place, message).help("make another: `tsig-keygen NAME`");
+            diagnostics.error(&key.place, message).help("make another: `tsig-keygen NAME`");
         } else {
             keys.push(Key::new(key.name.clone(), key.algorithm, &octets));
         }
     }
-    mistakes.unless_fatal(Some(Arc::new(TsigKeys::new(keys)))).map(|(ring, _)| ring)
+    diagnostics.unless_fatal(Some(Arc::new(TsigKeys::new(keys)))).map(|(ring, _)| ring)
 }

@@ -19,7 +19,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman_base::{Mistake, Mistakes, Severity, SourceText};
+use pointsman_base::{Diagnostic, Diagnostics, Severity, SourceText};
 use pointsman_config::{Config, ZoneFile};
 use pointsman_decide::Setup;
 use pointsman_table::Image;
@@ -32,11 +32,11 @@ use super::load::{check_zones, read_zone};
 const DRAFT: &str = ".new";
 
 /// Zones that are not served as their files say, with the mistakes that prevent it.
-pub(super) type Refused = BTreeMap<Name, Mistakes>;
+pub(super) type Refused = BTreeMap<Name, Diagnostics>;
 
 /// Collects the mistakes of all refused zones.
-pub(super) fn all_of(refused: Refused) -> Mistakes {
-    refused.into_values().fold(Mistakes::default(), |mut all, more| {
+pub(super) fn all_of(refused: Refused) -> Diagnostics {
+    refused.into_values().fold(Diagnostics::default(), |mut all, more| {
         all.extend(more);
         all
     })
@@ -112,20 +112,20 @@ impl<'s> Older<'s> {
 }
 
 /// Reads all zones and compiles them. `None` if there are errors that no previous version resolves;
-/// `mistakes` then holds them.
+/// `diagnostics` then holds them.
 pub(super) fn load_image(
     config: &Config,
     older: Older<'_>,
-    mistakes: &mut Mistakes,
+    diagnostics: &mut Diagnostics,
 ) -> Option<(Arc<Image>, Refused)> {
     let vacant = |name: &Name| older.may_vacate(name).then(|| zone::vacant(name));
-    let (mut zones, mut refused, mut found) = (Vec::new(), Refused::new(), Mistakes::default());
+    let (mut zones, mut refused, mut found) = (Vec::new(), Refused::new(), Diagnostics::default());
     // Errors of the files themselves, without those of the versions that take their place.
-    let mut wrong = Mistakes::default();
+    let mut wrong = Diagnostics::default();
     for file in &config.zones {
         match read_zone(file) {
             Ok((zone, warnings)) => {
-                mistakes.extend(warnings);
+                diagnostics.extend(warnings);
                 zones.push(zone);
             }
             Err(more) => match older.version(config, &file.name).or_else(|| vacant(&file.name)) {
@@ -147,8 +147,8 @@ pub(super) fn load_image(
         if may_serve && !found.fatal() {
             match Image::build(&zones, config) {
                 Ok((image, more)) => {
-                    mistakes.extend(found);
-                    mistakes.extend(more);
+                    diagnostics.extend(found);
+                    diagnostics.extend(more);
                     return Some((image, refused));
                 }
                 Err(more) => found.extend(more),
@@ -175,9 +175,9 @@ pub(super) fn load_image(
         for (name, why) in culprits {
             refused.entry(name).or_default().extend(why);
         }
-        found = Mistakes::default();
+        found = Diagnostics::default();
     }
-    mistakes.extend(wrong);
+    diagnostics.extend(wrong);
     None
 }
 
@@ -185,43 +185,43 @@ pub(super) fn load_image(
 /// it is a zone whose previous version can be restored, else the lowest zone with content: emptying that one
 /// removes the fewest names.
 fn culprits(
-    found: &Mistakes,
+    found: &Diagnostics,
     zones: &[Zone],
     config: &Config,
     can_be_put_back: impl Fn(&Name) -> bool,
 ) -> Option<Refused> {
     let mut culprits = Refused::new();
-    for mistake in found.iter().filter(|mistake| mistake.severity == Severity::Error) {
-        let suspects = suspects(mistake, zones, config);
+    for diagnostic in found.iter().filter(|diagnostic| diagnostic.severity == Severity::Error) {
+        let suspects = suspects(diagnostic, zones, config);
         let older = suspects.iter().find(|zone| can_be_put_back(zone.apex()));
         let filled = suspects.iter().filter(|zone| !zone.is_empty());
         let culprit = older.or_else(|| filled.max_by_key(|zone| zone.apex().as_wire().len()))?;
-        culprits.entry(culprit.apex().clone()).or_default().push(mistake.clone());
+        culprits.entry(culprit.apex().clone()).or_default().push(diagnostic.clone());
     }
     Some(culprits)
 }
 
 /// The zones that may have caused a mistake, the most likely first.
-fn suspects<'z>(mistake: &Mistake, zones: &'z [Zone], config: &Config) -> Vec<&'z Zone> {
+fn suspects<'z>(diagnostic: &Diagnostic, zones: &'z [Zone], config: &Config) -> Vec<&'z Zone> {
     let zone_of = |name: &[u8]| {
         let above = zones.iter().filter(|zone| is_at_or_under(name, zone.apex().as_wire()));
         above.max_by_key(|zone| zone.apex().as_wire().len())
     };
     // The mistake is in a zone's file, but a DNAME in a zone above may have caused it.
-    if let Some(itself) = zones.iter().find(|zone| zone.has(mistake.place.source())) {
+    if let Some(itself) = zones.iter().find(|zone| zone.has(diagnostic.place.source())) {
         let above = suffixes(itself.apex().as_wire()).skip(1);
         let redirects = |zone: &&Zone| above.clone().any(|name| zone.set(name, RecordType::DNAME).is_some());
         return iter::once(itself).chain(zones.iter().filter(redirects)).collect();
     }
     // The zone above does not delegate this one.
-    if let Some(ZoneFile { name, .. }) = config.zones.iter().find(|zone| zone.place == mistake.place) {
+    if let Some(ZoneFile { name, .. }) = config.zones.iter().find(|zone| zone.place == diagnostic.place) {
         let above = parent(name.as_wire()).and_then(zone_of);
         return above.into_iter().chain(zone_of(name.as_wire())).collect();
     }
     // The name of a service conflicts with the records of its zone, or its alias target has no address there.
     let mut names =
         config.services.values().flat_map(|service| service.names.iter().chain(service.aliases.values()));
-    let name = names.find(|(_, place)| *place == mistake.place);
+    let name = names.find(|(_, place)| *place == diagnostic.place);
     name.and_then(|(name, _)| zone_of(name.as_wire())).into_iter().collect()
 }
 

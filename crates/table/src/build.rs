@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use pointsman_base::{Index, Mistakes, Named, ServiceId, SourceSpan};
+use pointsman_base::{Diagnostics, Index, Named, ServiceId, SourceSpan};
 use pointsman_config::{Config, Service, ZoneFile};
 use pointsman_update::Updates;
 use pointsman_wire::{Name, NameIndex, RecordType, ShowName, hash_name, parent};
@@ -18,7 +18,7 @@ use super::zone::ZoneImage;
 const ZONES_MAX: usize = u16::MAX as usize;
 
 type Services = Named<ServiceId, Service>;
-type Built = Result<(Arc<Image>, Mistakes), Mistakes>;
+type Built = Result<(Arc<Image>, Diagnostics), Diagnostics>;
 
 impl Image {
     /// Compiles zones and the names of services. The zones are not needed afterwards.
@@ -42,14 +42,14 @@ impl Image {
     /// As for [`Image::build`].
     pub fn with_zone(&self, zone: &Zone, services: &Services) -> Built {
         debug_assert!(self.updates.is_empty());
-        let mut mistakes = Mistakes::default();
+        let mut diagnostics = Diagnostics::default();
         let mut zones = self.zones.clone();
         if let Some(number) = self.zone(zone.apex().as_wire()) {
-            let names = service_names(&self.layout, services, &mut mistakes);
-            let compiled = compile(zone, number, &names[usize::from(number)], &self.layout, &mut mistakes);
+            let names = service_names(&self.layout, services, &mut diagnostics);
+            let compiled = compile(zone, number, &names[usize::from(number)], &self.layout, &mut diagnostics);
             zones[usize::from(number)] = Arc::new(compiled);
         }
-        assemble(zones, Arc::clone(&self.layout), std::slice::from_ref(zone), services, mistakes)
+        assemble(zones, Arc::clone(&self.layout), std::slice::from_ref(zone), services, diagnostics)
     }
 
     /// Why a name cannot be the target of an alias, and the fix; `None` if it can. A target in our own zones needs
@@ -95,20 +95,21 @@ pub struct AliasProblem {
 }
 
 fn build(zones: &[Zone], services: &Services, files: &[ZoneFile]) -> Built {
-    let mut mistakes = Mistakes::default();
-    let layout = layout(zones, services, files, &mut mistakes);
-    if mistakes.fatal() {
-        return Err(mistakes);
+    let mut diagnostics = Diagnostics::default();
+    let layout = layout(zones, services, files, &mut diagnostics);
+    if diagnostics.fatal() {
+        return Err(diagnostics);
     }
-    let names = service_names(&layout, services, &mut mistakes);
+    let names = service_names(&layout, services, &mut diagnostics);
     let compiled = zones.iter().zip(&names).enumerate();
-    let compiled = compiled
-        .map(|(number, (zone, names))| Arc::new(compile(zone, number as u16, names, &layout, &mut mistakes)));
+    let compiled = compiled.map(|(number, (zone, names))| {
+        Arc::new(compile(zone, number as u16, names, &layout, &mut diagnostics))
+    });
     let compiled = compiled.collect();
-    assemble(compiled, Arc::new(layout), zones, services, mistakes)
+    assemble(compiled, Arc::new(layout), zones, services, diagnostics)
 }
 
-fn layout(zones: &[Zone], services: &Services, files: &[ZoneFile], mistakes: &mut Mistakes) -> Layout {
+fn layout(zones: &[Zone], services: &Services, files: &[ZoneFile], diagnostics: &mut Diagnostics) -> Layout {
     let services = services.iter().map(|(id, service)| ServiceRules {
         name: services.name(id).to_string(),
         types: given_types(service),
@@ -119,11 +120,11 @@ fn layout(zones: &[Zone], services: &Services, files: &[ZoneFile], mistakes: &mu
     for zone in zones {
         let apex = zone.apex().as_wire();
         if layout.zone(apex).is_some() {
-            mistakes.error(&apex_place(zone), format!("the zone {} is loaded twice", zone.apex()));
+            diagnostics.error(&apex_place(zone), format!("the zone {} is loaded twice", zone.apex()));
             continue;
         }
         if layout.zones.len() == ZONES_MAX {
-            mistakes.error(&apex_place(zone), format!("more than {ZONES_MAX} zones"));
+            diagnostics.error(&apex_place(zone), format!("more than {ZONES_MAX} zones"));
             break;
         }
         let Layout { index, lengths, zones, .. } = &mut layout;
@@ -146,16 +147,16 @@ fn layout(zones: &[Zone], services: &Services, files: &[ZoneFile], mistakes: &mu
 fn service_names<'s>(
     layout: &Layout,
     services: &'s Services,
-    mistakes: &mut Mistakes,
+    diagnostics: &mut Diagnostics,
 ) -> Vec<Vec<ServiceName<'s>>> {
     let mut by_zone: Vec<Vec<ServiceName<'s>>> = layout.zones.iter().map(|_| Vec::new()).collect();
     for (id, service) in services.iter() {
         if id.position() >= SERVICES_MAX {
-            mistakes.error(&service.place, format!("more than {SERVICES_MAX} services"));
+            diagnostics.error(&service.place, format!("more than {SERVICES_MAX} services"));
             break;
         }
         if let Some((_, place)) = service.names.get(SERVICE_NAMES_MAX) {
-            mistakes
+            diagnostics
                 .error(place, format!("more than {SERVICE_NAMES_MAX} names of one service"))
                 .help("lead the others here with CNAME records");
             continue;
@@ -164,7 +165,7 @@ fn service_names<'s>(
             match layout.zone_of(name.as_wire()) {
                 Some(zone) => by_zone[usize::from(zone)].push(ServiceName { service: id, nth, name, place }),
                 None => drop(
-                    mistakes
+                    diagnostics
                         .error(place, format!("{name} lies in none of the zones"))
                         .help("add its zone under `zones:`"),
                 ),
@@ -181,17 +182,17 @@ fn assemble(
     layout: Arc<Layout>,
     read: &[Zone],
     services: &Services,
-    mut mistakes: Mistakes,
+    mut diagnostics: Diagnostics,
 ) -> Built {
     let aliases = Arc::new(AliasIndex::of(&zones, &layout));
     let file_targets = aliases.local_targets.iter().map(|(_, target)| target.as_wire().into());
     let file_targets = Arc::new(file_targets.collect::<HashSet<_>>());
     let image = Image { zones, layout, aliases, file_targets, updates: Updates::default() };
-    let Some(first) = read.first() else { return mistakes.unless_fatal(Some(Arc::new(image))) };
+    let Some(first) = read.first() else { return diagnostics.unless_fatal(Some(Arc::new(image))) };
     // A zone that was not read again was valid before, so the one that was read is at fault.
     let file_of = |zone: u16| if read.len() == image.zones.len() { &read[usize::from(zone)] } else { first };
     for zone in image.zones.iter().filter(|zone| !zone.file.is_vacant) {
-        check_above(&image, &zone.file.apex, file_of(zone.number), &mut mistakes);
+        check_above(&image, &zone.file.apex, file_of(zone.number), &mut diagnostics);
     }
     for alias in image.aliases() {
         let file = file_of(alias.zone);
@@ -200,31 +201,36 @@ fn assemble(
             &image,
             &alias.target,
             || set.map_or_else(|| apex_place(file), |set| set.place(0)),
-            &mut mistakes,
+            &mut diagnostics,
         );
     }
     for (target, place) in services.values().flat_map(|service| service.aliases.values()) {
-        check_target(&image, target, || place.clone(), &mut mistakes);
+        check_target(&image, target, || place.clone(), &mut diagnostics);
     }
-    mistakes.unless_fatal(Some(Arc::new(image)))
+    diagnostics.unless_fatal(Some(Arc::new(image)))
 }
 
 /// Checks that a zone does not lie below a DNAME of another of our zones (RFC 6672 §2.4).
-fn check_above(image: &Image, apex: &Name, file: &Zone, mistakes: &mut Mistakes) {
+fn check_above(image: &Image, apex: &Name, file: &Zone, diagnostics: &mut Diagnostics) {
     let dname = match parent(apex.as_wire()).map(|above| image.locate(above, false)) {
         Some(Found::Dname(node)) => node,
         Some(Found::Node(node)) if node.flags().has(Flags::DNAME) => node,
         _ => return,
     };
     let message = format!("the zone {apex} lies below the DNAME at {}", ShowName(dname.name()));
-    mistakes.error(&apex_place(file), message).help("its names are redirected: drop one of the two");
+    diagnostics.error(&apex_place(file), message).help("its names are redirected: drop one of the two");
 }
 
-fn check_target(image: &Image, target: &Name, place: impl FnOnce() -> SourceSpan, mistakes: &mut Mistakes) {
+fn check_target(
+    image: &Image,
+    target: &Name,
+    place: impl FnOnce() -> SourceSpan,
+    diagnostics: &mut Diagnostics,
+) {
     let Some(AliasProblem { message, help, lacks_address }) = image.alias_problem(target) else { return };
     let zone = image.layout.zone_of(target.as_wire());
     match lacks_address && zone.is_some_and(|zone| image.layout.zones[usize::from(zone)].takes_updates) {
-        true => mistakes.warn(&place(), message).help(format!("unless a dynamic update adds one, {help}")),
-        false => mistakes.error(&place(), message).help(help),
+        true => diagnostics.warn(&place(), message).help(format!("unless a dynamic update adds one, {help}")),
+        false => diagnostics.error(&place(), message).help(help),
     };
 }

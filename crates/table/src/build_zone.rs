@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use pointsman_base::{Index as _, Mistakes, ServiceId, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, Index as _, ServiceId, SourceSpan, SourceText};
 use pointsman_config::{Records, Service};
 use pointsman_update::Rrset;
 use pointsman_wire::{
@@ -40,7 +40,7 @@ struct Builder<'b> {
     covers: usize,
     has_wildcards: bool,
     encoder: Encoder,
-    mistakes: &'b mut Mistakes,
+    diagnostics: &'b mut Diagnostics,
 }
 
 /// Compiles a zone. `services`: the names of services that lie in it.
@@ -49,7 +49,7 @@ pub(super) fn compile(
     number: u16,
     services: &[ServiceName<'_>],
     layout: &Layout,
-    mistakes: &mut Mistakes,
+    diagnostics: &mut Diagnostics,
 ) -> ZoneImage {
     let file = FileImage {
         apex: zone.apex().clone(),
@@ -64,8 +64,17 @@ pub(super) fn compile(
         is_vacant: zone.is_empty(),
     };
     let (aliases, encoder) = Default::default();
-    let mut builder =
-        Builder { zone, number, layout, file, aliases, covers: 0, has_wildcards: false, encoder, mistakes };
+    let mut builder = Builder {
+        zone,
+        number,
+        layout,
+        file,
+        aliases,
+        covers: 0,
+        has_wildcards: false,
+        encoder,
+        diagnostics,
+    };
     if builder.owners() {
         services.iter().for_each(|service| builder.service(service));
         zone.views().iter().for_each(|view| builder.view(view));
@@ -84,7 +93,8 @@ impl Builder<'_> {
                 deep.push(owner.name());
             }
             if self.file.octets.len() > OCTETS_MAX {
-                self.mistakes.error(&apex_place(self.zone), "the zone is too big: it takes more than 4 GiB");
+                self.diagnostics
+                    .error(&apex_place(self.zone), "the zone is too big: it takes more than 4 GiB");
                 return false;
             }
         }
@@ -107,7 +117,7 @@ impl Builder<'_> {
                 None => {
                     let message =
                         format!("the {} records of {} do not fit a message", set.rtype(), ShowName(name));
-                    self.mistakes.error(&set.place(0), message);
+                    self.diagnostics.error(&set.place(0), message);
                 }
             }
         }
@@ -152,9 +162,9 @@ impl Builder<'_> {
     fn service(&mut self, service: &ServiceName<'_>) {
         let name = service.name.as_wire();
         if let Some((message, help)) = self.service_problem(service) {
-            let mistake = self.mistakes.error(service.place, message);
+            let diagnostic = self.diagnostics.error(service.place, message);
             if let Some(help) = help {
-                mistake.help(help);
+                diagnostic.help(help);
             }
             return;
         }
@@ -222,7 +232,7 @@ impl Builder<'_> {
             let (name, Some(first)) = (owner.name(), owner.sets().next()) else { continue };
             if let Some(below) = self.layout.zone_of(name).filter(|zone| *zone != self.number) {
                 let below = &self.layout.zones[usize::from(below)].apex;
-                self.mistakes
+                self.diagnostics
                     .warn(
                         &first.place(0),
                         format!("{} lies in the zone {below}, which answers for it", ShowName(name)),
@@ -239,7 +249,7 @@ impl Builder<'_> {
             );
             if node.types() > TYPES_MAX {
                 let message = format!("{} has records of more than {TYPES_MAX} types", ShowName(name));
-                self.mistakes.error(&first.place(0), message);
+                self.diagnostics.error(&first.place(0), message);
             }
             let at = node.push(&mut self.file.octets, name, name == self.zone.apex().as_wire());
             add_to_index(&mut index, &self.file.octets, at);

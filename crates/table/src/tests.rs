@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fastrand::Rng;
-use pointsman_base::{Generation, Mistakes, Named, RegionId, ServiceId, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, Generation, Named, RegionId, ServiceId, SourceSpan, SourceText};
 use pointsman_config::{self as config, Config, Environment, Service};
 use pointsman_region::{Audience, Choice, Pick};
 use pointsman_wire::{Name, RecordType, ShowName};
@@ -68,7 +68,7 @@ fn config(services: &str) -> Config {
     config::parse(&SourceText::new("config", text), &around).unwrap_or_else(|wrong| panic!("{wrong}")).0
 }
 
-fn with_service(zones: &[Zone], at: &str) -> Result<(Arc<Image>, Mistakes), Mistakes> {
+fn with_service(zones: &[Zone], at: &str) -> Result<(Arc<Image>, Diagnostics), Diagnostics> {
     let mut service = service(&[(0, "{a: [192.0.2.1]}")]);
     service.names = vec![(name(at), SourceSpan::new(&SourceText::new("config", at), 0..at.len()))];
     let mut services = Named::default();

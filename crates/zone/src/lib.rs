@@ -22,7 +22,7 @@ pub use model::{Owner, RecordSet, Zone, ZoneView};
 pub use read::Include;
 pub use single::parse_rdata;
 
-use pointsman_base::{Mistakes, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 use pointsman_wire::{Name, RecordType};
 
 /// Parses a zone from its master file. `origin` is the zone's apex, and the first relative names are relative
@@ -37,7 +37,7 @@ pub fn parse(
     source: &Arc<SourceText>,
     origin: &Name,
     include: &mut Include<'_>,
-) -> Result<(Zone, Mistakes), Mistakes> {
+) -> Result<(Zone, Diagnostics), Diagnostics> {
     parse_with(source, origin, include, |zone, notes| check::check(zone, &SourceSpan::whole(source), notes))
 }
 
@@ -49,7 +49,7 @@ pub fn parse_view(
     source: &Arc<SourceText>,
     origin: &Name,
     include: &mut Include<'_>,
-) -> Result<(Zone, Mistakes), Mistakes> {
+) -> Result<(Zone, Diagnostics), Diagnostics> {
     parse_with(source, origin, include, check::check_view)
 }
 
@@ -58,7 +58,7 @@ fn parse_with(
     origin: &Name,
     include: &mut Include<'_>,
     check: impl FnOnce(&Zone, &mut notes::ZoneFindings),
-) -> Result<(Zone, Mistakes), Mistakes> {
+) -> Result<(Zone, Diagnostics), Diagnostics> {
     let mut reader = read::Reader::new(origin, include);
     reader.file(source, origin.as_wire().to_vec());
     let read::Reader { gathered, mut notes, .. } = reader;
@@ -68,7 +68,7 @@ fn parse_with(
         check(&grouped, &mut notes);
         zone = Some(grouped);
     }
-    notes.into_mistakes().unless_fatal(zone)
+    notes.into_diagnostics().unless_fatal(zone)
 }
 
 /// Builds a zone from records that were parsed before. They must be valid, and none may occur twice.

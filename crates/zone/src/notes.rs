@@ -1,6 +1,6 @@
 //! Collects mistakes up to a limit: a file with a million of them is probably no zone file at all.
 
-use pointsman_base::{Mistakes, SourceSpan};
+use pointsman_base::{Diagnostics, SourceSpan};
 
 /// Most errors that are reported, and also most warnings.
 const MISTAKES_MAX: usize = 1000;
@@ -8,7 +8,7 @@ const MISTAKES_MAX: usize = 1000;
 /// The errors and warnings about a zone, up to the limit.
 #[derive(Default)]
 pub(super) struct ZoneFindings {
-    mistakes: Mistakes,
+    diagnostics: Diagnostics,
     errors: usize,
     warnings: usize,
 }
@@ -18,10 +18,10 @@ impl ZoneFindings {
     pub(super) fn error(&mut self, place: &SourceSpan, message: impl Into<String>, help: Option<String>) {
         self.errors += 1;
         if self.errors <= MISTAKES_MAX {
-            self.mistakes.error(place, message).maybe_help(help);
+            self.diagnostics.error(place, message).maybe_help(help);
         }
         if self.errors == MISTAKES_MAX {
-            self.mistakes.error(place, "too many mistakes; the rest is not shown");
+            self.diagnostics.error(place, "too many mistakes; the rest is not shown");
         }
     }
 
@@ -29,10 +29,10 @@ impl ZoneFindings {
     pub(super) fn warn(&mut self, place: &SourceSpan, message: impl Into<String>, help: Option<String>) {
         self.warnings += 1;
         if self.warnings <= MISTAKES_MAX {
-            self.mistakes.warn(place, message).maybe_help(help);
+            self.diagnostics.warn(place, message).maybe_help(help);
         }
         if self.warnings == MISTAKES_MAX {
-            self.mistakes.warn(place, "too many warnings; the rest is not shown");
+            self.diagnostics.warn(place, "too many warnings; the rest is not shown");
         }
     }
 
@@ -46,7 +46,7 @@ impl ZoneFindings {
         self.errors > 0
     }
 
-    pub(super) fn into_mistakes(self) -> Mistakes {
-        self.mistakes
+    pub(super) fn into_diagnostics(self) -> Diagnostics {
+        self.diagnostics
     }
 }

@@ -8,7 +8,7 @@ use super::*;
 /// The three lines that every zone needs, so that a test has to add only what it is about.
 const HEAD: &str = "$TTL 300\n@ SOA ns h 1 2 3 4 5\n@ NS ns.elsewhere.\n";
 
-fn parse_with(text: &str, include: &mut Include<'_>) -> Result<(Zone, Mistakes), Mistakes> {
+fn parse_with(text: &str, include: &mut Include<'_>) -> Result<(Zone, Diagnostics), Diagnostics> {
     parse(&SourceText::new("zone", text), &Name::parse("example.com").unwrap(), include)
 }
 
@@ -18,8 +18,9 @@ fn no_files(path: &Path) -> Result<Arc<SourceText>, String> {
 
 /// Records as text, and warnings.
 fn read(text: &str) -> (Vec<String>, Vec<String>) {
-    let (zone, mistakes) = parse_with(text, &mut no_files).unwrap_or_else(|mistakes| panic!("{mistakes}"));
-    (lines(&zone), mistakes.iter().map(ToString::to_string).collect())
+    let (zone, diagnostics) =
+        parse_with(text, &mut no_files).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    (lines(&zone), diagnostics.iter().map(ToString::to_string).collect())
 }
 
 fn lines(zone: &Zone) -> Vec<String> {
@@ -44,16 +45,16 @@ fn body(text: &str) -> Vec<String> {
     lines
 }
 
-fn mistakes(text: &str) -> Vec<String> {
+fn diagnostics(text: &str) -> Vec<String> {
     match parse_with(text, &mut no_files) {
         Ok(_) => panic!("it parses:\n{text}"),
-        Err(mistakes) => mistakes.iter().map(ToString::to_string).collect(),
+        Err(diagnostics) => diagnostics.iter().map(ToString::to_string).collect(),
     }
 }
 
 /// The mistakes in lines that follow [`HEAD`].
 fn wrong(text: &str) -> Vec<String> {
-    mistakes(&format!("{HEAD}{text}"))
+    diagnostics(&format!("{HEAD}{text}"))
 }
 
 /// The warnings about lines that follow [`HEAD`].
@@ -258,7 +259,7 @@ fn more_mistakes() {
         ("$TTL 1 2", "zone:1:8: `2` is one word too many"),
         ("$ORIGIN", "zone:1:8: a name must follow"),
     ] {
-        let told = mistakes(text);
+        let told = diagnostics(text);
         assert!(told[0].starts_with(expected), "{told:?}");
     }
 }
@@ -273,7 +274,7 @@ fn a_flood_of_mistakes_ends() {
 #[test]
 fn a_zone_has_one_soa_and_servers() {
     assert_eq!(
-        mistakes("$TTL 1\na A 192.0.2.1\n"),
+        diagnostics("$TTL 1\na A 192.0.2.1\n"),
         [
             "zone:1:1: the zone has no NS record at example.com. (name its servers: `@ IN NS ns1`)",
             "zone:1:1: the zone has no SOA record at example.com. (write `example.com. IN SOA ns1 hostmaster 1 1h 10m 2w 30s`)",
@@ -378,7 +379,7 @@ fn the_shipped_zone_is_clean() {
     let text = include_str!("../../../zones/gtm.example.com.zone");
     let origin = Name::parse("gtm.example.com").unwrap();
     let (zone, warnings) = parse(&SourceText::new("gtm", text), &origin, &mut no_files).unwrap();
-    assert_eq!(warnings, Mistakes::default());
+    assert_eq!(warnings, Diagnostics::default());
     assert_eq!(zone.len(), 13);
 }
 
@@ -546,9 +547,9 @@ fn a_line_that_no_record_needs_is_not_read() {
     for (filler, complaint) in [("a ", "this line is longer than 1 MiB"), ("\0", "this line is full of NULs")]
     {
         let text = format!("{head}w TXT {}\n", filler.repeat(3 << 20));
-        let mistakes = parse_with(&text, &mut no_files).unwrap_err();
-        let shown = mistakes.render(false);
+        let diagnostics = parse_with(&text, &mut no_files).unwrap_err();
+        let shown = diagnostics.render(false);
         assert!(shown.contains(complaint) && shown.contains("zone:5:1"), "{}", &shown[..500]);
-        assert!(shown.len() < 1000 && mistakes.brief().len() < 1000);
+        assert!(shown.len() < 1000 && diagnostics.brief().len() < 1000);
     }
 }

@@ -157,13 +157,13 @@ impl Layout {
         };
         let config = match config::parse(&SourceText::new("pointsman.yaml", text.as_str()), &around) {
             Ok((config, _)) => Arc::new(config),
-            Err(mistakes) => panic!("{}\n{text}", mistakes.render(false)),
+            Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
         };
         let files = self.workflows();
         let workflows = files.iter().zip(&config.workflows).map(|(text, use_)| {
             match parse(&SourceText::new("workflow.yaml", text.as_str()), use_, &config) {
                 Ok((workflow, _)) => workflow,
-                Err(mistakes) => panic!("{}\n{text}", mistakes.render(false)),
+                Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
             }
         });
         let workflows = workflows.collect();

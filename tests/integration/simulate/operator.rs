@@ -1,7 +1,7 @@
 //! An operator who knows what is really so, and answers what workflows ask.
 
 use pointsman_base::Now;
-use pointsman_decide::{Daemon, EvenIf, What};
+use pointsman_decide::{Daemon, EvenIf, OrderKind};
 use pointsman_workflow::{Subject, Word};
 
 use super::targets::Targets;
@@ -13,12 +13,16 @@ pub fn wise_order(
     targets: &Targets,
     now: Now,
     may_land: &dyn Fn(&str) -> bool,
-) -> Option<What> {
+) -> Option<OrderKind> {
     if daemon.disarmed().is_some() && daemon.decides() {
-        return Some(What::Adopt);
+        return Some(OrderKind::Adopt);
     }
     let steer = |of, word| {
-        Some(What::Steer { of, word, even_if: EvenIf { unfit: true, standby: true, contradictory: true } })
+        Some(OrderKind::Steer {
+            of,
+            word,
+            even_if: EvenIf { unfit: true, standby: true, contradictory: true },
+        })
     };
     for execution in daemon.executions(now, 0) {
         for decision in &execution.decisions {

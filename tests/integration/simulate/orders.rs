@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman_base::{Mono, Timestamp};
-use pointsman_decide::{EvenIf, Guard, Order, What};
+use pointsman_decide::{EvenIf, Guard, Order, OrderKind};
 use pointsman_region::OverrideKind;
 
 use super::layout::{Layout, SERVICES, WORKFLOWS};
@@ -62,21 +62,21 @@ impl Say {
         }
     }
 
-    fn what(&self, now: Timestamp) -> What {
+    fn what(&self, now: Timestamp) -> OrderKind {
         let ends = |span: Duration| now.saturating_add(span).expect("it is near");
         let even_if = EvenIf::default();
         match self.clone() {
             Self::Override(kind, region, span) => {
-                What::Override { region, kind, expires: ends(span), even_if_empty: false }
+                OrderKind::Override { region, kind, expires: ends(span), even_if_empty: false }
             }
-            Self::Release(region) => What::Release { region },
+            Self::Release(region) => OrderKind::Release { region },
             Self::Dial(service, region, span) => {
-                What::Dial { service, shares: [(region, 100)].into(), expires: span.map(ends), even_if }
+                OrderKind::Dial { service, shares: [(region, 100)].into(), expires: span.map(ends), even_if }
             }
-            Self::Undial(service) => What::ReleaseDial { service },
-            Self::Off(span) => What::AutomationOff { expires: ends(span) },
-            Self::On => What::AutomationOn,
-            Self::Run(workflow, from, to) => What::Run {
+            Self::Undial(service) => OrderKind::ReleaseDial { service },
+            Self::Off(span) => OrderKind::AutomationOff { expires: ends(span) },
+            Self::On => OrderKind::AutomationOn,
+            Self::Run(workflow, from, to) => OrderKind::Run {
                 workflow,
                 activate: Some(to),
                 deactivate: from,
@@ -155,7 +155,7 @@ impl Orders {
         self.given.insert(number, Given { say: say.clone(), at, until, answered: None, excused: false });
         let mut what = say.what(wall);
         if even_if {
-            what = Guard::ALL.into_iter().fold(what, What::overriding);
+            what = Guard::ALL.into_iter().fold(what, OrderKind::overriding);
         }
         (number, Order { owner: format!("op{number}"), reason: "as the seed wants".to_owned(), what })
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman_base::Mono;
-use pointsman_decide::{Event, KeyChange, Leader, Order, What};
+use pointsman_decide::{Event, KeyChange, Leader, Order, OrderKind};
 use pointsman_workflow::{Act, Call, Outcome};
 
 use super::end::{agreement, in_force};
@@ -276,7 +276,7 @@ impl Run<'_> {
     fn choose(&mut self, site: usize, from: usize) {
         if self.sites[site].daemon.as_ref().is_some_and(|daemon| daemon.is_recovering()) {
             self.rollback.is_chosen = true;
-            let what = What::AdoptCopy { site: self.sites[from].name.clone() };
+            let what = OrderKind::AdoptCopy { site: self.sites[from].name.clone() };
             self.line(|| format!("an operator at s{}: {what:?}", site + 1));
             let order = Order { owner: "wise".to_owned(), reason: "it is so".to_owned(), what };
             self.plan(self.now, Due::Site(site, self.sites[site].life, News::Order(None, Box::new(order))));

@@ -8,9 +8,9 @@ use std::time::Duration;
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_config::CheckKind;
 use pointsman_decide::{
-    Daemon, Event, KeyChange, Order, OrderResult, Setup, SharedEvent, Ticket, What, Write,
+    Daemon, Event, KeyChange, Order, OrderKind, OrderResult, Setup, SharedEvent, Ticket, Write,
 };
-use pointsman_health::{Look, Target};
+use pointsman_health::{EarlyProbe, Target};
 use pointsman_sim::{Kept, World};
 use pointsman_transfer::ZoneState;
 use pointsman_workflow::{Call, Memory, Op, Outcome, Receipt};
@@ -264,7 +264,7 @@ impl Site {
         let Some(daemon) = &mut self.daemon else { return };
         let said = match order.what {
             // The control loop asks the databases first.
-            What::Adopt if daemon.decides() => return self.out.wants_memories = true,
+            OrderKind::Adopt if daemon.decides() => return self.out.wants_memories = true,
             _ => daemon.order(order.clone(), now),
         };
         match said {
@@ -355,7 +355,7 @@ impl Site {
         if let Some(wake) = aftermath.wake {
             self.out.plans.push((wake.max(now.mono + Duration::from_millis(1)), News::Wake));
         }
-        for Look { target, at } in effects.looks {
+        for EarlyProbe { target, at } in effects.looks {
             let at = at.max(now.mono + Duration::from_millis(1));
             if self.turns.get(&target).is_some_and(|turn| at < *turn) {
                 self.probe(target, at);

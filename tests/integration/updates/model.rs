@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp, base64};
-use pointsman_decide::{Daemon, Order, OrderResult, Restored, Setup, What, zone_text};
+use pointsman_decide::{Daemon, Order, OrderKind, OrderResult, Restored, Setup, zone_text};
 use pointsman_table::{Image, Table, lines};
 use pointsman_transfer::{Records, Serial};
 use pointsman_workflow::Engine;
@@ -128,7 +128,7 @@ impl Site {
     }
 
     /// Gives an order. Returns its answer; `None` if there is none yet.
-    fn order(&mut self, what: What, stores: bool) -> Option<Result<String, String>> {
+    fn order(&mut self, what: OrderKind, stores: bool) -> Option<Result<String, String>> {
         let order = Order { owner: "k.".to_owned(), reason: "a test".to_owned(), what };
         let (words, ticket) = match self.daemon.order(order, self.now) {
             Ok(OrderResult::Done { words, ticket }) => (words, ticket),
@@ -181,8 +181,10 @@ fn update(site: &mut Site, model: &mut Model, rng: &mut fastrand::Rng, stores: b
         update = update.with(&format!("{name} 60 {rtype} {data}"));
     }
     let message = base64(update.octets());
-    let answer = site
-        .order(What::Update { zone: "x.test".to_owned(), message, client: None, unsigned: false }, stores);
+    let answer = site.order(
+        OrderKind::Update { zone: "x.test".to_owned(), message, client: None, unsigned: false },
+        stores,
+    );
     if data.is_some() && !model.allows(name, &[rtype]) {
         assert!(answer.is_none_or(|answer| answer.unwrap().starts_with("REFUSED")), "{name} {rtype}");
     } else if stores {
@@ -229,7 +231,7 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                     site.settle(true);
                 }
                 8 => {
-                    let what = What::ResetUpdates {
+                    let what = OrderKind::ResetUpdates {
                         zone: "x.test".into(),
                         name: Some(format!("{name}.x.test")),
                         rtype: None,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, SourceText, Timestamp, Token};
-use pointsman_decide::{Ahead, Daemon, Order, OrderResult, Restored, Setup, What};
+use pointsman_decide::{Ahead, Daemon, Order, OrderKind, OrderResult, Restored, Setup};
 use pointsman_health::{Finding, Sample};
 use pointsman_table::Image;
 use pointsman_workflow::{Engine, Fence, Memory, Record, State, parse};
@@ -115,7 +115,7 @@ impl Site {
 
     fn adopt(&mut self, says: &[Result<Option<Fence>, String>]) -> Result<String, String> {
         let found = self.found(says);
-        let order = Order { owner: "ada".into(), reason: "restored".into(), what: What::Adopt };
+        let order = Order { owner: "ada".into(), reason: "restored".into(), what: OrderKind::Adopt };
         let OrderResult::Done { words, .. } = self.daemon.adopt(&found, &order, self.now)? else {
             panic!("it is done at once")
         };

@@ -112,7 +112,7 @@ pub fn config() -> Config {
     };
     match config::parse(&SourceText::new("pointsman.yaml", CONFIG), &around) {
         Ok((config, _)) => config,
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
 }
 
@@ -130,7 +130,7 @@ pub fn plan_to(text: &str, activate: &str) -> Plan {
             };
             workflow.plan(&config, ends).unwrap()
         }
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
 }
 

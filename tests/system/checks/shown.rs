@@ -129,7 +129,7 @@ fn shows_what_it_sees_phase_by_phase() {
 
 #[test]
 fn a_configuration_says_what_is_wrong_with_its_checks() {
-    let mistakes = |check: &str| {
+    let diagnostics = |check: &str| {
         let text = format!(
             "version: 1\nmode: observe\nsite: {{name: here}}\nlisten: {{dns: [\"127.0.0.1:5353\"]}}\n\
              regions:\n  eu:\n    layers:\n      reach:\n        - {check}\n"
@@ -143,7 +143,7 @@ fn a_configuration_says_what_is_wrong_with_its_checks() {
         };
         match pointsman_config::parse(&pointsman_base::SourceText::new("test.yaml", text), &around) {
             Ok(_) => String::new(),
-            Err(mistakes) => mistakes.render(false),
+            Err(diagnostics) => diagnostics.render(false),
         }
     };
     for (check, words) in [
@@ -178,7 +178,7 @@ fn a_configuration_says_what_is_wrong_with_its_checks() {
         (r#"exec: {argv: []}"#, "there is no program to run"),
         (r#"exec: {argv: [a], codes: posix}"#, "posix"),
     ] {
-        let told = mistakes(check);
+        let told = diagnostics(check);
         assert!(told.contains(words), "{check}: no `{words}` in\n{told}");
     }
 }

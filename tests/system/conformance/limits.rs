@@ -19,7 +19,7 @@ fn reply(zone: &str, qname: &Name, rtype: RecordType, over_tcp: bool) -> (Reply,
 fn wrong(zone: &str) -> String {
     match table(&name("a"), &format!("{HEAD}{zone}")) {
         Ok(_) => panic!("it is served: {zone}"),
-        Err(mistakes) => mistakes.to_string(),
+        Err(diagnostics) => diagnostics.to_string(),
     }
 }
 

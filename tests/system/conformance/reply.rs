@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use pointsman_base::{Generation, Mistakes, Named, SourceText};
+use pointsman_base::{Diagnostics, Generation, Named, SourceText};
 use pointsman_dns::{Asker, Transport, WorkerState, answer};
 use pointsman_table::{Image, Table};
 use pointsman_wire::{Field, Message, Name, Rcode, Record, RecordType, ask, split_rdata};
@@ -68,7 +68,7 @@ fn line(record: &Record) -> String {
 }
 
 /// Compiles a single zone.
-pub fn table(apex: &Name, text: &str) -> Result<Table, Mistakes> {
+pub fn table(apex: &Name, text: &str) -> Result<Table, Diagnostics> {
     let mut no_files = |_: &Path| Err("no files here".to_owned());
     let (zone, _) = zone::parse(&SourceText::new("zone", text), apex, &mut no_files)?;
     let (image, _): (Arc<Image>, _) = Image::with_services(&[zone], &Named::default())?;

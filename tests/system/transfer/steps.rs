@@ -20,12 +20,12 @@ fn image(text: &str, child: Option<&str>) -> Arc<Image> {
     let parse = |text: &str, origin: &str| {
         let source = SourceText::new("zone", text);
         let zone = pointsman_zone::parse(&source, &Name::parse(origin).unwrap(), &mut |_| Err(String::new()));
-        zone.unwrap_or_else(|mistakes| panic!("{}\n{text}", mistakes.render(false))).0
+        zone.unwrap_or_else(|diagnostics| panic!("{}\n{text}", diagnostics.render(false))).0
     };
     let zones: Vec<_> =
         std::iter::once(parse(text, "x.test")).chain(child.map(|child| parse(child, "c.x.test"))).collect();
     Image::with_services(&zones, &Named::default())
-        .unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)))
+        .unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)))
         .0
 }
 

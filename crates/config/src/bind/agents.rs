@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pointsman_base::{Mistakes, SourceText};
+use pointsman_base::{Diagnostics, SourceText};
 
 use super::{Binder, Environment};
 use crate::model::{Bus, KafkaLogin, KafkaTopic, Reached, RemoteAgent, Store};
@@ -19,12 +19,12 @@ const TOPIC_MAX: usize = 249;
 ///
 /// # Errors
 /// Every mistake in it.
-pub fn parse_bus(source: &Arc<SourceText>, around: &Environment) -> Result<(Bus, Mistakes), Mistakes> {
+pub fn parse_bus(source: &Arc<SourceText>, around: &Environment) -> Result<(Bus, Diagnostics), Diagnostics> {
     let tree = yaml::parse(source)?;
-    let mut mistakes = Mistakes::default();
-    let file: Option<spec::Bus> = read(&tree, &mut mistakes);
-    let bus = file.map(|file| Binder::new(&tree, around, &mut mistakes).bus(file.kafka, file.etcd));
-    mistakes.unless_fatal(bus)
+    let mut diagnostics = Diagnostics::default();
+    let file: Option<spec::Bus> = read(&tree, &mut diagnostics);
+    let bus = file.map(|file| Binder::new(&tree, around, &mut diagnostics).bus(file.kafka, file.etcd));
+    diagnostics.unless_fatal(bus)
 }
 
 impl Binder<'_> {
@@ -41,7 +41,7 @@ impl Binder<'_> {
                 let other = bound.iter().find(|(_, other)| other.carries.contains(&kind.value));
                 if let Some((other, _)) = other {
                     let kind_of = kind.value.word();
-                    self.mistakes
+                    self.diagnostics
                         .error(&kind.place, format!("`{kind_of}` goes to agent `{other}` already"))
                         .help("drop it at one of them; `runs_on` sends single stages elsewhere");
                 }
@@ -53,7 +53,7 @@ impl Binder<'_> {
                 && bus.etcd.endpoints.iter().any(|member| sites.endpoints.contains(member))
             {
                 let (name, prefix) = (&name.value, &sites.prefix);
-                self.mistakes
+                self.diagnostics
                     .error(&place, format!("agent `{name}`: the sites alone use keys below `{prefix}`"))
                     .help(format!("leave out its `prefix`, which is `{PREFIX}` then"));
             }
@@ -66,7 +66,7 @@ impl Binder<'_> {
         let ca = agent.ca.as_ref().map(|ca| self.path(ca));
         let is_https = agent.url.as_ref().is_some_and(|url| url.to_ascii_lowercase().starts_with("https:"));
         if let Some(ca) = agent.ca.as_ref().filter(|_| !is_https) {
-            self.mistakes
+            self.diagnostics
                 .error(&ca.place, "`ca` needs a `url` that begins with https://")
                 .help("Kafka and etcd have their own `tls: {ca: …}`");
         }
@@ -98,21 +98,21 @@ impl Binder<'_> {
                 "drop `url` and `token`, or `kafka` and `etcd`",
             ),
         };
-        self.mistakes.error(&name.place, format!("agent `{}`: {wrong}", name.value)).help(help);
+        self.diagnostics.error(&name.place, format!("agent `{}`: {wrong}", name.value)).help(help);
         None
     }
 
     fn bus(&mut self, kafka: spec::KafkaTopic, etcd: spec::EtcdAgents) -> Bus {
         let brokers = kafka.brokers.value.iter().filter_map(|broker| self.host_port(broker)).collect();
         if kafka.brokers.value.is_empty() {
-            self.mistakes
+            self.diagnostics
                 .error(&kafka.brokers.place, "no broker is named")
                 .help("write `brokers: [\"kafka-1.example.net:9092\"]`, with more than one if you can");
         }
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         let Placed { value: topic, place } = kafka.topic;
         if topic.is_empty() || topic.len() > TOPIC_MAX || !topic.bytes().all(fits) {
-            self.mistakes
+            self.diagnostics
                 .error(&place, format!("`{topic}` cannot name a topic"))
                 .help(format!("up to {TOPIC_MAX} letters, digits, `-`, `_` and `.`"));
         }
@@ -126,12 +126,12 @@ impl Binder<'_> {
             (None, None) => {
                 if let Some(mechanism) = mechanism {
                     let words = "a mechanism without a login: `user` and `password` are missing";
-                    self.mistakes.error(&mechanism.place, words);
+                    self.diagnostics.error(&mechanism.place, words);
                 }
                 None
             }
             (Some(Placed { place, .. }), None) | (None, Some(Placed { place, .. })) => {
-                self.mistakes.error(&place, "a login needs both `user` and `password`");
+                self.diagnostics.error(&place, "a login needs both `user` and `password`");
                 None
             }
         };
@@ -157,9 +157,9 @@ mod tests {
         let head = "version: 1\nmode: observe\nsite: {name: a}\nlisten: {dns: []}\nstore: {etcd: {endpoints: [\"http://s:1\"]}}\nagents:\n";
         let found = |agents: &str| {
             let source = SourceText::new("c.yaml", format!("{head}{agents}"));
-            let mistakes =
-                parse(&source, &around()).map_or_else(|mistakes| mistakes, |(_, warnings)| warnings);
-            mistakes
+            let diagnostics =
+                parse(&source, &around()).map_or_else(|diagnostics| diagnostics, |(_, warnings)| warnings);
+            diagnostics
                 .iter()
                 .map(ToString::to_string)
                 .filter(|words| words.contains("c.yaml:7:"))

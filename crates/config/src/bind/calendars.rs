@@ -14,10 +14,10 @@ impl Binder<'_> {
         let from = self.region(&schedule.from)?;
         let to = schedule.to.as_ref().and_then(|name| self.region(name));
         if to == Some(from) {
-            self.mistakes.error(&schedule.from.place, "`from` and `to` name the same region");
+            self.diagnostics.error(&schedule.from.place, "`from` and `to` name the same region");
         }
         if schedule.at.is_empty() {
-            self.mistakes.error(&schedule.from.place, "`at` is empty: it would never start");
+            self.diagnostics.error(&schedule.from.place, "`at` is empty: it would never start");
         }
         let time = |text: &str| Time::strptime("%H:%M", text).ok();
         let at = self.each(&schedule.at, time, "a time of the day, like `10:00`");
@@ -28,7 +28,7 @@ impl Binder<'_> {
             Some(name) => match TimeZone::get(name) {
                 Ok(zone) => zone,
                 Err(_) => {
-                    self.mistakes
+                    self.diagnostics
                         .error(&name.place, format!("there is no time zone `{}` on this machine", name.value))
                         .help("a name like `Europe/Berlin`; Debian has them in the package `tzdata`");
                     return None;
@@ -39,11 +39,11 @@ impl Binder<'_> {
         let percent = schedule.drill.as_ref().and_then(|drill| drill.percent.as_ref());
         if let Some(wrong) = percent.filter(|percent| !(1..=DRILL_PERCENT_MAX).contains(&percent.value)) {
             let message = format!("a drill takes 1 to {DRILL_PERCENT_MAX} percent of the clients");
-            self.mistakes.error(&wrong.place, message);
+            self.diagnostics.error(&wrong.place, message);
         }
         let whole = schedule.drill.as_ref().is_some_and(|drill| drill.whole);
         if let Some(percent) = percent.filter(|_| whole) {
-            self.mistakes
+            self.diagnostics
                 .error(&percent.place, "a whole drill moves all clients")
                 .help("leave out `percent`");
         }
@@ -66,7 +66,8 @@ impl Binder<'_> {
             match read(text) {
                 Some(value) => found.push(value),
                 None => {
-                    self.mistakes.error(&text.place, format!("expected {expected}, found `{}`", text.value));
+                    self.diagnostics
+                        .error(&text.place, format!("expected {expected}, found `{}`", text.value));
                 }
             }
         }

@@ -124,7 +124,7 @@ impl Binder<'_> {
             (None, None) => return None,
             (Some(Placed { place, .. }), None) | (None, Some(Placed { place, .. })) => place,
         };
-        self.mistakes
+        self.diagnostics
             .error(&lone, "a user of etcd logs in with both `username` and `password`")
             .help("leave both out where the common name of a client certificate (`tls`) says who we are");
         None
@@ -142,7 +142,7 @@ impl Binder<'_> {
             || own.maximum_lag_on_failover.is_some()
             || own.maximum_lag_time_on_failover.is_some();
         if let Some(spans) = spans.filter(|spans| spans.value && sets_risks) {
-            self.mistakes
+            self.diagnostics
                 .error(&spans.place, "in a cluster that spans regions Patroni alone replaces a lost writer")
                 .help("leave out `unreachable_writer` and the `maximum_lag_…` keys; set `maximum_lag_on_failover` by `patronictl edit-config`");
         }
@@ -175,7 +175,7 @@ impl Binder<'_> {
             (Some(user), Some(password)) => Some((user.value, self.secret(password.value))),
             (None, None) => None,
             (Some(Placed { place, .. }), None) | (None, Some(Placed { place, .. })) => {
-                self.mistakes
+                self.diagnostics
                     .error(&place, "Patroni's REST API wants both `user` and `password`, or neither");
                 None
             }
@@ -201,7 +201,7 @@ impl Binder<'_> {
                     LagUnit::Bytes => "a size: write it like 1MiB",
                     _ => "a number of transactions: write it like 1000",
                 };
-                self.mistakes
+                self.diagnostics
                     .error(&given.place, format!("`maximum_lag_on_failover` is {what}"))
                     .help("`maximum_lag_time_on_failover` takes a time");
                 default.log
@@ -224,7 +224,7 @@ impl Binder<'_> {
             None => default,
             Some(span) if span.value.0 < timeout => {
                 let words = format!("shorter than the local probe's {}", show_span(timeout));
-                self.mistakes.error(&span.place, words).help(help);
+                self.diagnostics.error(&span.place, words).help(help);
                 default
             }
             Some(span) => span.value.0,
@@ -248,7 +248,7 @@ impl Binder<'_> {
             (Some(cert), Some(key)) => Some((self.path(&cert.value), self.path(&key.value))),
             (None, None) => None,
             (Some(lone), None) | (None, Some(lone)) => {
-                self.mistakes.error(&lone.place, "a client certificate needs both `cert` and `key`");
+                self.diagnostics.error(&lone.place, "a client certificate needs both `cert` and `key`");
                 None
             }
         }
@@ -262,7 +262,7 @@ impl Binder<'_> {
         key: Option<Placed<PathBuf>>,
     ) -> Option<(PathBuf, PathBuf)> {
         if let (Some(cert), Some("http")) = (&cert, url.map(Url::scheme)) {
-            self.mistakes
+            self.diagnostics
                 .error(&cert.place, "a client certificate is shown over TLS, and this URL is in the clear")
                 .help("write the URL with https, or leave `cert` and `key` out");
         }
@@ -273,7 +273,7 @@ impl Binder<'_> {
     pub(super) fn base_url(&mut self, text: &Placed<String>) -> Option<Url> {
         let url = self.url(text)?;
         if url.path() != "/" || url.query().is_some() {
-            self.mistakes.error(&text.place, "an endpoint of a cluster is a base URL, without a path");
+            self.diagnostics.error(&text.place, "an endpoint of a cluster is a base URL, without a path");
         }
         Some(url)
     }
@@ -314,7 +314,7 @@ impl Binder<'_> {
             unattended.map(|failover| failover.maximum_lag.time).filter(|bound| schedule.interval >= *bound)
         {
             let (interval, bound) = (show_span(schedule.interval), show_span(bound));
-            self.mistakes
+            self.diagnostics
                 .warn(&place, format!("checks every {interval} cannot show that at most {bound} of writes are lost, so an operator may be asked despite `unreachable_writer: promote`"))
                 .help("make `interval` shorter than `maximum_lag_time_on_failover`");
         }
@@ -330,7 +330,7 @@ impl Binder<'_> {
         };
         match self.clusters.push(name, cluster) {
             Ok(id) => self.sides(name, id, frame.inside, frame.across, endpoint),
-            Err(_) => drop(self.mistakes.error(&name.place, "too many clusters")),
+            Err(_) => drop(self.diagnostics.error(&name.place, "too many clusters")),
         }
     }
 
@@ -339,13 +339,13 @@ impl Binder<'_> {
         let max = &bound.max;
         match kind.lag() {
             None => {
-                self.mistakes
+                self.diagnostics
                     .error(&max.place, format!("`{}` does not tell how far its members are behind", kind.word()))
                     .help("leave `lag` out; a `prometheus` check in the `replication` layer can look at what its exporter tells");
                 None
             }
             Some(unit) if unit != max.value.unit() => {
-                self.mistakes
+                self.diagnostics
                     .error(&max.place, format!("`{}` does not count its lag in that unit", kind.word()))
                     .help(format!("it counts {}", unit.example()));
                 None
@@ -368,7 +368,7 @@ impl Binder<'_> {
         let idle: Vec<_> =
             idle.map(|(id, cluster)| (self.clusters.name(id).to_string(), cluster.place.clone())).collect();
         for (name, place) in idle {
-            self.mistakes
+            self.diagnostics
                 .warn(
                     &place,
                     format!("`lag` of cluster `{name}` decides nothing: no `replication` layer names it"),
@@ -408,12 +408,12 @@ impl Binder<'_> {
                 self.group(&name.value, cluster, None, members, &name.place);
             }
             (None, None) => {
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, format!("cluster `{}` has no members", name.value))
                     .help("list them under `inside` (a group of voters in each region) or `across` (one group over regions)");
             }
             (Some(_), Some(_)) => {
-                self.mistakes
+                self.diagnostics
                     .error(
                         &name.place,
                         format!("cluster `{}` lists members both `inside` and `across`", name.value),
@@ -438,40 +438,40 @@ impl Binder<'_> {
                     && !(profile.has_one_endpoint && other.region != member.region)
             };
             if members[..n].iter().any(same) {
-                self.mistakes.error(place, format!("{} is listed twice in `{name}`", member.endpoint));
+                self.diagnostics.error(place, format!("{} is listed twice in `{name}`", member.endpoint));
             }
         }
         match profile.voters.count(&members) {
             _ if members.is_empty() => {
-                self.mistakes.error(place, format!("`{name}` has no members"));
+                self.diagnostics.error(place, format!("`{name}` has no members"));
                 return;
             }
             _ if members.len() > MEMBERS_MAX => {
                 let n = members.len();
-                self.mistakes.error(place, format!("`{name}` has {n} members; at most {MEMBERS_MAX}"));
+                self.diagnostics.error(place, format!("`{name}` has {n} members; at most {MEMBERS_MAX}"));
                 return;
             }
             Some(n) if n < 3 => {
-                self.mistakes
+                self.diagnostics
                     .warn(place, format!("`{name}` has {n} voters: it can never afford to lose one"))
                     .help("it counts as `degraded` even at its best; list every voter, three or more");
             }
             Some(n) if n % 2 == 0 => {
-                self.mistakes.warn(place, format!("`{name}` has {n} voters: no safer than {}", n - 1));
+                self.diagnostics.warn(place, format!("`{name}` has {n} voters: no safer than {}", n - 1));
             }
             _ => {}
         }
         if let Ok(id) = self.groups.push(name, Group { cluster, inside, members }) {
             self.clusters[cluster].groups.push(id);
         } else {
-            self.mistakes.error(place, format!("there is already a group named `{name}`"));
+            self.diagnostics.error(place, format!("there is already a group named `{name}`"));
         }
     }
 
     /// A libpq connection string (PostgreSQL, "Connection Strings"): `host=… port=… user=…`.
     pub(super) fn postgres_target(&mut self, text: &Placed<String>) -> Option<Endpoint> {
         let problem = |binder: &mut Self, message: String, help: &str| {
-            binder.mistakes.error(&text.place, message).help(help);
+            binder.diagnostics.error(&text.place, message).help(help);
         };
         const FORM: &str = "write it like \"host=db1.example.com port=5432 user=pointsman dbname=postgres\"";
         let mut host = None;

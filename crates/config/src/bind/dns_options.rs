@@ -55,7 +55,7 @@ impl Binder<'_> {
     /// Whom to ask for the addresses of alias targets.
     pub(super) fn resolvers(&mut self, dns: &spec::Dns) -> Vec<SocketAddr> {
         if let Some(surplus) = dns.resolvers.get(RESOLVERS_MAX) {
-            self.mistakes
+            self.diagnostics
                 .error(&surplus.place, format!("more than {RESOLVERS_MAX} resolvers"))
                 .help("they are asked one after the other until one answers");
         }
@@ -66,7 +66,7 @@ impl Binder<'_> {
         let text = text?;
         let len = text.value.len();
         if len == 0 || len > IDENTITY_OCTETS_MAX {
-            self.mistakes
+            self.diagnostics
                 .error(&text.place, format!("this has {len} octets, not 1 to {IDENTITY_OCTETS_MAX}"))
                 .help("a short name such as the site's; leave the key out to tell nothing");
             return None;
@@ -76,14 +76,14 @@ impl Binder<'_> {
 
     fn cookies(&mut self, cookies: &spec::Cookies) -> Cookies {
         if let Some(surplus) = cookies.secrets.get(COOKIE_SECRETS_MAX) {
-            self.mistakes
+            self.diagnostics
                 .error(&surplus.place, format!("more than {COOKIE_SECRETS_MAX} secrets"))
                 .help("first the secret that makes cookies, then those whose cookies are accepted as well");
         }
         if cookies.handling == CookieHandling::Off
             && let Some(unused) = cookies.secrets.first()
         {
-            self.mistakes
+            self.diagnostics
                 .error(&unused.place, "a secret, and `handling: off`")
                 .help("leave out the one or the other");
         }
@@ -96,20 +96,20 @@ impl Binder<'_> {
         let window = limit.window.as_ref().map_or(15, |window| {
             let seconds = window.value.0.as_secs();
             if !(1..=WINDOW_SECONDS_MAX).contains(&seconds) || window.value.0.subsec_nanos() > 0 {
-                self.mistakes.error(&window.place, "the window is not a number of seconds from 1s to 1d");
+                self.diagnostics.error(&window.place, "the window is not a number of seconds from 1s to 1d");
                 return 1;
             }
             seconds as u32
         });
         if let Some(surplus) = limit.exempt.get(EXEMPT_MAX) {
-            self.mistakes.error(&surplus.place, format!("more than {EXEMPT_MAX} networks"));
+            self.diagnostics.error(&surplus.place, format!("more than {EXEMPT_MAX} networks"));
         }
         let mut exempt = Vec::new();
         for text in &limit.exempt {
             match text.value.parse::<Prefix>() {
                 Ok(prefix) => exempt.push(prefix),
                 Err(why) => {
-                    self.mistakes
+                    self.diagnostics
                         .error(&text.place, why.to_string())
                         .help("a network such as 192.0.2.0/24, or an address");
                 }
@@ -118,7 +118,7 @@ impl Binder<'_> {
         let alike = self.within(&Some(limit.responses_per_second.clone()), 1..=RATE_MAX, 1);
         let all = self.within(&limit.all_per_second, 1..=ALL_MAX, alike * ALL_TO_ALIKE);
         if let Some(placed) = limit.all_per_second.as_ref().filter(|_| all < alike) {
-            self.mistakes
+            self.diagnostics
                 .error(&placed.place, format!("{all} is below `responses_per_second`, which is {alike}"))
                 .help(format!("{} or so: a resolver asks for many names at once", alike * ALL_TO_ALIKE));
         }

@@ -89,7 +89,7 @@ impl Binder<'_> {
         for span in given.into_iter().flatten() {
             if span.value.0 < least {
                 let (short, least) = (show_span(span.value.0), show_span(least));
-                self.mistakes
+                self.diagnostics
                     .error(&span.place, format!("{short} is shorter than one rollover takes: {least}"))
                     .help("let keys live longer, or shorten TTLs, `propagation` and `safety`");
             }
@@ -99,7 +99,7 @@ impl Binder<'_> {
             (Layout::KskZsk, _) => Lifetimes { csk: None, ksk, zsk: Some(zsk.unwrap_or(ZSK_LIFETIME)) },
             (Layout::Csk, None) => Lifetimes { csk: ksk, ksk: None, zsk: None },
             (Layout::Csk, Some(zsk)) => {
-                self.mistakes
+                self.diagnostics
                     .error(&zsk.place, "with `keys: csk` there is no zsk: one key does it all")
                     .help("write `ksk` for how long that key lives, or `keys: ksk_zsk` for two keys");
                 Lifetimes::default()
@@ -120,7 +120,7 @@ impl Binder<'_> {
         if !allowed.contains(&refresh.value.0) {
             let [written, validity, least, most] =
                 [refresh.value.0, validity, *allowed.start(), *allowed.end()].map(show_span);
-            self.mistakes
+            self.diagnostics
                 .error(
                     &refresh.place,
                     format!(
@@ -144,7 +144,7 @@ impl Binder<'_> {
         let Some(span) = span else { return standard };
         if !allowed.contains(&span.value.0) {
             let [low, high] = [allowed.start(), allowed.end()].map(|bound| show_span(*bound));
-            self.mistakes
+            self.diagnostics
                 .error(&span.place, format!("{} is not between {low} and {high}", show_span(span.value.0)));
             return standard;
         }
@@ -162,7 +162,7 @@ impl Binder<'_> {
             let Some(dnssec) = &zone.dnssec else { continue };
             if dnssec.policy.timing.propagation < least {
                 let span = show_span(dnssec.policy.timing.propagation);
-                self.mistakes
+                self.diagnostics
                     .warn(
                         &dnssec.place,
                         format!("a propagation of {span} for {} is short for keys that travel to {} sites", zone.name, sites.len()),

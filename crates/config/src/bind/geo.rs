@@ -27,7 +27,7 @@ impl Binder<'_> {
             if every < CHECK_EVERY_MIN || every > CHECK_EVERY_MAX {
                 let (min, max) = (show_span(CHECK_EVERY_MIN), show_span(CHECK_EVERY_MAX));
                 let said = show_span(every);
-                self.mistakes.error(&span.place, format!("{said} is not between {min} and {max}"));
+                self.diagnostics.error(&span.place, format!("{said} is not between {min} and {max}"));
             }
             every
         });
@@ -39,9 +39,9 @@ impl Binder<'_> {
         for file in files {
             let path = self.path(&file.value);
             if bound.iter().any(|other| other.path == path) {
-                self.mistakes.error(&file.place, format!("{} is listed twice", path.display()));
+                self.diagnostics.error(&file.place, format!("{} is listed twice", path.display()));
             } else if bound.len() == FILES_MAX {
-                self.mistakes.error(&file.place, format!("more than {FILES_MAX} files"));
+                self.diagnostics.error(&file.place, format!("more than {FILES_MAX} files"));
             } else {
                 bound.push(GeoFile { path, place: file.place });
             }

@@ -71,14 +71,14 @@ impl Binder<'_> {
         for (name, spec) in layers.0 {
             let Some(region) = self.region(&name) else { continue };
             if !regions.contains(&region) {
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, format!("region `{}` is not in the policy", name.value))
                     .help("a service can have checks of its own only for regions in its policy");
                 continue;
             }
             let layers = self.layers(Some(&service.value), region, spec);
             if layers.is_empty() {
-                self.mistakes.warn(&name.place, format!("no checks are given for `{}`", name.value));
+                self.diagnostics.warn(&name.place, format!("no checks are given for `{}`", name.value));
                 continue;
             }
             bound.insert(region, layers);
@@ -89,31 +89,31 @@ impl Binder<'_> {
     /// Reads the anchors, which show whether the site itself is blind.
     pub(super) fn self_check(&mut self, spec: Placed<spec::SelfCheck>) -> Option<SelfCheck> {
         let spec::SelfCheck { anchors: items, at_least } = spec.value;
-        let told = self.mistakes.errors();
+        let told = self.diagnostics.errors();
         let scope = CheckScope { service: None, region: None, layer: Layer::Reach };
         let mut anchors = Vec::new();
         for item in &items.value {
             let Some((check, part)) = self.check(scope, item) else { continue };
             if part.weight.is_some() || part.monitoring_only {
-                self.mistakes.error(&item.place, "an anchor has neither `weight` nor `monitoring_only`");
+                self.diagnostics.error(&item.place, "an anchor has neither `weight` nor `monitoring_only`");
             }
             let name = self.check_name(scope, &check);
             match self.checks.push(&name, check) {
                 Ok(id) => anchors.push(id),
-                Err(_) => drop(self.mistakes.error(&item.place, "too many checks")),
+                Err(_) => drop(self.diagnostics.error(&item.place, "too many checks")),
             }
         }
         let count = anchors.len() as u32;
-        if self.mistakes.errors() == told && count == 0 {
-            self.mistakes
+        if self.diagnostics.errors() == told && count == 0 {
+            self.diagnostics
                 .error(&items.place, "there are no anchors")
                 .help("name targets that have nothing to do with your regions, such as public resolvers");
         }
         let wanted = at_least.as_ref().map_or(count / 2 + 1, |at_least| at_least.value);
         if let Some(at_least) =
-            at_least.filter(|_| self.mistakes.errors() == told && !(1..=count).contains(&wanted))
+            at_least.filter(|_| self.diagnostics.errors() == told && !(1..=count).contains(&wanted))
         {
-            self.mistakes
+            self.diagnostics
                 .error(
                     &at_least.place,
                     format!("`at_least: {wanted}` of {count} anchors can never tell anything"),
@@ -127,14 +127,14 @@ impl Binder<'_> {
         let Some((rule, items, at_least)) = self.rule(node) else {
             return LayerChecks { checks: Vec::new(), votes: Vec::new(), needed: 0 };
         };
-        let mistakes = self.mistakes.errors();
+        let diagnostics = self.diagnostics.errors();
         let mut checks = Vec::new();
         let mut votes: Vec<(CheckId, u32)> = Vec::new();
         for item in &items {
             let Some((check, part)) = self.check(scope, item) else { continue };
             let name = self.check_name(scope, &check);
             let Ok(id) = self.checks.push(&name, check) else {
-                self.mistakes.error(&item.place, "too many checks");
+                self.diagnostics.error(&item.place, "too many checks");
                 continue;
             };
             checks.push(id);
@@ -150,9 +150,9 @@ impl Binder<'_> {
             (Rule::AtLeast | Rule::Weights, Some(at_least)) => {
                 let wanted = u64::from(at_least.value);
                 // Checks that could not be read are missing in `total`, and were already reported.
-                if self.mistakes.errors() == mistakes && !(1..=total).contains(&wanted) {
+                if self.diagnostics.errors() == diagnostics && !(1..=total).contains(&wanted) {
                     let what = format!("`at_least: {wanted}` of {total} that the deciding checks add up to");
-                    self.mistakes
+                    self.diagnostics
                         .error(&at_least.place, format!("{what}: the layer would always be the same"))
                         .help(format!("write a number from 1 to {total}"));
                 }
@@ -171,7 +171,7 @@ impl Binder<'_> {
             Value::List(items) => return Some((Rule::All, items.clone(), None)),
             _ => {}
         }
-        let spec: spec::Layer = read(node, self.mistakes)?;
+        let spec: spec::Layer = read(node, self.diagnostics)?;
         let forms =
             "`[…]`, `{all: […]}`, `{any: […]}`, `{at_least: N, of: […]}` or `{weights: […], at_least: N}`";
         let given = [
@@ -182,19 +182,19 @@ impl Binder<'_> {
         ];
         let mut given = given.into_iter().filter_map(|(rule, items)| Some((rule, items?)));
         let (Some((rule, items)), None) = (given.next(), given.next()) else {
-            self.mistakes
+            self.diagnostics
                 .error(&node.place, "a layer has its checks in exactly one list")
                 .help(format!("one of {forms}"));
             return None;
         };
         match (rule, &spec.at_least) {
             (Rule::All | Rule::Any, Some(at_least)) => {
-                self.mistakes
+                self.diagnostics
                     .error(&at_least.place, "`at_least` goes with `of` or `weights`")
                     .help(format!("one of {forms}"));
             }
             (Rule::AtLeast | Rule::Weights, None) => {
-                self.mistakes
+                self.diagnostics
                     .error(&node.place, "`at_least` is missing: how much must pass?")
                     .help(format!("one of {forms}"));
             }
@@ -206,13 +206,13 @@ impl Binder<'_> {
     fn weight(&mut self, rule: Rule, weight: Option<&Placed<u32>>) -> u32 {
         let Some(weight) = weight else { return 1 };
         if !matches!(rule, Rule::Weights) {
-            self.mistakes
+            self.diagnostics
                 .error(&weight.place, "`weight` counts only in a layer that has `weights`")
                 .help("write the layer as `{weights: […], at_least: N}`");
             return 1;
         }
         if !(1..=WEIGHT_MAX).contains(&weight.value) {
-            self.mistakes
+            self.diagnostics
                 .error(
                     &weight.place,
                     format!("a weight of {} is not between 1 and {WEIGHT_MAX}", weight.value),
@@ -233,7 +233,7 @@ impl Binder<'_> {
         .flatten()
         .collect();
         for place in places {
-            self.mistakes
+            self.diagnostics
                 .error(&place, "this key belongs to a single check, not to the defaults")
                 .help("write it in the check");
         }
@@ -242,11 +242,11 @@ impl Binder<'_> {
 
 #[cfg(test)]
 mod tests {
-    use pointsman_base::{Mistakes, SourceText};
+    use pointsman_base::{Diagnostics, SourceText};
 
     use crate::{Config, Environment, Layer, parse};
 
-    fn read(reach: &str, more: &str) -> Result<(Config, Mistakes), Mistakes> {
+    fn read(reach: &str, more: &str) -> Result<(Config, Diagnostics), Diagnostics> {
         let around =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
@@ -266,18 +266,19 @@ services:
     }
 
     fn said(reach: &str, more: &str) -> String {
-        let mistakes = match read(reach, more) {
+        let diagnostics = match read(reach, more) {
             Ok((_, warnings)) => warnings,
-            Err(mistakes) => mistakes,
+            Err(diagnostics) => diagnostics,
         };
-        mistakes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+        diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     }
 
     const A: &str = "{tcp: {address: \"a:1\"}}";
     const B: &str = "{tcp: {address: \"b:1\"}}";
 
     fn shape(reach: &str) -> (usize, Vec<u32>, u64) {
-        let (config, _) = read(reach, "").unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+        let (config, _) =
+            read(reach, "").unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let layer = &config.regions.get("eu").unwrap().layers[&Layer::Reach];
         (layer.checks.len(), layer.votes.iter().map(|(_, weight)| *weight).collect(), layer.needed)
     }

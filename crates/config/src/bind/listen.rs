@@ -24,14 +24,14 @@ impl Binder<'_> {
         let mut secure = secure.chain(balanced.map(|balanced| &balanced.address)).peekable();
         match certificate {
             Some(files) if secure.peek().is_none() => {
-                self.mistakes
+                self.diagnostics
                     .warn(&files.certificate_place, "no listener uses this certificate")
                     .help("listen for TLS, as in `listen: {tls: [\"0.0.0.0:853\"]}`");
             }
             Some(_) => {}
             None => {
                 for address in secure {
-                    self.mistakes
+                    self.diagnostics
                         .error(&address.place, format!("{} needs a certificate", address.value))
                         .help("name one: `tls: {certificate: server.pem, key: server.key}`");
                 }
@@ -71,7 +71,7 @@ impl Binder<'_> {
     fn claim(&mut self, address: SocketAddr, place: &SourceSpan, taken: &mut Vec<SocketAddr>) -> bool {
         let free = address.port() == 0 || !taken.contains(&address);
         if !free {
-            self.mistakes.error(place, format!("{address} is listed twice"));
+            self.diagnostics.error(place, format!("{address} is listed twice"));
         }
         taken.push(address);
         free
@@ -82,17 +82,17 @@ impl Binder<'_> {
         for text in &balanced.from.value {
             match text.value.parse::<Prefix>() {
                 Ok(prefix) => from.push(prefix),
-                Err(why) => drop(self.mistakes.error(&text.place, why.to_string())),
+                Err(why) => drop(self.diagnostics.error(&text.place, why.to_string())),
             }
         }
         if balanced.from.value.is_empty() {
-            self.mistakes
+            self.diagnostics
                 .error(&balanced.from.place, "nobody may connect")
                 .help("list the networks of the balancers, as in `from: [\"10.0.0.0/24\"]`");
         }
         for (prefix, text) in from.iter().zip(&balanced.from.value) {
             if prefix.len() == 0 {
-                self.mistakes
+                self.diagnostics
                     .warn(&text.place, "everybody may connect here, and claim any client address")
                     .help("list the balancers alone");
             }
@@ -123,7 +123,7 @@ mod tests {
         };
         match parse(&SourceText::new("p.yaml", text), &around) {
             Ok((config, warnings)) => (Some(config), warnings.render(false)),
-            Err(mistakes) => (None, mistakes.render(false)),
+            Err(diagnostics) => (None, diagnostics.render(false)),
         }
     }
 

@@ -33,8 +33,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{
-    CheckId, ClusterId, GroupId, Index, Mistakes, Named, RegionId, SecretRef, ServiceId, SourceText, nearest,
-    stable_hash,
+    CheckId, ClusterId, Diagnostics, GroupId, Index, Named, RegionId, SecretRef, ServiceId, SourceText,
+    nearest, stable_hash,
 };
 use pointsman_wire::Name;
 
@@ -80,22 +80,22 @@ impl Environment {
 ///
 /// # Errors
 /// Every mistake in it. Warnings come with the configuration.
-pub fn parse(source: &Arc<SourceText>, around: &Environment) -> Result<(Config, Mistakes), Mistakes> {
+pub fn parse(source: &Arc<SourceText>, around: &Environment) -> Result<(Config, Diagnostics), Diagnostics> {
     let mut tree = yaml::parse(source)?;
-    let mut mistakes = Mistakes::default();
-    sites::choose(&mut tree, around.site.as_deref(), &mut mistakes);
-    let file: Option<spec::File> = read(&tree, &mut mistakes);
+    let mut diagnostics = Diagnostics::default();
+    sites::choose(&mut tree, around.site.as_deref(), &mut diagnostics);
+    let file: Option<spec::File> = read(&tree, &mut diagnostics);
     let config = file.map(|file| {
         for (required, example) in REQUIRED {
             if tree.get(required).is_none() {
-                mistakes.error(&tree.place, format!("`{required}` is missing")).help(example);
+                diagnostics.error(&tree.place, format!("`{required}` is missing")).help(example);
             }
         }
-        let mut binder = Binder::new(&tree, around, &mut mistakes);
+        let mut binder = Binder::new(&tree, around, &mut diagnostics);
         binder.digest = stable_hash(source.text().as_bytes());
         binder.file(file)
     });
-    mistakes.unless_fatal(config)
+    diagnostics.unless_fatal(config)
 }
 
 /// The control socket of the daemon that uses this configuration file. The file may be full of mistakes: a running
@@ -104,7 +104,7 @@ pub fn parse(source: &Arc<SourceText>, around: &Environment) -> Result<(Config, 
 ///
 /// # Errors
 /// Neither the `listen:` section nor the whole file is YAML.
-pub fn control_socket(source: &Arc<SourceText>, around: &Environment) -> Result<PathBuf, Mistakes> {
+pub fn control_socket(source: &Arc<SourceText>, around: &Environment) -> Result<PathBuf, Diagnostics> {
     let alone = |key: &str| yaml::parse(&SourceText::new(source.name(), section(source.text(), key)?)).ok();
     let tree = alone("listen").map_or_else(|| yaml::parse(source), Ok)?;
     // What `sites` says about this one counts more.
@@ -149,7 +149,7 @@ const REQUIRED: [(&str, &str); 4] = [
 /// Builds a configuration, part by part.
 struct Binder<'a> {
     around: &'a Environment,
-    mistakes: &'a mut Mistakes,
+    diagnostics: &'a mut Diagnostics,
     /// Names that the file declares, whether or not they could be read: (section, name).
     declared: HashSet<(&'static str, String)>,
     defaults: Schedule,
@@ -172,7 +172,7 @@ struct Binder<'a> {
 }
 
 impl<'a> Binder<'a> {
-    fn new(tree: &Node, around: &'a Environment, mistakes: &'a mut Mistakes) -> Self {
+    fn new(tree: &Node, around: &'a Environment, diagnostics: &'a mut Diagnostics) -> Self {
         let mut declared = HashSet::new();
         for section in ["clusters", "regions", "services", "keys", "alertmanagers"] {
             for key in tree.get(section).into_iter().flat_map(Node::keys) {
@@ -181,7 +181,7 @@ impl<'a> Binder<'a> {
         }
         Self {
             around,
-            mistakes,
+            diagnostics,
             declared,
             defaults: Schedule::DEFAULT,
             site: String::new(),
@@ -200,7 +200,7 @@ impl<'a> Binder<'a> {
 
     fn file(&mut self, file: spec::File) -> Config {
         if let Some(version) = file.version.filter(|version| version.value != 1) {
-            self.mistakes
+            self.diagnostics
                 .error(&version.place, format!("this program reads version 1, not {}", version.value))
                 .help("write `version: 1`");
         }
@@ -294,7 +294,7 @@ impl<'a> Binder<'a> {
         let Some(value) = value else { return default };
         if !allowed.contains(&value.value) {
             let (low, high) = (allowed.start(), allowed.end());
-            self.mistakes.error(&value.place, format!("{} is not between {low} and {high}", value.value));
+            self.diagnostics.error(&value.place, format!("{} is not between {low} and {high}", value.value));
             return default;
         }
         value.value
@@ -312,14 +312,14 @@ impl<'a> Binder<'a> {
                 place: name.place.clone(),
             };
             if self.regions.push(name, region).is_err() {
-                self.mistakes.error(&name.place, "too many regions");
+                self.diagnostics.error(&name.place, "too many regions");
             }
         }
     }
 
     fn kubernetes(&mut self, cluster: &Placed<spec::Kubernetes>, region: &spec::Region) -> Kubernetes {
         if region.capacity_hook.is_some() {
-            self.mistakes
+            self.diagnostics
                 .error(
                     &cluster.place,
                     "capacity comes from `kubernetes` or from a `capacity_hook`, not from both",
@@ -327,13 +327,13 @@ impl<'a> Binder<'a> {
                 .help("drop one of them; a stage can have a `hook` of its own");
         }
         for (name, _) in cluster.replicas.iter().filter(|(name, _)| !is_workload(&name.value)) {
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("`{}` is no workload that can be scaled", name.value))
                 .help("write it like `deployment/web` or `statefulset/cart`");
         }
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if let Some(name) = cluster.namespace.as_ref().filter(|name| !name.value.bytes().all(fits)) {
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("`{}` cannot name a namespace", name.value))
                 .help("it consists of lower-case letters, digits and `-`");
         }
@@ -348,13 +348,13 @@ impl<'a> Binder<'a> {
     fn region_layers(&mut self, regions: Entries<spec::Region>) {
         for (name, region) in regions.0 {
             let Some(id) = self.regions.id(&name) else { continue };
-            let told = self.mistakes.errors();
+            let told = self.diagnostics.errors();
             self.regions[id].layers = self.layers(None, id, region.layers);
             // A check that has a mistake would have decided.
-            if self.mistakes.errors() == told
+            if self.diagnostics.errors() == told
                 && !self.regions[id].layers.values().any(|layer| !layer.votes.is_empty())
             {
-                self.mistakes
+                self.diagnostics
                     .warn(
                         &name.place,
                         format!("no checks decide on region `{}`: its health stays unknown", name.value),
@@ -367,10 +367,10 @@ impl<'a> Binder<'a> {
     fn location(&mut self, location: &Placed<spec::Location>) -> Location {
         let spec::Location { latitude, longitude } = location.value;
         if !(-90.0..=90.0).contains(&latitude) {
-            self.mistakes.error(&location.place, format!("latitude {latitude} is not between -90 and 90"));
+            self.diagnostics.error(&location.place, format!("latitude {latitude} is not between -90 and 90"));
         }
         if !(-180.0..=180.0).contains(&longitude) {
-            self.mistakes
+            self.diagnostics
                 .error(&location.place, format!("longitude {longitude} is not between -180 and 180"));
         }
         Location { latitude, longitude }
@@ -407,7 +407,7 @@ impl<'a> Binder<'a> {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("declare it under `{section}:`"),
             };
-            self.mistakes.error(&name.place, format!("there is no {kind} `{}`", name.value)).help(help);
+            self.diagnostics.error(&name.place, format!("there is no {kind} `{}`", name.value)).help(help);
         }
         found
     }
@@ -416,7 +416,7 @@ impl<'a> Binder<'a> {
     fn word(&mut self, name: &Placed<String>, what: &str) {
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         if name.value.is_empty() || name.value.len() > 63 || !name.value.bytes().all(fine) {
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("`{}` cannot name {what}", name.value))
                 .help("up to 63 letters, digits, `-`, `_` and `.`");
         }
@@ -432,7 +432,7 @@ mod tests {
     use super::*;
     use crate::{Failback, Policy, SwitchedBy};
 
-    fn load(text: &str) -> Result<(Config, Mistakes), Mistakes> {
+    fn load(text: &str) -> Result<(Config, Diagnostics), Diagnostics> {
         let around = Environment {
             directory: "/etc/pointsman".into(),
             state: None,
@@ -447,9 +447,9 @@ mod tests {
         std::fs::read_to_string(pointsman_test_support::repository().join("config/pointsman.yaml")).unwrap()
     }
 
-    fn messages(result: Result<(Config, Mistakes), Mistakes>) -> Vec<String> {
+    fn messages(result: Result<(Config, Diagnostics), Diagnostics>) -> Vec<String> {
         result
-            .map_or_else(|mistakes| mistakes, |(_, warnings)| warnings)
+            .map_or_else(|diagnostics| diagnostics, |(_, warnings)| warnings)
             .iter()
             .map(ToString::to_string)
             .collect()
@@ -458,7 +458,7 @@ mod tests {
     #[test]
     fn the_example_loads_as_it_stands() {
         let (config, warnings) =
-            load(&example()).unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+            load(&example()).unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         assert!(warnings.is_empty(), "{}", warnings.render(false));
         let names: Vec<_> = config.groups.names().collect();
         assert_eq!(names, ["sessions/eu-west", "sessions/us-east", "petstore-db"]);

@@ -51,14 +51,14 @@ impl Binder<'_> {
     /// The policy of a service. `None` if it names no region that exists.
     pub(super) fn policy(&mut self, node: &Node) -> Option<Bound> {
         let mut extent = Extent::default();
-        let told = self.mistakes.errors();
+        let told = self.diagnostics.errors();
         let policy = self.part(node, &mut extent);
         if extent.parts > PARTS_MAX {
-            self.mistakes.error(&node.place, format!("the policy has more than {PARTS_MAX} parts"));
+            self.diagnostics.error(&node.place, format!("the policy has more than {PARTS_MAX} parts"));
         }
         let policy = policy.filter(|policy| !policy.regions().is_empty());
-        if policy.is_none() && self.mistakes.errors() == told {
-            self.mistakes.error(&node.place, "the policy names no region that exists");
+        if policy.is_none() && self.diagnostics.errors() == told {
+            self.diagnostics.error(&node.place, "the policy names no region that exists");
         }
         let Extent { rules, nearest, .. } = extent;
         policy.map(|policy| Bound { policy, rules, nearest })
@@ -73,7 +73,7 @@ impl Binder<'_> {
         if let Value::Text(name) = &node.value {
             let is_region = self.regions.id(name).is_some();
             if !is_region && POLICIES.contains(&name.as_str()) {
-                self.mistakes
+                self.diagnostics
                     .error(&node.place, format!("`{name}` does not say which regions it chooses from"))
                     .help("as in `failover: [eu-west, us-east]`");
                 return None;
@@ -82,21 +82,21 @@ impl Binder<'_> {
             return self.region(&name).map(Policy::Region);
         }
         if extent.depth == DEPTH_MAX {
-            self.mistakes
+            self.diagnostics
                 .error(&node.place, format!("policies lie more than {DEPTH_MAX} deep in each other"))
                 .help("one level often says the same: a `failover` in a `failover` is one list");
             return None;
         }
         extent.depth += 1;
-        let told = self.mistakes.errors();
+        let told = self.diagnostics.errors();
         let policy =
-            read::<spec::Policy>(node, self.mistakes).and_then(|spec| self.made_of(spec, node, extent));
+            read::<spec::Policy>(node, self.diagnostics).and_then(|spec| self.made_of(spec, node, extent));
         extent.depth -= 1;
         // A part without regions would leave some clients without an answer, however fit the other parts are.
         if let Some(empty) = policy.as_ref().filter(|policy| policy.regions().is_empty())
-            && self.mistakes.errors() == told
+            && self.diagnostics.errors() == told
         {
-            self.mistakes
+            self.diagnostics
                 .error(&node.place, format!("this `{}` names no region: it could never answer", empty.word()))
                 .help("list at least one region, or leave the whole part out");
         }
@@ -109,7 +109,7 @@ impl Binder<'_> {
             spec::Policy::All(parts) => {
                 let parts = self.parts(&parts, extent);
                 if let Some(drawn) = parts.iter().find_map(draws) {
-                    self.mistakes
+                    self.diagnostics
                         .error(&node.place, format!("`all` cannot hold `{drawn}`, which picks one region"))
                         .help(format!("put it the other way round: `all` inside `{drawn}`"));
                 }
@@ -126,7 +126,7 @@ impl Binder<'_> {
                     let location = self.regions[region].location;
                     if location.is_none() {
                         let name = self.regions.name(region).clone();
-                        self.mistakes
+                        self.diagnostics
                             .error(&place, format!("region `{name}` has no location, which `nearest` needs"))
                             .help("give the region a `location: {latitude: …, longitude: …}`");
                     }
@@ -144,11 +144,11 @@ impl Binder<'_> {
         let of = self.part(&node, extent)?;
         let regions = of.regions().len();
         if let Some(inner) = unfit_for_several(&of) {
-            self.mistakes
+            self.diagnostics
                 .error(&node.place, format!("`several` cannot hold `{inner}`"))
                 .help("it takes regions from `failover`, `nearest`, `weighted` and `geo`");
         } else if count.value < 2 {
-            self.mistakes
+            self.diagnostics
                 .error(
                     &count.place,
                     format!("`several` answers with 2 regions at least, not {}", count.value),
@@ -156,7 +156,7 @@ impl Binder<'_> {
                 .help("for one region, write its policy alone");
         } else if regions < usize::from(count.value) {
             let message = format!("{} regions of {regions}: there are not as many", count.value);
-            self.mistakes.error(&count.place, message).help("lower `count`, or list more regions");
+            self.diagnostics.error(&count.place, message).help("lower `count`, or list more regions");
         }
         Some(Policy::Several { count: count.value.into(), of: Box::new(of) })
     }
@@ -168,7 +168,7 @@ impl Binder<'_> {
             match part {
                 Policy::Region(region) if parts.contains(&part) => {
                     let name = self.regions.name(region).clone();
-                    self.mistakes.error(&node.place, format!("region `{name}` is named twice"));
+                    self.diagnostics.error(&node.place, format!("region `{name}` is named twice"));
                 }
                 part => parts.push(part),
             }
@@ -181,7 +181,7 @@ impl Binder<'_> {
         for name in names {
             let Some(region) = self.region(name) else { continue };
             if regions.iter().any(|(there, _)| *there == region) {
-                self.mistakes.error(&name.place, format!("region `{}` is named twice", name.value));
+                self.diagnostics.error(&name.place, format!("region `{}` is named twice", name.value));
             } else {
                 regions.push((region, name.place.clone()));
             }
@@ -195,12 +195,12 @@ impl Binder<'_> {
         let mut shares: Vec<(u32, String, Policy)> = Vec::new();
         let mut take = |binder: &mut Self, weight: Option<Placed<u32>>, part: &Node| {
             if let Some(weight) = weight.as_ref().filter(|weight| weight.value > WEIGHT_MAX) {
-                binder.mistakes.error(&weight.place, format!("a weight is at most {WEIGHT_MAX}"));
+                binder.diagnostics.error(&weight.place, format!("a weight is at most {WEIGHT_MAX}"));
             }
             let Some(policy) = binder.part(part, extent) else { return };
             let name = policy.text(&|region| binder.regions.name(region));
             if shares.iter().any(|(_, there, _)| *there == name) {
-                binder.mistakes.error(&part.place, format!("`{name}` is listed twice"));
+                binder.diagnostics.error(&part.place, format!("`{name}` is listed twice"));
                 return;
             }
             shares.push((weight.map_or(1, |weight| weight.value), name, policy));
@@ -209,7 +209,7 @@ impl Binder<'_> {
             Value::Map(entries) => {
                 for (key, weight) in entries {
                     let name = Node { place: key.place.clone(), value: Value::Text(key.text.clone()) };
-                    let Some(weight) = read::<Placed<u32>>(&without_percent(weight), self.mistakes) else {
+                    let Some(weight) = read::<Placed<u32>>(&without_percent(weight), self.diagnostics) else {
                         continue;
                     };
                     take(self, Some(weight), &name);
@@ -220,20 +220,20 @@ impl Binder<'_> {
                     let is_share = item.get("to").is_some() || item.get("weight").is_some();
                     if bare && !is_share {
                         take(self, None, item);
-                    } else if let Some(share) = read::<spec::Share>(item, self.mistakes) {
+                    } else if let Some(share) = read::<spec::Share>(item, self.diagnostics) {
                         take(self, Some(share.weight), &share.to);
                     }
                 }
             }
             other => {
                 let message = format!("expected weights, found {}", other.kind());
-                self.mistakes
+                self.diagnostics
                     .error(&node.place, message)
                     .help("write `{eu-west: 70, us-east: 30}` or `[{weight: 70, to: …}, …]`");
             }
         }
         if !shares.is_empty() && shares.iter().all(|(weight, ..)| *weight == 0) {
-            self.mistakes.error(&node.place, "all weights are 0: nothing could ever be chosen");
+            self.diagnostics.error(&node.place, "all weights are 0: nothing could ever be chosen");
         }
         shares
     }
@@ -242,7 +242,7 @@ impl Binder<'_> {
         let mut rules = Vec::new();
         let mut seen = HashSet::new();
         if geo.rules.value.is_empty() {
-            self.mistakes
+            self.diagnostics
                 .error(&geo.rules.place, "no rules: everybody would get the default")
                 .help("write the default's policy instead, or add a rule such as `{countries: [DE], to: …}`");
         }
@@ -260,12 +260,12 @@ impl Binder<'_> {
         let spec::GeoRule { networks, asns, countries, continents, .. } = &rule.value;
         let given = [networks.is_some(), asns.is_some(), countries.is_some(), continents.is_some()];
         if given.iter().filter(|given| **given).count() != 1 {
-            self.mistakes
+            self.diagnostics
                 .error(&rule.place, "a rule goes by one of `networks`, `asns`, `countries` and `continents`")
                 .help("write a rule for each; what says most about a client is tried first");
             return None;
         }
-        let told = self.mistakes.errors();
+        let told = self.diagnostics.errors();
         let who = if let Some(labels) = networks {
             Who::Networks(self.each_once(labels, "network", seen, |label| Ok(label.to_owned())))
         } else if let Some(numbers) = asns {
@@ -283,9 +283,9 @@ impl Binder<'_> {
             Who::Countries(list) => list.is_empty(),
             Who::Continents(list) => list.is_empty(),
         };
-        if is_empty && self.mistakes.errors() == told {
+        if is_empty && self.diagnostics.errors() == told {
             let word = who.to_string();
-            self.mistakes
+            self.diagnostics
                 .error(&rule.place, format!("`{}` lists nobody: the rule never holds", word.trim_end()))
                 .help("list whom the rule is for, or take it out");
         }
@@ -300,7 +300,7 @@ impl Binder<'_> {
             let Err(meant) = countries::look_up(code) else { continue };
             let code = code.escape_ascii();
             let warning =
-                self.mistakes.warn(&text.place, format!("`{code}` is no code of a country in ISO 3166"));
+                self.diagnostics.warn(&text.place, format!("`{code}` is no code of a country in ISO 3166"));
             warning.maybe_help(meant.map(|meant| format!("did you mean `{meant}`?")));
         }
     }
@@ -317,10 +317,10 @@ impl Binder<'_> {
             match parse(&text.value) {
                 Ok(_) if !seen.insert(format!("{kind} {}", text.value)) => {
                     let message = format!("{kind} {} is in another rule already", text.value);
-                    self.mistakes.error(&text.place, message).help("the first rule would always win");
+                    self.diagnostics.error(&text.place, message).help("the first rule would always win");
                 }
                 Ok(value) => values.push(value),
-                Err(why) => drop(self.mistakes.error(&text.place, why)),
+                Err(why) => drop(self.diagnostics.error(&text.place, why)),
             }
         }
         values
@@ -329,7 +329,7 @@ impl Binder<'_> {
     fn sticky(&mut self, sticky: spec::Sticky, node: &Node, extent: &mut Extent) -> Sticky {
         let mut among = self.shares(&sticky.among, true, extent);
         if among.len() > STICKY_MAX {
-            self.mistakes.error(&node.place, format!("more than {STICKY_MAX} to draw from"));
+            self.diagnostics.error(&node.place, format!("more than {STICKY_MAX} to draw from"));
             among.truncate(STICKY_MAX);
         }
         let mut prefix = StickyPrefix::default();
@@ -342,7 +342,7 @@ impl Binder<'_> {
                     true => *bits = given.value,
                     false => {
                         let message = format!("/{} is not between /1 and /{max}", given.value);
-                        self.mistakes.error(&given.place, message);
+                        self.diagnostics.error(&given.place, message);
                     }
                 }
             }
@@ -413,9 +413,9 @@ services:
   s: {{names: [s.x.test], policy: {policy}, answers: {{eu: {{a: [192.0.2.1]}}}}}}
 "
         );
-        let mistakes = parse(&SourceText::new("c.yaml", text), &around)
-            .map_or_else(|mistakes| mistakes, |(_, warnings)| warnings);
-        mistakes.render(false)
+        let diagnostics = parse(&SourceText::new("c.yaml", text), &around)
+            .map_or_else(|diagnostics| diagnostics, |(_, warnings)| warnings);
+        diagnostics.render(false)
     }
 
     #[test]

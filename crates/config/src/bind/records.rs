@@ -33,20 +33,20 @@ impl Binder<'_> {
             let Some(region) = self.region(name) else { continue };
             let given = self.records(records, &name.place, &origins);
             if given.is_empty() && is_silent(records) {
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, format!("region `{}` gives no records", name.value))
                     .help("never empty: list at least one address under `a` or `aaaa`, or give an `alias` or a `cname`");
             }
             self.alias_alone(records);
             if let Some(cname) = &records.cname {
                 if given.sets().len() > 1 {
-                    self.mistakes
+                    self.diagnostics
                         .error(&cname.place, "a name with a CNAME has nothing else (RFC 1034 §3.6.2)")
                         .help("take the other records out, or give them at the target");
                 }
                 let target = given.set(RecordType::CNAME).and_then(|targets| targets.first());
                 if names.iter().any(|name| target.is_some_and(|target| **target == *name.value.as_wire())) {
-                    self.mistakes.error(&cname.place, "this CNAME leads to the service itself");
+                    self.diagnostics.error(&cname.place, "this CNAME leads to the service itself");
                 }
             }
             let has = |rtype| given.set(rtype).is_some();
@@ -54,7 +54,7 @@ impl Binder<'_> {
                 && ![RecordType::A, RecordType::AAAA, RecordType::CNAME].into_iter().any(has)
                 && alias_place(records).is_none()
             {
-                self.mistakes
+                self.diagnostics
                     .warn(
                         &https.place,
                         format!("region `{}` gives HTTPS records and no address: whoever asks for A or AAAA gets nothing", name.value),
@@ -67,7 +67,7 @@ impl Binder<'_> {
         if bound.values().any(leads)
             && let Some((name, _)) = answers.iter().find(|(_, records)| records.cname.is_none())
         {
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("region `{}` gives no CNAME, and another one does", name.value))
                 .help("let all regions give a CNAME, or none: caches keep a CNAME for every type");
         }
@@ -78,15 +78,15 @@ impl Binder<'_> {
     fn alias_alone(&mut self, records: &spec::Records) {
         let Some((word, place)) = alias_place(records) else { return };
         if records.cname.is_some() {
-            self.mistakes
+            self.diagnostics
                 .error(place, format!("{word} and a `cname`: does the region give addresses, or the name?"))
                 .help("`cname` answers with a name, the other with its addresses");
         } else if !records.a.is_empty() || !records.aaaa.is_empty() {
-            self.mistakes
+            self.diagnostics
                 .error(place, format!("{word} and addresses of the region's own: which of them is answered?"))
                 .help("leave out `a` and `aaaa`: the addresses are those of that name");
         } else if let (Some(_), Some(object)) = (&records.alias, &records.kubernetes) {
-            self.mistakes
+            self.diagnostics
                 .error(
                     &object.place,
                     "an `alias` and an object of Kubernetes: which of them gives the addresses?",
@@ -95,18 +95,18 @@ impl Binder<'_> {
         }
         let Some(alias) = &records.alias else { return };
         if alias.value.labels().count() < 2 || alias.value.is_wildcard() {
-            self.mistakes
+            self.diagnostics
                 .error(&alias.place, format!("{} is not the full name of a host", alias.value))
                 .help("write it in full, as in `alias: lb-1.eu.example.net`");
         }
         // Only warnings, because released versions start with both.
         let name = alias.value.to_string();
         if name.trim_end_matches('.').parse::<std::net::IpAddr>().is_ok() {
-            self.mistakes
+            self.diagnostics
                 .warn(&alias.place, "this is an address, and no resolver will find addresses for it")
                 .help("write `a: [ADDRESS]`; `alias` takes the name of a host");
         } else if name.contains(['/', ':']) {
-            self.mistakes
+            self.diagnostics
                 .warn(&alias.place, "this is a URL or has a port, and no resolver will find addresses for it")
                 .help("write the name of the host alone, as in `alias: lb-1.eu.example.net`");
         }
@@ -140,7 +140,7 @@ impl Binder<'_> {
         };
         let shown = self.regions.name(region).to_string();
         let Some(cluster) = &self.regions[region].kubernetes else {
-            self.mistakes
+            self.diagnostics
                 .error(&object.place, format!("region `{shown}` has no Kubernetes cluster to ask"))
                 .help(format!(
                     "say how to reach it: `regions: {{{shown}: {{kubernetes: {{kubeconfig: …}}}}}}`"
@@ -162,7 +162,7 @@ impl Binder<'_> {
             Some((Name::parse(&text).ok()?, namespace))
         });
         let Some((target, namespace)) = object_name else {
-            self.mistakes
+            self.diagnostics
                 .error(&object.place, format!("`{text}` does not tell which {} is meant", kind.word()))
                 .help(format!("write it with its namespace: `{{{}: shop/web}}`", kind.word()));
             return None;
@@ -202,11 +202,11 @@ impl Binder<'_> {
     ) {
         for text in texts {
             if let Err(why) = take(&text.value) {
-                self.mistakes.error(&text.place, why);
+                self.diagnostics.error(&text.place, why);
             }
         }
         if texts.len() > RECORDS_MAX {
-            self.mistakes
+            self.diagnostics
                 .error(place, format!("more than {RECORDS_MAX} records of one type do not fit an answer"));
         }
     }

@@ -34,17 +34,17 @@ impl Binder<'_> {
             source: spec.source.as_ref().map_or(default.source, |node| self.source(node)),
         };
         if interval < INTERVAL_MIN || interval > INTERVAL_MAX {
-            self.mistakes
+            self.diagnostics
                 .error(place, format!("an interval of {} is not between 50ms and 1h", show_span(interval)));
         }
         if timeout.is_zero() || timeout > interval {
             let (timeout, interval) = (show_span(timeout), show_span(interval));
-            self.mistakes
+            self.diagnostics
                 .error(place, format!("a timeout of {timeout} does not fit into an interval of {interval}"))
                 .help("a probe must be over before the next one starts");
         }
         if schedule.rise == 0 || schedule.fall == 0 {
-            self.mistakes.error(place, "`rise` and `fall` count results: at least 1");
+            self.diagnostics.error(place, "`rise` and `fall` count results: at least 1");
         }
         schedule
     }
@@ -66,7 +66,7 @@ impl Binder<'_> {
         let gap = retry.value.0;
         if gap < INTERVAL_MIN || gap > interval {
             let (gap, interval) = (show_span(gap), show_span(interval));
-            self.mistakes
+            self.diagnostics
                 .error(&retry.place, format!("a retry_interval of {gap} is not between 50ms and the interval, {interval}"))
                 .help("it is the gap after a result that contradicts the verdict; if it equals the interval, it changes nothing");
         }
@@ -89,7 +89,7 @@ impl Binder<'_> {
         let needed =
             checks.map(|check| thousandths(check.schedule)).chain(voters).sum::<u128>().div_ceil(1000);
         if needed > probes_max as u128 {
-            self.mistakes
+            self.diagnostics
                 .warn(
                     place,
                     format!(
@@ -116,13 +116,13 @@ impl Binder<'_> {
         match parsed {
             Some(jitter) if jitter.of(interval) <= interval / 2 => jitter,
             Some(_) => {
-                self.mistakes
+                self.diagnostics
                     .error(&node.place, "a jitter of more than half the interval")
                     .help("gaps between probes are the interval at most, and shorter by up to the jitter");
                 default
             }
             None => {
-                self.mistakes
+                self.diagnostics
                     .error(&node.place, format!("`{}` is not a jitter", node.place.text()))
                     .help("write a share of the interval, such as 10%, or a span, such as 250ms");
                 default
@@ -144,20 +144,21 @@ impl Binder<'_> {
             };
             let known = match address {
                 Some(address) if address.is_unspecified() || address.is_multicast() => {
-                    self.mistakes.error(&node.place, format!("probes cannot be sent from {address}"));
+                    self.diagnostics.error(&node.place, format!("probes cannot be sent from {address}"));
                     continue;
                 }
                 Some(IpAddr::V4(v4)) => source.v4.replace(v4).is_some(),
                 Some(IpAddr::V6(v6)) => source.v6.replace(v6).is_some(),
                 None => {
-                    self.mistakes
+                    self.diagnostics
                         .error(&node.place, format!("`{}` is not an address", node.place.text()))
                         .help("write an address of this machine, such as 192.0.2.1, or a list of an IPv4 and an IPv6 one");
                     continue;
                 }
             };
             if known {
-                self.mistakes.error(&node.place, "a second address of the same family: at most one of each");
+                self.diagnostics
+                    .error(&node.place, "a second address of the same family: at most one of each");
             }
         }
         source

@@ -40,20 +40,20 @@ impl Binder<'_> {
                     let names: Vec<String> = zones.iter().map(|zone| zone.name.to_string()).collect();
                     let known = if names.is_empty() { "there are none".to_owned() } else { listed(&names) };
                     let words = format!("{} lies in none of the zones: {known}", owner.value);
-                    self.mistakes.error(&owner.place, words).help(help);
+                    self.diagnostics.error(&owner.place, words).help(help);
                 }
                 if !taken.insert(owner.value.clone()) {
-                    self.mistakes
+                    self.diagnostics
                         .error(&owner.place, format!("{} already belongs to a service", owner.value));
                 }
             }
             if service.names.is_empty() {
-                self.mistakes.error(&name.place, format!("service `{}` has no names", name.value));
+                self.diagnostics.error(&name.place, format!("service `{}` has no names", name.value));
             }
             if let Some(bound) = self.one_service(&name, service, zones)
                 && self.services.push(&name, bound).is_err()
             {
-                self.mistakes.error(&name.place, "too many services");
+                self.diagnostics.error(&name.place, "too many services");
             }
         }
     }
@@ -64,7 +64,7 @@ impl Binder<'_> {
         service: spec::Service,
         zones: &[ZoneFile],
     ) -> Option<Service> {
-        let told = self.mistakes.errors();
+        let told = self.diagnostics.errors();
         let Bound { policy, rules, nearest } = self.policy(&service.policy)?;
         let regions = policy.regions();
         let answers = self.answers(&service.answers, &service.names, zones);
@@ -72,7 +72,7 @@ impl Binder<'_> {
         for region in &regions {
             if !answers.contains_key(region) {
                 let region = self.regions.name(*region).clone();
-                self.mistakes
+                self.diagnostics
                     .error(
                         &service.answers.place,
                         format!("region `{region}` is in the policy but gives no answers"),
@@ -82,17 +82,18 @@ impl Binder<'_> {
         }
         for (region, _) in service.answers.iter() {
             if self.regions.id(region).is_some_and(|id| !regions.contains(&id)) {
-                self.mistakes.error(&region.place, format!("region `{}` is not in the policy", region.value));
+                self.diagnostics
+                    .error(&region.place, format!("region `{}` is not in the policy", region.value));
             }
         }
         let leads = answers.values().any(|records| records.set(RecordType::CNAME).is_some());
         if let Some(kind) = uniting(&policy).filter(|_| leads) {
             let message = format!("`{kind}` would give several CNAMEs, and a name has one at most");
-            self.mistakes.error(&service.policy.place, message).help("use `weighted`, or give addresses");
+            self.diagnostics.error(&service.policy.place, message).help("use `weighted`, or give addresses");
         }
         // Warn only if everything could be read: what seems to be missing may be in what could not.
         // By now all regions give a CNAME, or none does.
-        let are_read = self.mistakes.errors() == told;
+        let are_read = self.diagnostics.errors() == told;
         // If all regions are answered together, the records of one make up for what another lacks.
         let is_together = matches!(&policy, Policy::All(parts) if parts.iter().all(|part| matches!(part, Policy::Region(_))));
         for (region, _) in service.answers.iter().filter(|_| are_read && !is_together) {
@@ -104,7 +105,7 @@ impl Binder<'_> {
             let lacks = only_elsewhere(given, &regions, &answers);
             for (rtype, giver) in lacks.into_iter().filter(|(rtype, _)| is_certain(*rtype)) {
                 let giver = self.regions.name(giver).clone();
-                self.mistakes
+                self.diagnostics
                     .warn(
                         &region.place,
                         format!(
@@ -121,7 +122,7 @@ impl Binder<'_> {
         let ttl = self.ttl(service.ttl.as_ref());
         let failback = match (service.failback, service.switched_by) {
             (Some(spec::Failback::Auto(_)), SwitchedBy::Workflow) => {
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, "a service switched by a workflow cannot fail back by itself")
                     .help("write `failback: manual`, and fail back with a workflow or a dial");
                 Failback::Manual
@@ -157,11 +158,11 @@ impl Binder<'_> {
         let bounds = TtlBounds { min: ttl.value.min.0, max: ttl.value.max.0 };
         let whole = |span: Duration| span.subsec_nanos() == 0;
         if bounds.min < Duration::from_secs(1) || !whole(bounds.min) || !whole(bounds.max) {
-            self.mistakes.error(&ttl.place, "a TTL is a whole number of seconds, at least 1s");
+            self.diagnostics.error(&ttl.place, "a TTL is a whole number of seconds, at least 1s");
         } else if bounds.max < bounds.min {
-            self.mistakes.error(&ttl.place, "`max` is below `min`");
+            self.diagnostics.error(&ttl.place, "`max` is below `min`");
         } else if bounds.max > TTL_MAX {
-            self.mistakes.error(&ttl.place, format!("`max` is above {}", show_span(TTL_MAX)));
+            self.diagnostics.error(&ttl.place, format!("`max` is above {}", show_span(TTL_MAX)));
         } else {
             return bounds;
         }
@@ -199,13 +200,13 @@ fn uniting(policy: &Policy) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use pointsman_base::{Mistakes, SourceText};
+    use pointsman_base::{Diagnostics, SourceText};
 
     use crate::{Environment, parse};
 
     /// The warnings about a service of two regions that gives these answers.
     fn warned(answers: &str) -> String {
-        said(answers).unwrap_or_else(|mistakes| panic!("{mistakes}"))
+        said(answers).unwrap_or_else(|diagnostics| panic!("{diagnostics}"))
     }
 
     /// The warnings, or the mistakes.
@@ -226,8 +227,9 @@ services:
   s: {{names: [s.x.test], policy: {{failover: [eu, us]}}, answers: {answers}}}
 "
         );
-        let shown =
-            |mistakes: Mistakes| mistakes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+        let shown = |diagnostics: Diagnostics| {
+            diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+        };
         parse(&SourceText::new("c.yaml", text), &around).map(|(_, warnings)| shown(warnings)).map_err(shown)
     }
 

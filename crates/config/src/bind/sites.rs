@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::time::Duration;
 
-use pointsman_base::{Mistakes, RegionId};
+use pointsman_base::{Diagnostics, RegionId};
 
 use super::Binder;
 use crate::model::{EtcdStore, Site, Store};
@@ -38,7 +38,7 @@ pub(super) fn text(node: &Node) -> Option<String> {
 
 /// Turns a file for all sites into that of one site: what `sites` says about this one replaces what the file says for
 /// all. `named`: the site's name, if not the file but the caller says which one this is.
-pub(super) fn choose(tree: &mut Node, named: Option<&str>, mistakes: &mut Mistakes) {
+pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Diagnostics) {
     let file = tree.clone();
     if let Some(name) = named {
         let name = Node { place: file.place.clone(), value: Value::Text(name.to_owned()) };
@@ -55,7 +55,7 @@ pub(super) fn choose(tree: &mut Node, named: Option<&str>, mistakes: &mut Mistak
             *keys = shared;
             for (key, node) in own {
                 if ["version", "site", "sites", "evidence"].contains(&key.text.as_str()) {
-                    mistakes.error(&key.place, format!("`{}` is the same at all sites", key.text));
+                    diagnostics.error(&key.place, format!("`{}` is the same at all sites", key.text));
                 } else if name.as_deref() == Some(&site.text) {
                     match key.text.as_str() {
                         "location" | "probes_max" => put(tree, &["site", &key.text], &node),
@@ -116,7 +116,7 @@ impl Binder<'_> {
                                 .push(ListedSite { name: Placed { value, place: node.place }, region: None });
                         }
                         None => {
-                            self.mistakes.error(
+                            self.diagnostics.error(
                                 &node.place,
                                 format!("expected the name of a site, found {}", node.shown()),
                             );
@@ -133,7 +133,7 @@ impl Binder<'_> {
                 }
             }
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(&sites.place, format!("expected a list of sites, found {}", sites.shown()))
                     .help("write `sites: [fra1, ams1]`, or a mapping with what differs at each site");
             }
@@ -142,7 +142,7 @@ impl Binder<'_> {
         for ListedSite { name, .. } in &listed {
             self.word(name, "a site");
             if !seen.insert(name.value.clone()) {
-                self.mistakes.error(&name.place, format!("site `{}` is listed twice", name.value));
+                self.diagnostics.error(&name.place, format!("site `{}` is listed twice", name.value));
             }
         }
         listed
@@ -161,7 +161,7 @@ impl Binder<'_> {
         let alone = || vec![ListedSite { name: site.name.clone(), region: None }];
         let listed = listed.unwrap_or_else(alone);
         if !listed.iter().any(|listed| listed.name.value == name) {
-            self.mistakes
+            self.diagnostics
                 .error(&site.name.place, format!("`sites` does not list `{name}`"))
                 .help("`sites` lists every site that shares this configuration, this one too");
         }
@@ -193,7 +193,7 @@ impl Binder<'_> {
                 self.within(&Some(evidence.sites), 2..=sites.len(), majority)
             }
             Some(evidence) => {
-                self.mistakes
+                self.diagnostics
                     .warn(&evidence.sites.place, "with one site there is no other whose word could count")
                     .help("`sites` lists every site that shares this configuration");
                 return 1;
@@ -205,7 +205,7 @@ impl Binder<'_> {
                 let outside = sites.iter().filter(|site| located.get(*site) != Some(&id)).count();
                 if outside < needed {
                     let name = self.regions.name(id);
-                    self.mistakes
+                    self.diagnostics
                         .warn(
                             &region.place,
                             format!(
@@ -233,7 +233,7 @@ impl Binder<'_> {
     pub(super) fn etcd_store(&mut self, etcd: spec::EtcdStore) -> EtcdStore {
         let endpoints: Vec<_> = etcd.endpoints.value.iter().filter_map(|text| self.base_url(text)).collect();
         if etcd.endpoints.value.is_empty() {
-            self.mistakes
+            self.diagnostics
                 .error(&etcd.endpoints.place, "no endpoint of etcd is named")
                 .help("write `endpoints: [\"https://etcd-1.example.net:2379\"]`, with every member");
         }
@@ -243,7 +243,7 @@ impl Binder<'_> {
         }
         let lease = etcd.lease.map_or(LEASE, |lease| {
             if !(LEASE_MIN..=LEASE_MAX).contains(&lease.value.0) {
-                self.mistakes.error(&lease.place, "a lease takes 2s to 60s");
+                self.diagnostics.error(&lease.place, "a lease takes 2s to 60s");
             }
             lease.value.0
         });
@@ -251,7 +251,9 @@ impl Binder<'_> {
         let secret = etcd.secret.map(|secret| self.secret(secret));
         let retain_history = etcd.compaction.map(|spec::Compaction { retain }| {
             if retain.value.0 < LEASE_MIN {
-                self.mistakes.error(&retain.place, "`retain` must be at least 2s").help("write `retain: 1h`");
+                self.diagnostics
+                    .error(&retain.place, "`retain` must be at least 2s")
+                    .help("write `retain: 1h`");
             }
             retain.value.0
         });
@@ -288,7 +290,7 @@ store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
     fn load(text: &str, site: Option<&str>) -> Result<(Config, Vec<String>), String> {
         match parse(&SourceText::new("c.yaml", text), &around(site)) {
             Ok((config, warnings)) => Ok((config, warnings.iter().map(ToString::to_string).collect())),
-            Err(mistakes) => Err(mistakes.render(false)),
+            Err(diagnostics) => Err(diagnostics.render(false)),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Component, Path, PathBuf};
 
-use pointsman_base::{Mistakes, SecretRef, SourceSpan};
+use pointsman_base::{Diagnostics, SecretRef, SourceSpan};
 use url::Url;
 
 use super::Binder;
@@ -16,7 +16,7 @@ impl Binder<'_> {
         match text.value.parse() {
             Ok(address) => Some(address),
             Err(_) => {
-                self.mistakes
+                self.diagnostics
                     .error(&text.place, format!("`{}` is not an address and a port", text.value))
                     .help("write it like \"127.0.0.1:53\" or \"[::1]:53\"");
                 None
@@ -40,7 +40,7 @@ impl Binder<'_> {
     }
 
     fn noted<T>(&mut self, place: &SourceSpan, parsed: Result<T, InvalidValue>) -> Option<T> {
-        parsed.map_err(|unfit| unfit.note(place, self.mistakes)).ok()
+        parsed.map_err(|unfit| unfit.note(place, self.diagnostics)).ok()
     }
 
     /// Reads the value of a header: a text, or a reference to a secret.
@@ -48,9 +48,8 @@ impl Binder<'_> {
         match &node.value {
             Value::Text(text) => Some(HeaderValue::Plain(text.clone())),
             Value::Int(number) => Some(HeaderValue::Plain(number.to_string())),
-            _ => {
-                read::<SecretRef>(node, self.mistakes).map(|secret| HeaderValue::Secret(self.secret(secret)))
-            }
+            _ => read::<SecretRef>(node, self.diagnostics)
+                .map(|secret| HeaderValue::Secret(self.secret(secret))),
         }
     }
 
@@ -75,8 +74,8 @@ pub struct InvalidValue {
 
 impl InvalidValue {
     /// Notes it as a mistake.
-    pub fn note(self, place: &SourceSpan, mistakes: &mut Mistakes) {
-        mistakes.error(place, self.message).maybe_help(self.help.map(str::to_owned));
+    pub fn note(self, place: &SourceSpan, diagnostics: &mut Diagnostics) {
+        diagnostics.error(place, self.message).maybe_help(self.help.map(str::to_owned));
     }
 }
 

@@ -35,7 +35,7 @@ impl Binder<'_> {
                     for (name, value) in next.parameters {
                         let other = known.parameters.insert(name.clone(), value.clone());
                         if other.is_some_and(|other| other != value) {
-                            self.mistakes
+                            self.diagnostics
                                 .error(&next.place, format!("`{name}` has another value in an entry above"))
                                 .help("entries with the same file are one workflow: give it once");
                         }
@@ -53,13 +53,13 @@ impl Binder<'_> {
         if let (Some(to), Some(from), Some(name)) = (activate, deactivate, &workflow.activate)
             && to == from
         {
-            self.mistakes.error(&name.place, "`activate` and `deactivate` name the same region");
+            self.diagnostics.error(&name.place, "`activate` and `deactivate` name the same region");
         }
         let triggers = match &workflow.when {
             None => &[][..],
             Some(Node { value: Value::List(triggers), place }) => {
                 if triggers.is_empty() {
-                    self.mistakes
+                    self.diagnostics
                         .error(place, "`when` is empty: nothing would ever start the workflow")
                         .help("without `when`, a person starts it");
                 }
@@ -77,7 +77,7 @@ impl Binder<'_> {
                     parameters.insert(name.value.clone(), node.place.text().to_owned());
                 }
                 _ => {
-                    self.mistakes.error(&node.place, "expected a text, a number or a boolean");
+                    self.diagnostics.error(&node.place, "expected a text, a number or a boolean");
                 }
             }
         }
@@ -100,14 +100,14 @@ impl Binder<'_> {
         activate: Option<RegionId>,
         deactivate: Option<RegionId>,
     ) -> Option<Trigger> {
-        let trigger: spec::Trigger = read(node, self.mistakes)?;
+        let trigger: spec::Trigger = read(node, self.diagnostics)?;
         if trigger.turns.is_empty() {
-            self.mistakes
+            self.diagnostics
                 .error(&trigger.region.place, "`turns` is empty: nothing would ever start the workflow");
         }
         for health in &trigger.turns {
             if health.value == Health::Unknown {
-                self.mistakes
+                self.diagnostics
                     .error(&health.place, "unknown changes nothing, so nothing can start on it")
                     .help(
                         "name the health that was found: `no_quorum`, `unreachable`, `degraded` or `healthy`",
@@ -116,14 +116,14 @@ impl Binder<'_> {
         }
         let named = |wanted: fn(Health) -> bool| trigger.turns.iter().find(|health| wanted(health.value));
         if let (Some(_), Some(bad)) = (named(|health| health == Health::Healthy), named(Health::is_bad)) {
-            self.mistakes.error(&bad.place, "a workflow cannot start both on a loss and on a return").help(
+            self.diagnostics.error(&bad.place, "a workflow cannot start both on a loss and on a return").help(
                 "one leaves the region, the other moves to it: make it two workflows, with a trigger each",
             );
         }
         let cooldown = trigger.cooldown.map_or(COOLDOWN, |cooldown| {
             if cooldown.value.0 > COOLDOWN_MAX {
                 let message = format!("`cooldown` is above {}", show_span(COOLDOWN_MAX));
-                self.mistakes.error(&cooldown.place, message);
+                self.diagnostics.error(&cooldown.place, message);
             }
             cooldown.value.0
         });
@@ -147,7 +147,7 @@ impl Binder<'_> {
                 service: alias.service.as_ref().and_then(|name| self.service(name)),
             };
             if alias.cluster.is_none() && alias.region.is_none() && alias.service.is_none() {
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, format!("alias `{}` stands for nothing", name.value))
                     .help("give it a `cluster`, a `region` or a `service`");
             }
@@ -185,13 +185,13 @@ impl Binder<'_> {
                 !name.is_empty() && !host.is_empty() && !address.value.contains(char::is_whitespace)
             });
             if !is_one {
-                self.mistakes
+                self.diagnostics
                     .error(&address.place, format!("`{}` is no mail address", address.value))
                     .help("write it like `on-call@example.com`");
             }
         }
         if mail.to.value.is_empty() {
-            self.mistakes
+            self.diagnostics
                 .error(&mail.to.place, "nobody would get these mails")
                 .help("list at least one address");
         }
@@ -199,7 +199,7 @@ impl Binder<'_> {
             (None, None) => None,
             (Some(user), Some(password)) => {
                 if mail.tls == MailTls::Never {
-                    self.mistakes
+                    self.diagnostics
                         .error(&user.place, "the password would be sent in the clear")
                         .help("leave out `tls: never`, or the login");
                 }
@@ -207,7 +207,7 @@ impl Binder<'_> {
             }
             (user, _) => {
                 let place = user.as_ref().map_or(&mail.server.place, |user| &user.place);
-                self.mistakes.error(place, "a login takes both `username` and `password`");
+                self.diagnostics.error(place, "a login takes both `username` and `password`");
                 None
             }
         };

@@ -30,18 +30,18 @@ impl Binder<'_> {
             let parsed = match Name::parse(&name.value) {
                 Ok(parsed) => parsed,
                 Err(why) => {
-                    self.mistakes
+                    self.diagnostics
                         .error(&name.place, format!("`{}` cannot name a key: {why}", name.value))
                         .help("a key has a name like a host, the same on both sides");
                     continue;
                 }
             };
             if bound.iter().any(|other| other.name == parsed) {
-                self.mistakes.error(&name.place, format!("key {parsed} is listed twice"));
+                self.diagnostics.error(&name.place, format!("key {parsed} is listed twice"));
                 continue;
             }
             if key.algorithm == crate::TsigAlgorithm::Md5 {
-                self.mistakes
+                self.diagnostics
                     .warn(
                         &name.place,
                         format!("key {parsed} uses hmac-md5, which RFC 8945 forbids for new keys"),
@@ -64,7 +64,7 @@ impl Binder<'_> {
         let mut bound: Vec<ZoneFile> = Vec::new();
         for mut zone in zones {
             if bound.iter().any(|other| other.name == zone.name.value) {
-                self.mistakes.error(&zone.name.place, format!("zone {} is listed twice", zone.name.value));
+                self.diagnostics.error(&zone.name.place, format!("zone {} is listed twice", zone.name.value));
                 continue;
             }
             let file = self.path(&zone.file.value);
@@ -83,12 +83,12 @@ impl Binder<'_> {
                     Some(_) => "a signed zone keeps the serial in its file: write `dynamic_names: leave_out`",
                     None => "let the zone count by itself: `serial: increment`",
                 };
-                self.mistakes
+                self.diagnostics
                     .error(&dynamic.place, "the serial in the zone's file does not move when an answer does")
                     .help(cure);
             }
             if dnssec.is_some() && zone.serial.value != SerialPolicy::Keep {
-                self.mistakes
+                self.diagnostics
                     .error(
                         &zone.serial.place,
                         "the signature of a signed zone's SOA record is made for the serial in its file",
@@ -103,7 +103,7 @@ impl Binder<'_> {
             };
             if let Some(dnssec) = dnssec.as_ref().filter(|_| !transfer.allow.is_empty() && !transfer.unsigned)
             {
-                self.mistakes
+                self.diagnostics
                     .warn(
                         &dnssec.place,
                         format!("{} is signed here: those under `allow` get nothing", zone.name.value),
@@ -112,11 +112,11 @@ impl Binder<'_> {
             }
             if zone.transfer.allow.len().max(zone.transfer.notify.len()) > PEERS_MAX {
                 let message = format!("more than {PEERS_MAX} servers for one zone");
-                self.mistakes.error(&zone.name.place, message);
+                self.diagnostics.error(&zone.name.place, message);
             }
             if zone.transfer.allow.is_empty() && !zone.transfer.notify.is_empty() {
                 let place = &zone.transfer.notify[0].address.place;
-                self.mistakes
+                self.diagnostics
                     .warn(
                         place,
                         format!("servers are told of changes to {} and may not fetch it", zone.name.value),
@@ -144,7 +144,7 @@ impl Binder<'_> {
 
     fn views(&mut self, views: Entries<Placed<PathBuf>>, transfer: &spec::Transfer) -> Vec<ViewFile> {
         if let Some((label, _)) = views.0.first().filter(|_| !transfer.allow.is_empty()) {
-            self.mistakes
+            self.diagnostics
                 .warn(&label.place, "secondary servers do not get what differs in a view")
                 .help("they answer all clients with the common records; have the view's clients ask this server alone");
         }
@@ -162,7 +162,7 @@ impl Binder<'_> {
         let updates = !zone.updates.allow.is_empty();
         let Some(primary) = &zone.primary else {
             if updates && sites.len() > 1 && store.etcd.is_none() {
-                self.mistakes
+                self.diagnostics
                     .error(
                         &zone.updates.allow[0].place,
                         "with several sites one of them has to take the updates",
@@ -172,7 +172,7 @@ impl Binder<'_> {
                         sites[0]
                     ));
             } else if zone.serial.value != SerialPolicy::Keep && sites.len() > 1 && store.etcd.is_none() {
-                self.mistakes
+                self.diagnostics
                     .error(&zone.serial.place, "with several sites one of them has to keep the serial")
                     .help(format!(
                         "name it: `primary: {}`, or let the sites share a store: `store: {{etcd: …}}`",
@@ -182,11 +182,11 @@ impl Binder<'_> {
             return None;
         };
         if !sites.contains(&primary.value) {
-            self.mistakes
+            self.diagnostics
                 .error(&primary.place, format!("there is no site `{}`", primary.value))
                 .help(format!("`sites` lists {}", sites.join(", ")));
         } else if zone.serial.value == SerialPolicy::Keep && !updates {
-            self.mistakes
+            self.diagnostics
                 .warn(&primary.place, "`primary` means nothing while the serial comes from the zone's file")
                 .help("drop it, or let the zone count by itself: `serial: increment`");
         }
@@ -195,7 +195,7 @@ impl Binder<'_> {
 
     fn permission(&mut self, who: &Placed<spec::Permission>, keys: &[TsigKey]) -> Option<Permission> {
         if who.prefix.is_none() && who.key.is_none() {
-            self.mistakes
+            self.diagnostics
                 .error(&who.place, "this would let everybody fetch the zone")
                 .help("say from where, or with which key: `{prefix: 192.0.2.0/24, key: NAME}`");
             return None;
@@ -214,7 +214,7 @@ impl Binder<'_> {
             Some(prefix) => match prefix.value.parse::<Prefix>() {
                 Ok(parsed) => Some(parsed),
                 Err(why) => {
-                    self.mistakes.error(&prefix.place, why.to_string());
+                    self.diagnostics.error(&prefix.place, why.to_string());
                     return None;
                 }
             },
@@ -228,7 +228,7 @@ impl Binder<'_> {
 
     fn update_rule(&mut self, rule: &Placed<spec::UpdateRule>, keys: &[TsigKey]) -> Option<UpdateRule> {
         if rule.prefix.is_none() && rule.key.is_none() {
-            self.mistakes.error(&rule.place, "this would let everybody change the zone").help(
+            self.diagnostics.error(&rule.place, "this would let everybody change the zone").help(
                 "name a key, `{key: NAME}`, or the network of clients that use TCP, `{prefix: 192.0.2.0/24}`",
             );
             return None;
@@ -238,15 +238,15 @@ impl Binder<'_> {
             match RecordType::parse(text.value.as_bytes()) {
                 Some(rtype) if !rtype.is_meta() && !SIGNERS_OWN.contains(&rtype) => types.push(rtype),
                 Some(rtype) => {
-                    self.mistakes.error(&text.place, format!("no update may change {rtype} records")).help(
-                        match rtype {
+                    self.diagnostics
+                        .error(&text.place, format!("no update may change {rtype} records"))
+                        .help(match rtype {
                             RecordType::ANY => {
                                 "leave `types` out for the default: all types but SOA, NS and DS"
                             }
                             RecordType::DNAME => "write them in the zone's file",
                             _ => "Pointsman makes them itself, or they are no records of a zone",
-                        },
-                    );
+                        });
                 }
                 None => {
                     let near = pointsman_base::nearest(&text.value, RecordType::mnemonics());
@@ -254,7 +254,7 @@ impl Binder<'_> {
                         || "write one like TXT, A or TYPE65280".to_owned(),
                         |near| format!("did you mean `{near}`?"),
                     );
-                    self.mistakes
+                    self.diagnostics
                         .error(&text.place, format!("`{}` is no type of records", text.value))
                         .help(help);
                 }
@@ -276,7 +276,7 @@ impl Binder<'_> {
         match address {
             Ok(address) => Some(NotifyTarget { address, key }),
             Err(_) => {
-                self.mistakes
+                self.diagnostics
                     .error(&who.address.place, format!("`{text}` is not an address"))
                     .help("write it like \"192.0.2.53\", \"192.0.2.53:5353\" or \"[2001:db8::53]:53\"");
                 None
@@ -296,7 +296,7 @@ impl Binder<'_> {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => "declare it under `keys:`".to_owned(),
             };
-            self.mistakes.error(&name.place, format!("there is no key `{}`", name.value)).help(help);
+            self.diagnostics.error(&name.place, format!("there is no key `{}`", name.value)).help(help);
         }
         found.map(|key| key.name.clone())
     }
@@ -322,7 +322,7 @@ impl Binder<'_> {
                 many => format!("{first} and {} more names come", many - 1),
             };
             if self.undecided.contains(&zone.name) {
-                self.mistakes
+                self.diagnostics
                     .error(
                         &zone.place,
                         format!("{some} from a service: what do secondary servers of {} get?", zone.name),
@@ -335,11 +335,11 @@ impl Binder<'_> {
             }
             match zone.transfer.dynamic_names {
                 DynamicNames::LeaveOut => self
-                    .mistakes
+                    .diagnostics
                     .warn(&zone.place, format!("{some} from a service, and secondary servers of {} do not have it", zone.name))
                     .help("whoever asks them is told that it does not exist; delegate the names to this server alone"),
                 DynamicNames::CurrentAnswer => self
-                    .mistakes
+                    .diagnostics
                     .warn(
                         &zone.place,
                         format!("{some} from a service: secondary servers of {} give all clients the same current answer", zone.name),
@@ -352,11 +352,11 @@ impl Binder<'_> {
 
 #[cfg(test)]
 mod tests {
-    use pointsman_base::{Mistakes, SourceText};
+    use pointsman_base::{Diagnostics, SourceText};
 
     use crate::{Config, DynamicNames, Environment, SerialPolicy, parse};
 
-    fn load(zone: &str) -> Result<(Config, Mistakes), Mistakes> {
+    fn load(zone: &str) -> Result<(Config, Diagnostics), Diagnostics> {
         let around =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
@@ -378,15 +378,16 @@ services:
     }
 
     fn said(zone: &str) -> String {
-        let mistakes = load(zone).map_or_else(|mistakes| mistakes, |(_, warnings)| warnings);
-        mistakes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+        let diagnostics = load(zone).map_or_else(|diagnostics| diagnostics, |(_, warnings)| warnings);
+        diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
     fn rules_are_taken_as_written() {
         let zone = "serial: increment, primary: b, transfer: {allow: [{prefix: 192.0.2.0/24, key: peer}], \
                     notify: [{address: 192.0.2.53}, {address: \"[2001:db8::1]:5353\", key: peer}], dynamic_names: current_answer}";
-        let (config, warnings) = load(zone).unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+        let (config, warnings) =
+            load(zone).unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let zone = &config.zones[0];
         assert_eq!((zone.serial, zone.primary.as_deref()), (SerialPolicy::Increment, Some("b")));
         assert_eq!(zone.transfer.dynamic_names, DynamicNames::CurrentAnswer);

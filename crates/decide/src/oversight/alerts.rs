@@ -8,7 +8,7 @@ use pointsman_base::{Mono, Now, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::Problem;
-use crate::What;
+use crate::OrderKind;
 
 /// How long a problem must be absent before its alert ends.
 const RESOLVED_AFTER: Duration = Duration::from_secs(3);
@@ -81,7 +81,7 @@ pub struct AlertView {
     pub command: Option<String>,
     /// The order that this command gives.
     #[serde(skip)]
-    pub order: Option<What>,
+    pub order: Option<OrderKind>,
 }
 
 impl AlertView {

@@ -10,7 +10,7 @@ use pointsman_workflow::{DatabaseRole, ExecutionId, Gate, Moved, NodeRole, Plan,
 use super::database::Database;
 use super::{AlertKind, AlertView, Problem, Route, describe};
 use crate::admit::{Initiator, Obstacle, overriding_all};
-use crate::{Daemon, EvenIf, Guard, What, command};
+use crate::{Daemon, EvenIf, Guard, OrderKind, command};
 
 /// Most workflows that are tried for one move.
 const WORKFLOWS_MAX: usize = 8;
@@ -19,11 +19,11 @@ const WORKFLOWS_MAX: usize = 8;
 struct Remedy {
     /// A sentence that leads up to the order.
     advice: String,
-    order: Option<Box<What>>,
+    order: Option<Box<OrderKind>>,
 }
 
 impl Remedy {
-    fn order(advice: String, order: What) -> Self {
+    fn order(advice: String, order: OrderKind) -> Self {
         Self { advice, order: Some(Box::new(order)) }
     }
 
@@ -124,7 +124,7 @@ impl Daemon {
                     .iter()
                     .find_map(|at| self.engine.fence_owed(cluster, &database.scope.op.nodes[*at]));
                 let advice = "Once you have made sure that it cannot accept writes:".to_owned();
-                return Remedy { advice, order: owed.map(|id| Box::new(What::resolve(id))) };
+                return Remedy { advice, order: owed.map(|id| Box::new(OrderKind::resolve(id))) };
             }
         };
         match self.move_to(database, problem, from, region(to), now) {
@@ -156,12 +156,12 @@ impl Daemon {
 
     /// The dial that sends the clients of the first route to a region; `None` if it would be refused, or would take
     /// them away from the writer of another database.
-    fn dial_to(&self, routes: &[Route], region: &str, now: Now) -> Option<What> {
+    fn dial_to(&self, routes: &[Route], region: &str, now: Now) -> Option<OrderKind> {
         let (config, service) = (&self.setup.config, routes.first()?.service.clone());
         let regions = &config.services.get(&service)?.regions;
         config.regions.id(region).filter(|id| regions.contains(id) && !self.engine.owes(region))?;
         let shares = BTreeMap::from([(region.to_owned(), 100)]);
-        let dial = What::Dial { service, shares, expires: None, even_if: EvenIf::default() };
+        let dial = OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() };
         let objections = self.view().against(&dial, now);
         overriding_all(dial, objections).ok().filter(|dial| !dial.overrides(Guard::Standby))
     }
@@ -177,12 +177,18 @@ impl Daemon {
         from: Option<&str>,
         to: &str,
         now: Now,
-    ) -> Result<What, Remedy> {
+    ) -> Result<OrderKind, Remedy> {
         if self.off.is_some() {
-            return Err(Remedy::order("Automation is off. First turn it on:".to_owned(), What::AutomationOn));
+            return Err(Remedy::order(
+                "Automation is off. First turn it on:".to_owned(),
+                OrderKind::AutomationOn,
+            ));
         }
         if self.disarmed().is_some() {
-            return Err(Remedy::order("Role changes are disarmed. First arm them:".to_owned(), What::Adopt));
+            return Err(Remedy::order(
+                "Role changes are disarmed. First arm them:".to_owned(),
+                OrderKind::Adopt,
+            ));
         }
         let cluster = &database.scope.op.cluster;
         if let Some(holder) = self.engine.holder(cluster) {
@@ -191,7 +197,7 @@ impl Daemon {
         let quarantined = |id| {
             let advice =
                 format!("{to} is quarantined until it is fenced. If it must become the writer, first:");
-            Remedy::order(advice, What::resolve(id))
+            Remedy::order(advice, OrderKind::resolve(id))
         };
         let cannot = |why: String| Remedy::none(format!("No workflow can move the writer to {to}: {why}."));
         let plan = self.plan_towards(database, from, to, now).map_err(cannot)?;
@@ -201,7 +207,7 @@ impl Daemon {
         {
             return Err(cannot(refusal.why.clone()));
         }
-        let run = What::Run {
+        let run = OrderKind::Run {
             workflow: plan.workflow,
             activate: Some(plan.activate),
             deactivate: plan.deactivate,
@@ -260,8 +266,8 @@ impl Daemon {
                 format!("{id} waits for an operator. Read `pointsman workflow show {id}`, then continue it:")
             }
         };
-        let steer = What::Steer { of, word, even_if: EvenIf::default() };
+        let steer = OrderKind::Steer { of, word, even_if: EvenIf::default() };
         let objections = self.view().against(&steer, now);
-        Remedy::order(advice, overriding_all(steer, objections).unwrap_or_else(What::resolve))
+        Remedy::order(advice, overriding_all(steer, objections).unwrap_or_else(OrderKind::resolve))
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{CheckId, Mono};
 use pointsman_cluster::{Judgement, Round, Standing};
 use pointsman_config::{CheckKind, Config, Schedule};
-use pointsman_health::{Look, Target};
+use pointsman_health::{EarlyProbe, Target};
 use pointsman_region::{Doubt, Source};
 
 use super::HealthTracker;
@@ -36,10 +36,10 @@ impl EarlyProbes {
 impl HealthTracker {
     /// The early probes that were asked for since the last call. Targets whose schedule is not eager are left to
     /// their turns.
-    pub fn looks(&mut self, config: &Config) -> Vec<Look> {
+    pub fn looks(&mut self, config: &Config) -> Vec<EarlyProbe> {
         let wanted = std::mem::take(&mut self.again.0).into_iter();
         let eager = wanted.filter(|(target, _)| schedule(config, *target).is_eager());
-        eager.map(|(target, at)| Look { target, at }).collect()
+        eager.map(|(target, at)| EarlyProbe { target, at }).collect()
     }
 
     /// Takes in that a check's failure is pending: the check is probed again soon, and so are the targets whose

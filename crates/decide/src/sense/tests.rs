@@ -155,7 +155,7 @@ fn a_program_whose_canary_fails_may_have_lost_the_way_as_we_have() {
         regions:\n  eu: {layers: {quorum: [parcels]}}\n  us: {layers: {reach: [{tcp: {address: 'b:1'}}]}}\n";
     let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
     let (config, _) = parse(&pointsman_base::SourceText::new("c.yaml", text.to_owned()), &around)
-        .unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+        .unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     let tcp = config.checks.iter().find(|(_, check)| matches!(check.kind, CheckKind::Tcp(_))).unwrap().0;
     let run = |answers: &dyn Fn(u64) -> bool| {
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);

@@ -12,25 +12,27 @@ use serde::{Deserialize, Serialize};
 
 use super::clocks::{UNCERTAINTY, shifted};
 use super::content::Content;
-use crate::What;
+use crate::OrderKind;
 use crate::dial_book::StoredDial;
 use crate::keys::StateKey;
 
 /// The state key that an order on traffic changes; `None` for other orders.
-pub(super) fn subject(what: &What) -> Option<StateKey<'_>> {
+pub(super) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
     match what {
-        What::Override { region, .. } | What::Release { region } => Some(StateKey::Override(region)),
-        What::Dial { service, .. } | What::ReleaseDial { service } => Some(StateKey::Dial(service)),
-        What::AutomationOff { .. } | What::AutomationOn => Some(StateKey::Automation),
-        What::Run { .. }
-        | What::Drill { .. }
-        | What::EndDrill { .. }
-        | What::Adopt
-        | What::AdoptCopy { .. }
-        | What::ShareKeys { .. }
-        | What::Update { .. }
-        | What::ResetUpdates { .. }
-        | What::Steer { .. } => None,
+        OrderKind::Override { region, .. } | OrderKind::Release { region } => {
+            Some(StateKey::Override(region))
+        }
+        OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => Some(StateKey::Dial(service)),
+        OrderKind::AutomationOff { .. } | OrderKind::AutomationOn => Some(StateKey::Automation),
+        OrderKind::Run { .. }
+        | OrderKind::Drill { .. }
+        | OrderKind::EndDrill { .. }
+        | OrderKind::Adopt
+        | OrderKind::AdoptCopy { .. }
+        | OrderKind::ShareKeys { .. }
+        | OrderKind::Update { .. }
+        | OrderKind::ResetUpdates { .. }
+        | OrderKind::Steer { .. } => None,
     }
 }
 

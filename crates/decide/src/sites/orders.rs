@@ -17,7 +17,7 @@ use super::late::{Defeat, Precedence, Revision, Stamp, precedence, subject};
 use super::{Changes, OWED, Sites};
 use crate::journal::Outbox;
 use crate::keys::StateKey;
-use crate::{Daemon, Event, Order, OrderResult, What, command};
+use crate::{Daemon, Event, Order, OrderKind, OrderResult, command};
 
 /// How long the answer to an order waits for sites that are connected and have not applied it yet.
 const OTHERS_WAIT: Duration = Duration::from_secs(1);
@@ -157,7 +157,7 @@ impl Daemon {
     /// # Errors
     /// The order needs a store that cannot be used.
     pub(crate) fn hand_over(&mut self, order: &Order, now: Now) -> Result<Option<OrderResult>, String> {
-        if let What::AdoptCopy { site } = &order.what {
+        if let OrderKind::AdoptCopy { site } = &order.what {
             return self.choose_copy(site, order, now).map(Some);
         }
         let Some(sites) = self.sites.as_mut().filter(|sites| !sites.leads()) else { return Ok(None) };
@@ -167,7 +167,7 @@ impl Daemon {
                 Err(format!("this needs the store that the sites share, and it cannot be reached: {why}"))
             }
             (Some(why), None) => Err(format!("this needs the store that the sites share: {why}")),
-            (None, None) if order.what == What::Adopt => {
+            (None, None) if order.what == OrderKind::Adopt => {
                 let leader = sites.leader().unwrap_or_else(|| "the site that leads".to_owned());
                 Err(format!("the databases are asked by {leader}: give this order there"))
             }
@@ -283,14 +283,14 @@ impl Daemon {
     }
 
     /// The write that will hold an order that is carried out now.
-    pub(crate) fn ticket(&self, what: &What) -> Ticket {
+    pub(crate) fn ticket(&self, what: &OrderKind) -> Ticket {
         let shared = self.sites.as_ref().filter(|sites| sites.leads());
         Ticket {
             epoch: shared.map(|_| self.epoch),
             round: shared.map_or(&self.outbox, |sites| &sites.outbox).ticket(),
             is_owed: may_be_owed(what),
             commits: None,
-            service: if let What::Dial { service, .. } = what {
+            service: if let OrderKind::Dial { service, .. } = what {
                 Some(stable_hash(service.as_bytes()))
             } else {
                 None
@@ -459,8 +459,8 @@ impl Daemon {
         let mut replaced = None;
         match &mut order.what {
             // The operator could not know where the writer is now.
-            What::Dial { even_if, .. } => even_if.standby = false,
-            What::Override { region, .. } => {
+            OrderKind::Dial { even_if, .. } => even_if.standby = false,
+            OrderKind::Override { region, .. } => {
                 let region = self.view().region(region)?;
                 replaced = self.traffic.end_override(region).map(|before| (region, before));
             }
@@ -580,14 +580,14 @@ fn take_where<V>(map: &mut BTreeMap<String, V>, is_taken: impl Fn(&str, &V) -> b
 }
 
 /// Whether a site may apply an order alone. Switching automation on is not safe without the others.
-fn may_be_owed(what: &What) -> bool {
-    subject(what).is_some() && *what != What::AutomationOn
+fn may_be_owed(what: &OrderKind) -> bool {
+    subject(what).is_some() && *what != OrderKind::AutomationOn
 }
 
-fn expiry(what: &mut What) -> Option<&mut Timestamp> {
+fn expiry(what: &mut OrderKind) -> Option<&mut Timestamp> {
     match what {
-        What::Override { expires, .. } | What::AutomationOff { expires } => Some(expires),
-        What::Dial { expires, .. } => expires.as_mut(),
+        OrderKind::Override { expires, .. } | OrderKind::AutomationOff { expires } => Some(expires),
+        OrderKind::Dial { expires, .. } => expires.as_mut(),
         _ => None,
     }
 }

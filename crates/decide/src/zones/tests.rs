@@ -17,7 +17,7 @@ use pointsman_wire::Name;
 use pointsman_workflow::Engine;
 use serde_json::Value;
 
-use crate::{Daemon, Event, Order, Restored, Setup, What};
+use crate::{Daemon, Event, Order, OrderKind, Restored, Setup};
 
 const COUNTED: &str =
     "serial: increment, transfer: {allow: [{prefix: 127.0.0.0/8}], dynamic_names: current_answer}";
@@ -106,8 +106,8 @@ impl Primary {
         let region = region.to_owned();
         let expires = self.now.wall.checked_add(jiff::SignedDuration::from_hours(1)).unwrap();
         let what = match out {
-            true => What::Override { region, kind: OverrideKind::Drain, expires, even_if_empty: true },
-            false => What::Release { region },
+            true => OrderKind::Override { region, kind: OverrideKind::Drain, expires, even_if_empty: true },
+            false => OrderKind::Release { region },
         };
         let order = Order { owner: "a test".to_owned(), reason: "a test".to_owned(), what };
         self.daemon.order(order, self.now).unwrap();

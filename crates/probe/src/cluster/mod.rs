@@ -182,7 +182,7 @@ mod tests {
         let around =
             Environment { directory: "/etc".into(), state: None, runtime: None, processors: 2, site: None };
         let (config, _) = parse(&SourceText::new("reference.yaml", text), &around)
-            .unwrap_or_else(|mistakes| panic!("{}", mistakes.render(false)));
+            .unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let net = Net::new();
         for group in config.groups.values() {
             let kind = &config.clusters[group.cluster].kind;

@@ -18,7 +18,7 @@ fn config(ttl: &str) -> Config {
     );
     match config::parse(&SourceText::new("c.yaml", text), &around) {
         Ok((config, _)) => config,
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
 }
 

@@ -12,7 +12,7 @@ fn config(regions: &str) -> Config {
     );
     match config::parse(&Text::new("c.yaml", text), &around) {
         Ok((config, _)) => config,
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use pointsman_base::{Mistakes, SourceSpan, SourceText, Timestamp};
+use pointsman_base::{Diagnostics, SourceSpan, SourceText, Timestamp};
 use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
 use pointsman_sign::{KeyPolicy, KeyRing, Role, Turn, ZoneKeys};
 use pointsman_wire::Name;
@@ -73,11 +73,11 @@ pub fn prepare_keys(
     config: &Config,
     older: Older<'_>,
     now: Timestamp,
-) -> Result<(Refused, Mistakes), Mistakes> {
-    let (mut keyless, mut mistakes) = (Refused::new(), Mistakes::default());
+) -> Result<(Refused, Diagnostics), Diagnostics> {
+    let (mut keyless, mut diagnostics) = (Refused::new(), Diagnostics::default());
     // A daemon in `observe` mode serves nothing, so no change of keys could ever come into force.
     if config.sites.len() > 1 || config.mode == Mode::Observe {
-        return Ok((keyless, mistakes));
+        return Ok((keyless, diagnostics));
     }
     let known = Known::read(config).unwrap_or_else(|_| presumed(config));
     // All zones are checked before any key is made.
@@ -105,13 +105,13 @@ pub fn prepare_keys(
             Ok(Moved { made, .. }) => {
                 let keys: Vec<_> = made.iter().map(|(tag, role)| format!("{role} {tag}")).collect();
                 let (keys, directory) = (keys.join(", "), dnssec.directory.display());
-                mistakes
+                diagnostics
                     .warn(&dnssec.place, format!("{} has new keys in {directory}: {keys}", zone.name))
                     .help("keep a copy of that directory; `pointsman keys status` tells when the parent must hear of them");
             }
             // A full or read-only disk is no reason to stop answering: the existing keys can still sign.
             Err(why) if peek_keys(&dnssec.directory).is_ok_and(|ring| ring.is_some()) => {
-                mistakes
+                diagnostics
                     .warn(&dnssec.place, format!("{} is signed with the keys as they are: {why}", zone.name))
                     .help("a rollover stands still until they can be written again");
             }
@@ -121,8 +121,8 @@ pub fn prepare_keys(
         }
     }
     if !keyless.keys().all(|name| older.may_vacate(name)) {
-        mistakes.extend(all_of(keyless));
-        return Err(mistakes);
+        diagnostics.extend(all_of(keyless));
+        return Err(diagnostics);
     }
     let zones = signed_zones(config).filter_map(|(zone, dnssec)| {
         // A zone whose keys are lost keeps its entry, which is the only evidence that it had any. One that
@@ -139,12 +139,12 @@ pub fn prepare_keys(
         Err(why) if older.served().is_some() => return Err(about(config, why)),
         // At a start this is only a warning: without a daemon no query would be answered, and the note can be
         // written later.
-        Err(why) => drop(mistakes.warn(&elsewhere(config.state_directory()), why).help(
+        Err(why) => drop(diagnostics.warn(&elsewhere(config.state_directory()), why).help(
             "until it is written, a start that finds the keys of a zone gone may not know that it had any",
         )),
         Ok(()) => {}
     }
-    Ok((keyless, mistakes))
+    Ok((keyless, diagnostics))
 }
 
 /// Directory where the keys of a zone should be; `None` unless the zone had keys and they are gone.
@@ -172,10 +172,10 @@ fn presumed(config: &Config) -> Known {
 }
 
 /// An error that belongs to no place in the configuration; it is reported for the state directory.
-fn about(config: &Config, what: String) -> Mistakes {
-    let mut mistakes = Mistakes::default();
-    mistakes.error(&elsewhere(config.state_directory()), what);
-    mistakes
+fn about(config: &Config, what: String) -> Diagnostics {
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.error(&elsewhere(config.state_directory()), what);
+    diagnostics
 }
 
 fn elsewhere(path: &Path) -> SourceSpan {
@@ -231,17 +231,22 @@ pub fn lost(zone: &Name, directory: &Path) -> String {
 /// a parent with a DS record for the zone's keys, or a cache that knows of it (RFC 6781 §4.4). The state of
 /// the keys is read from their directory: the one in the previous configuration, else the one that an earlier
 /// daemon noted, else the default one.
-pub(crate) fn check_dropped(config: &Config, older: Older<'_>, now: Timestamp, mistakes: &mut Mistakes) {
+pub(crate) fn check_dropped(
+    config: &Config,
+    older: Older<'_>,
+    now: Timestamp,
+    diagnostics: &mut Diagnostics,
+) {
     if config.mode == Mode::Observe {
         return;
     }
     let known = Known::read(config).unwrap_or_else(|why| {
-        mistakes.warn(&elsewhere(config.state_directory()), why).help(
+        diagnostics.warn(&elsewhere(config.state_directory()), why).help(
             "it is written anew when the daemon starts; until then a zone without keys is taken for one that has lost them",
         );
         presumed(config)
     });
-    check_removed(config, older, &known, now, mistakes);
+    check_removed(config, older, &known, now, diagnostics);
     // A daemon that this process takes over from may still sign with keys whose files are gone.
     let takes_over = older.served().is_none() && Predecessor::is_there();
     for zone in config.zones.iter().filter(|zone| zone.dnssec.is_none()) {
@@ -258,11 +263,11 @@ pub(crate) fn check_dropped(config: &Config, older: Older<'_>, now: Timestamp, m
                      parent has a DS record for it, validators take its answers for forged",
                     directory.display()
                 );
-                let mistake = match takes_over {
-                    true => mistakes.error(&zone.place, message),
-                    false => mistakes.warn(&zone.place, message),
+                let diagnostic = match takes_over {
+                    true => diagnostics.error(&zone.place, message),
+                    false => diagnostics.warn(&zone.place, message),
                 };
-                mistake.help(format!(
+                diagnostic.help(format!(
                     "put the keys and `dnssec:` back; or have that record deleted, and say so when it is gone: \
                      `pointsman keys unsign {name} --ds-gone`"
                 ));
@@ -277,7 +282,7 @@ pub(crate) fn check_dropped(config: &Config, older: Older<'_>, now: Timestamp, m
             ),
             Err(why) => why,
         };
-        mistakes.error(&zone.place, words).help(format!(
+        diagnostics.error(&zone.place, words).help(format!(
             "take `dnssec:` back, run `pointsman keys unsign {name}`, and drop it when `pointsman keys status` says \
              that the zone may go unsigned"
         ));
@@ -286,7 +291,13 @@ pub(crate) fn check_dropped(config: &Config, older: Older<'_>, now: Timestamp, m
 
 /// The same check for zones that are no longer in the configuration. An operator who moves a zone to other
 /// servers moves its keys too, and then there is nothing to check here.
-fn check_removed(config: &Config, older: Older<'_>, known: &Known, now: Timestamp, mistakes: &mut Mistakes) {
+fn check_removed(
+    config: &Config,
+    older: Older<'_>,
+    known: &Known,
+    now: Timestamp,
+    diagnostics: &mut Diagnostics,
+) {
     let served: Vec<_> =
         served_signed(older).map(|(zone, dnssec)| (zone.name.clone(), dnssec.directory.as_path())).collect();
     let noted = known.zones().filter(|(zone, _)| served.iter().all(|(other, _)| other != zone));
@@ -304,7 +315,7 @@ fn check_removed(config: &Config, older: Older<'_>, known: &Known, now: Timestam
             ),
             Err(why) => why,
         };
-        mistakes.error(&elsewhere(directory), words).help(format!(
+        diagnostics.error(&elsewhere(directory), words).help(format!(
             "take the zone back, run `pointsman keys unsign {name}`, and take it out when `pointsman keys status` \
              says that it may go unsigned; or, if other servers sign it with these keys now, move the directory away"
         ));
@@ -353,7 +364,7 @@ pub fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>, Refuse
     let (mut loaded, mut keyless) = (Vec::new(), Refused::new());
     let many = config.sites.len() > 1;
     for (zone, dnssec) in signed_zones(config) {
-        let mut mistakes = Mistakes::default();
+        let mut diagnostics = Diagnostics::default();
         match keys_of(&zone.name, dnssec, many, now) {
             Ok(Some(keys)) => loaded.push(Arc::new(keys)),
             Ok(None) if !many => {}
@@ -363,7 +374,7 @@ pub fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>, Refuse
                     true => "the others get them from its daemon",
                     false => "give the directory to all the others",
                 };
-                mistakes
+                diagnostics
                     .error(
                         &dnssec.place,
                         format!(
@@ -372,10 +383,10 @@ pub fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>, Refuse
                     )
                     .help(format!("run `pointsman keys generate {name}` at one site, and {others}"));
             }
-            Err(why) => drop(mistakes.error(&dnssec.place, why)),
+            Err(why) => drop(diagnostics.error(&dnssec.place, why)),
         }
-        if !mistakes.is_empty() {
-            keyless.insert(zone.name.clone(), mistakes);
+        if !diagnostics.is_empty() {
+            keyless.insert(zone.name.clone(), diagnostics);
         }
     }
     (loaded, keyless)

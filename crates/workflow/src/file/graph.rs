@@ -21,7 +21,7 @@ impl Parser<'_> {
         let mut sound = true;
         for (position, draft) in drafts.iter().enumerate() {
             if positions.insert(&draft.name.value, position).is_some() {
-                self.mistakes.error(
+                self.diagnostics.error(
                     &draft.name.place,
                     format!("there is already a stage named `{}`", draft.name.value),
                 );
@@ -37,13 +37,14 @@ impl Parser<'_> {
                     for name in names {
                         match positions.get(name.value.as_str()) {
                             Some(at) if found.contains(at) => {
-                                self.mistakes.error(&name.place, format!("`{}` is named twice", name.value));
+                                self.diagnostics
+                                    .error(&name.place, format!("`{}` is named twice", name.value));
                             }
                             Some(at) => found.push(*at),
                             None => {
                                 let near = nearest(&name.value, positions.keys().copied());
                                 let help = near.map(|near| format!("did you mean `{near}`?"));
-                                self.mistakes
+                                self.diagnostics
                                     .error(&name.place, format!("there is no stage `{}`", name.value))
                                     .maybe_help(help);
                                 sound = false;
@@ -63,7 +64,7 @@ impl Parser<'_> {
             for name in draft.failed.iter().filter(|name| at(&name.value).is_none()) {
                 let near = nearest(&name.value, main.iter().map(String::as_str));
                 let help = near.map(|near| format!("did you mean `{near}`?"));
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, format!("there is no stage `{}`", name.value))
                     .maybe_help(help);
             }
@@ -89,7 +90,7 @@ impl Parser<'_> {
             let first = &drafts[cycle[0]];
             let place =
                 first.needs.as_ref().and_then(|needs| needs.first()).unwrap_or(&first.name).place.clone();
-            self.mistakes
+            self.diagnostics
                 .error(&place, format!("these stages wait for each other: {}", names.join(" → ")))
                 .help("each needs the one after it; none could ever start");
             sound = false;

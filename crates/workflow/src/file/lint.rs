@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use pointsman_base::{Mistakes, RegionId, SECRET_STARTS, is_secret_key, show_span};
+use pointsman_base::{Diagnostics, RegionId, SECRET_STARTS, is_secret_key, show_span};
 use pointsman_config::yaml::{Key, Node, Value};
 use pointsman_config::{Config, Failback, SwitchedBy, Trigger, WorkflowUse};
 
@@ -28,39 +28,39 @@ pub(super) fn lint(
     stages: &Node,
     use_: &WorkflowUse,
     config: &Config,
-    mistakes: &mut Mistakes,
+    diagnostics: &mut Diagnostics,
 ) {
-    roles(workflow, config, mistakes);
-    moves(workflow, use_, config, mistakes);
-    order(workflow, hints, config, mistakes);
-    sorted(stages, mistakes);
-    undone(workflow, mistakes);
-    drills(workflow, use_, config, mistakes);
+    roles(workflow, config, diagnostics);
+    moves(workflow, use_, config, diagnostics);
+    order(workflow, hints, config, diagnostics);
+    sorted(stages, diagnostics);
+    undone(workflow, diagnostics);
+    drills(workflow, use_, config, diagnostics);
     for (stage, hints) in workflow.stages.iter().chain(&workflow.finally).zip(hints) {
-        unobservable(stage, mistakes);
-        too_long(stage, hints, mistakes);
-        failures(stage, mistakes);
-        hints.nodes.iter().for_each(|node| credentials(None, node, mistakes));
+        unobservable(stage, diagnostics);
+        too_long(stage, hints, diagnostics);
+        failures(stage, diagnostics);
+        hints.nodes.iter().for_each(|node| credentials(None, node, diagnostics));
     }
 }
 
 /// A scheduled drill that would be refused each time.
-fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mut Mistakes) {
+fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
     let for_a_share = use_.schedules.iter().filter_map(|scheduled| scheduled.drill).any(|drill| !drill.whole);
     let mut services = workflow.services().into_iter().filter(|_| for_a_share);
     if let Some(service) = services.find(|id| config.services[*id].switched_by == SwitchedBy::Workflow) {
         let name = config.services.name(service);
-        mistakes
+        diagnostics
             .warn(&use_.place, format!("its drill never starts: `{name}` has `switched_by: workflow`"))
             .help("only a service that follows health is tried with a share of its clients; write `whole: true`");
     }
 }
 
 /// A way back that no failure ever takes.
-fn undone(workflow: &Workflow, mistakes: &mut Mistakes) {
+fn undone(workflow: &Workflow, diagnostics: &mut Diagnostics) {
     let taken = workflow.stages.iter().any(|stage| stage.policy.on_failure == OnFailure::Rollback);
     for stage in workflow.stages.iter().filter(|stage| stage.rollback.is_some() && !taken) {
-        mistakes
+        diagnostics
             .warn(&stage.place, format!("nothing ever undoes `{}`", stage.name))
             .help("write `on_failure: rollback` at the stages whose failure shall undo the others, or in `defaults`");
     }
@@ -68,11 +68,11 @@ fn undone(workflow: &Workflow, mistakes: &mut Mistakes) {
 
 /// If a workflow moves a writer, only that workflow may move the clients of the services it dials, and only one site
 /// may run it.
-fn roles(workflow: &Workflow, config: &Config, mistakes: &mut Mistakes) {
+fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
     let changes = |stage: &&Stage| stage.spec.cluster().is_some() || matches!(stage.spec, Spec::Bootstrap(_));
     let Some(changing) = workflow.stages.iter().find(changes) else { return };
     if config.sites.len() > 1 && config.store.etcd.is_none() {
-        mistakes
+        diagnostics
             .error(
                 &changing.place,
                 format!("`{}` changes a role, and {} sites share this configuration", changing.name, config.sites.len()),
@@ -87,14 +87,14 @@ fn roles(workflow: &Workflow, config: &Config, mistakes: &mut Mistakes) {
     for (stage, id) in dialled {
         let (name, service) = (config.services.name(*id), &config.services[*id]);
         if service.switched_by == SwitchedBy::Health {
-            mistakes
+            diagnostics
                 .error(
                     &stage.place,
                     format!("service `{name}` follows the health of its regions, and this workflow moves its writer"),
                 )
                 .help("clients would be sent to a standby: write `switched_by: workflow` at the service");
         } else if let Failback::Auto { .. } = service.failback {
-            mistakes
+            diagnostics
                 .error(
                     &stage.place,
                     format!("service `{name}` fails back by itself, and this workflow moves its writer"),
@@ -107,9 +107,9 @@ fn roles(workflow: &Workflow, config: &Config, mistakes: &mut Mistakes) {
 }
 
 /// Checks that every move that a trigger can start is possible, and does what its direction says.
-fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mut Mistakes) {
+fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
     if config.regions.len() < 2 {
-        mistakes.error(
+        diagnostics.error(
             &use_.place,
             "a workflow moves from one region to another; the configuration has not got two",
         );
@@ -119,12 +119,12 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mu
         let wish = Wish::of(trigger);
         let moves = possible(workflow, wish, config);
         if moves.is_empty() {
-            nowhere(workflow, use_, trigger, config, mistakes);
+            nowhere(workflow, use_, trigger, config, diagnostics);
             continue;
         }
         let region = config.regions.name(trigger.region);
         let starts = format!("when {region} turns {}", trigger.turns_words());
-        let mut found = Mistakes::default();
+        let mut found = Diagnostics::default();
         for ends in moves {
             if trigger.leaves() && ends.activate == trigger.region {
                 found
@@ -151,14 +151,14 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mu
         // For a return without `activate`, the first release checked the wrong direction and accepted such files: they
         // get warnings only.
         match trigger.leaves() || trigger.activate.is_some() {
-            true => mistakes.extend(found),
+            true => diagnostics.extend(found),
             false => found.iter().for_each(|found| {
-                mistakes.warn(&found.place, found.message.clone()).maybe_help(found.help.clone());
+                diagnostics.warn(&found.place, found.message.clone()).maybe_help(found.help.clone());
             }),
         }
     }
     if use_.when.is_empty() {
-        by_hand(workflow, use_, config, mistakes);
+        by_hand(workflow, use_, config, diagnostics);
     }
 }
 
@@ -168,20 +168,20 @@ fn nowhere(
     use_: &WorkflowUse,
     trigger: &Trigger,
     config: &Config,
-    mistakes: &mut Mistakes,
+    diagnostics: &mut Diagnostics,
 ) {
     let (place, region) = (&use_.place, config.regions.name(trigger.region));
     if workflow.activate == Target::Asked && Wish::of(trigger).activate.is_none() {
-        mistakes
+        diagnostics
             .error(place, "there are more than two regions, and nothing tells which one to move to")
             .help("name it with `activate`, or dial a service whose policy is `failover`: its order then decides");
     } else if trigger.activate == Some(trigger.region) && config.regions.len() > 2 {
-        mistakes
+        diagnostics
             .error(place, "the region that flips is moved to, and nothing tells which one is left")
             .help("name it with `deactivate`");
     } else {
         let turns = trigger.turns_words();
-        mistakes
+        diagnostics
             .warn(
                 &trigger.place,
                 format!("`activate` moves to {region}, and this starts when {region} turns {turns}"),
@@ -191,13 +191,13 @@ fn nowhere(
 }
 
 /// A workflow without triggers needs only one direction that works, and one without contradictions.
-fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &mut Mistakes) {
+fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
     let moves = possible(workflow, Wish::default(), config);
     let (mut failed, mut wrong, tried) = (Vec::new(), Vec::new(), moves.len());
     for ends in moves {
         match workflow.plan(config, ends) {
             Ok(plan) => {
-                consistent(workflow, &plan, mistakes);
+                consistent(workflow, &plan, diagnostics);
                 wrong.push(plan.contradictions(config));
             }
             Err(why) => failed.push((ends, why)),
@@ -207,16 +207,16 @@ fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, mistakes: &
     for (ends, why) in failed {
         let stage = why.stage.map_or(&use_.place, |stage| &workflow.stages[stage].place);
         if fatal {
-            mistakes.error(stage, why.message).maybe_help(why.help);
+            diagnostics.error(stage, why.message).maybe_help(why.help);
         } else {
             let (to, from) = (config.regions.name(ends.activate), config.regions.name(ends.deactivate));
             let message = format!("cannot move from `{from}` to `{to}`: {}", why.message);
-            mistakes.warn(stage, message).maybe_help(why.help);
+            diagnostics.warn(stage, message).maybe_help(why.help);
         }
     }
     if wrong.iter().all(|wrong| wrong.iter().any(|wrong| wrong.harms)) {
         for wrong in wrong.into_iter().next().into_iter().flatten() {
-            mistakes.warn(&workflow.stages[wrong.stage].place, wrong.words).help(Contradiction::CURE);
+            diagnostics.warn(&workflow.stages[wrong.stage].place, wrong.words).help(Contradiction::CURE);
         }
     }
 }
@@ -244,7 +244,7 @@ fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
 }
 
 /// Checks that a database gets only one writer, and that no traffic goes to a region whose database is demoted.
-fn consistent(workflow: &Workflow, plan: &Plan, mistakes: &mut Mistakes) {
+fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
     let databases: Vec<_> = plan
         .stages
         .iter()
@@ -264,10 +264,10 @@ fn consistent(workflow: &Workflow, plan: &Plan, mistakes: &mut Mistakes) {
                 (DatabaseRole::Writer, DatabaseRole::Writer) => {
                     let message =
                         format!("`{}` and `{}` both make a writer of `{cluster}`", first.name, stage.name);
-                    mistakes.error(&stage.place, message).help("one writer: one workflow makes one");
+                    diagnostics.error(&stage.place, message).help("one writer: one workflow makes one");
                 }
                 (a, b) if a != b && earlier.region == *region => {
-                    mistakes.error(
+                    diagnostics.error(
                         &stage.place,
                         format!(
                             "`{}` and `{}` want opposite roles of `{cluster}` in `{region}`",
@@ -292,7 +292,7 @@ fn consistent(workflow: &Workflow, plan: &Plan, mistakes: &mut Mistakes) {
         }
         for (region, share) in &dial.shares {
             if *share > 0 && demoted.contains(region.as_str()) {
-                mistakes
+                diagnostics
                     .warn(
                         &stage.place,
                         format!("sends traffic to `{region}`, whose database becomes a reader"),
@@ -303,7 +303,7 @@ fn consistent(workflow: &Workflow, plan: &Plan, mistakes: &mut Mistakes) {
     }
 }
 
-fn order(workflow: &Workflow, hints: &[Hints], config: &Config, mistakes: &mut Mistakes) {
+fn order(workflow: &Workflow, hints: &[Hints], config: &Config, diagnostics: &mut Diagnostics) {
     let database = |stage: &Stage| match &stage.spec {
         Spec::Database { cluster, role, region } => Some((*cluster, *role, *region)),
         _ => None,
@@ -315,7 +315,7 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, mistakes: &mut M
         {
             let promotes = |at: &usize| matches!(database(&workflow.stages[*at]), Some((of, DatabaseRole::Writer, _)) if of == cluster);
             if !ancestors.iter().any(promotes) {
-                mistakes
+                diagnostics
                     .error(&stage.place, "Patroni demotes its leader only when another server takes over")
                     .help(format!("let `{}` come after a stage with `role: writer`", stage.name));
             }
@@ -325,7 +325,7 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, mistakes: &mut M
                 .iter()
                 .find(|other| matches!(database(other), Some((of, DatabaseRole::Writer, _)) if of == cluster))
         {
-            mistakes
+            diagnostics
                 .warn(&stage.place, format!("`{}` promotes before `{}` demotes", promote.name, stage.name))
                 .help("the old writer is fenced before the promotion whatever the order; say that it is meant with `needs`, or demote first");
         }
@@ -340,7 +340,7 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, mistakes: &mut M
                 (Shares::Percent(_), _) => true,
             };
             if sent && !ancestors.contains(&at) {
-                mistakes
+                diagnostics
                     .warn(&stage.place, format!("`{}` does not wait for `{}`", stage.name, promote.name))
                     .help(format!(
                         "clients could arrive before the region has its writer: add `{}` to its `needs`",
@@ -352,16 +352,16 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, mistakes: &mut M
 }
 
 /// Most tools ignore the order of a mapping: a formatter that sorts it changes the workflow.
-fn sorted(stages: &Node, mistakes: &mut Mistakes) {
+fn sorted(stages: &Node, diagnostics: &mut Diagnostics) {
     let keys: Vec<&str> = stages.keys().map(|key| key.text.as_str()).collect();
     if keys.len() >= SORTED_MIN && keys.is_sorted() {
-        mistakes
+        diagnostics
             .warn(&stages.place, "the stages are in lexicographic order: was this file sorted by a formatter?")
             .help("the order is the order of execution; if it is meant, write the stages as a list, each with its `name`");
     }
 }
 
-fn unobservable(stage: &Stage, mistakes: &mut Mistakes) {
+fn unobservable(stage: &Stage, diagnostics: &mut Diagnostics) {
     let Spec::Fixed(op) = &stage.spec else { return };
     if stage.policy.on_failure == OnFailure::Continue {
         return;
@@ -372,13 +372,13 @@ fn unobservable(stage: &Stage, mistakes: &mut Mistakes) {
         _ => false,
     };
     if blind {
-        mistakes
+        diagnostics
             .warn(&stage.place, format!("if the outcome of `{}` gets lost, it waits for an operator", stage.name))
             .help("tell how to find out with `observe`, or that doing it twice does no harm with `idempotent: true`");
     }
 }
 
-fn too_long(stage: &Stage, hints: &Hints, mistakes: &mut Mistakes) {
+fn too_long(stage: &Stage, hints: &Hints, diagnostics: &mut Diagnostics) {
     // A wait is one long attempt by default, and a default is not the author's mistake.
     let waits = matches!(&stage.spec, Spec::Fixed(Op::Wait(_))) && !hints.written.attempt_timeout;
     // An approval asks once.
@@ -389,7 +389,7 @@ fn too_long(stage: &Stage, hints: &Hints, mistakes: &mut Mistakes) {
     let pauses: std::time::Duration = (1..retry.max_attempts).map(|n| retry.ceiling(n)).sum();
     let worst = policy.attempt_timeout.saturating_mul(retry.max_attempts).saturating_add(pauses);
     if worst > policy.timeout {
-        mistakes
+        diagnostics
             .warn(
                 &stage.place,
                 format!(
@@ -404,10 +404,10 @@ fn too_long(stage: &Stage, hints: &Hints, mistakes: &mut Mistakes) {
     }
 }
 
-fn failures(stage: &Stage, mistakes: &mut Mistakes) {
+fn failures(stage: &Stage, diagnostics: &mut Diagnostics) {
     match (&stage.spec, stage.policy.on_failure) {
         (Spec::Database { role: DatabaseRole::Writer, .. }, OnFailure::Continue) => {
-            mistakes
+            diagnostics
                 .error(
                     &stage.place,
                     format!("`{}` makes the writer; the rest cannot go on without it", stage.name),
@@ -415,7 +415,7 @@ fn failures(stage: &Stage, mistakes: &mut Mistakes) {
                 .help("clients would be sent to a standby: write `on_failure: pause`");
         }
         (Spec::Fixed(Op::Notify(_)), OnFailure::Abort | OnFailure::Pause) => {
-            mistakes
+            diagnostics
                 .warn(
                     &stage.place,
                     format!("a notification that fails stops everything that needs `{}`", stage.name),
@@ -427,10 +427,10 @@ fn failures(stage: &Stage, mistakes: &mut Mistakes) {
 }
 
 /// A spec is kept in the journal and shown by the API, so a secret in it would leak.
-fn credentials(key: Option<&Key>, node: &Node, mistakes: &mut Mistakes) {
+fn credentials(key: Option<&Key>, node: &Node, diagnostics: &mut Diagnostics) {
     match &node.value {
         Value::Text(text) if looks_secret(key, text) => {
-            mistakes
+            diagnostics
                 .error(&node.place, "this looks like a credential, and specs are kept in the journal")
                 .secret()
                 .help("write a reference instead: `{file: …}`, `{env: …}` or `{credential: …}`, in `headers` or `env`");
@@ -439,10 +439,10 @@ fn credentials(key: Option<&Key>, node: &Node, mistakes: &mut Mistakes) {
         Value::Map(entries) => {
             let reference = matches!(entries.as_slice(), [(key, _)] if ["file", "env", "credential"].contains(&key.text.as_str()));
             if !reference {
-                entries.iter().for_each(|(key, value)| credentials(Some(key), value, mistakes));
+                entries.iter().for_each(|(key, value)| credentials(Some(key), value, diagnostics));
             }
         }
-        Value::List(items) => items.iter().for_each(|item| credentials(key, item, mistakes)),
+        Value::List(items) => items.iter().for_each(|item| credentials(key, item, diagnostics)),
         _ => {}
     }
 }

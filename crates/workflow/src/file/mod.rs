@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use pointsman_base::{Mistakes, RegionId, Severity, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, RegionId, Severity, SourceSpan, SourceText};
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{self, Key, Node, Value};
 use pointsman_config::{Config, WorkflowUse};
@@ -62,7 +62,7 @@ pub fn parse(
     source: &Arc<SourceText>,
     use_: &WorkflowUse,
     config: &Config,
-) -> Result<(Workflow, Mistakes), Mistakes> {
+) -> Result<(Workflow, Diagnostics), Diagnostics> {
     parse_with(source, use_, config, Given { values: &BTreeMap::new(), trust: Trust::Operator })
 }
 
@@ -71,12 +71,12 @@ fn parse_with(
     use_: &WorkflowUse,
     config: &Config,
     given: Given<'_>,
-) -> Result<(Workflow, Mistakes), Mistakes> {
+) -> Result<(Workflow, Diagnostics), Diagnostics> {
     let tree = yaml::parse(source)?;
-    let mut mistakes = Mistakes::default();
-    let parameters = parameters::read(&tree, use_, given, &mut mistakes);
-    let workflow = Parser { source, use_, config, parameters, mistakes: &mut mistakes }.file(&tree);
-    mistakes.unless_fatal(workflow).map(|(workflow, warnings)| (workflow, warnings.sorted()))
+    let mut diagnostics = Diagnostics::default();
+    let parameters = parameters::read(&tree, use_, given, &mut diagnostics);
+    let workflow = Parser { source, use_, config, parameters, diagnostics: &mut diagnostics }.file(&tree);
+    diagnostics.unless_fatal(workflow).map(|(workflow, warnings)| (workflow, warnings.sorted()))
 }
 
 impl Workflow {
@@ -112,9 +112,9 @@ impl Workflow {
         }
         match parse_with(self.place.source(), use_, config, given) {
             Ok((workflow, _)) => Ok(workflow),
-            Err(mistakes) => {
-                let first = mistakes.iter().find(|mistake| mistake.severity == Severity::Error);
-                Err(first.map_or_else(String::new, |mistake| mistake.message.clone()))
+            Err(diagnostics) => {
+                let first = diagnostics.iter().find(|diagnostic| diagnostic.severity == Severity::Error);
+                Err(first.map_or_else(String::new, |diagnostic| diagnostic.message.clone()))
             }
         }
     }
@@ -125,7 +125,7 @@ struct Parser<'a> {
     use_: &'a WorkflowUse,
     config: &'a Config,
     parameters: Parameters,
-    mistakes: &'a mut Mistakes,
+    diagnostics: &'a mut Diagnostics,
 }
 
 /// A stage as far as it could be read.
@@ -161,10 +161,10 @@ impl Parser<'_> {
     fn file(&mut self, tree: &Node) -> Option<Workflow> {
         let form = if tree.get("version").is_some() { Form::Version1 } else { Form::Article };
         let file = match form {
-            Form::Version1 => read::<shape::File>(tree, self.mistakes)?,
+            Form::Version1 => read::<shape::File>(tree, self.diagnostics)?,
             Form::Article => {
                 let tree = self.without(tree, &TOP_KEYS);
-                let article: shape::Article = read(&tree, self.mistakes)?;
+                let article: shape::Article = read(&tree, self.diagnostics)?;
                 let version = Placed { value: 1, place: tree.place.clone() };
                 let (name, description, timeout) = (None, None, None);
                 let (defaults, stages) = (shape::Defaults::default(), article.stages);
@@ -182,7 +182,7 @@ impl Parser<'_> {
             }
         };
         if file.version.value != 1 {
-            self.mistakes
+            self.diagnostics
                 .error(
                     &file.version.place,
                     format!("this program reads version 1, not {}", file.version.value),
@@ -228,7 +228,7 @@ impl Parser<'_> {
             place: SourceSpan::whole(self.source),
         };
         workflow.hash = hash::hash(&workflow, self.config);
-        lint::lint(&workflow, &hints, &file.stages, self.use_, self.config, self.mistakes);
+        lint::lint(&workflow, &hints, &file.stages, self.use_, self.config, self.diagnostics);
         Some(workflow)
     }
 
@@ -238,7 +238,7 @@ impl Parser<'_> {
         let mut kept = Vec::new();
         for (key, value) in entries {
             if keys.contains(&key.text.as_str()) {
-                self.mistakes
+                self.diagnostics
                     .error(&key.place, format!("`{}` needs `version: 1`", key.text))
                     .help("write `version: 1` at the top; without it, stages hold `agent` and `spec` alone and run in the file's order");
             } else {
@@ -250,23 +250,23 @@ impl Parser<'_> {
 
     /// Reads the stages; `last`: those under `finally`.
     fn stages(&mut self, stages: &Node, form: Form, defaults: &shape::Defaults, last: bool) -> Vec<Draft> {
-        let stages = &parameters::fill(stages, Place::Stages, &self.parameters, self.mistakes);
+        let stages = &parameters::fill(stages, Place::Stages, &self.parameters, self.diagnostics);
         let listed: Vec<(Option<&Key>, &Node)> = match &stages.value {
             Value::Map(entries) => entries.iter().map(|(key, node)| (Some(key), node)).collect(),
             Value::List(items) => items.iter().map(|node| (None, node)).collect(),
             Value::Null => Vec::new(),
             other => {
-                self.mistakes
+                self.diagnostics
                     .error(&stages.place, format!("expected stages, found {}", other.kind()))
                     .help("a mapping from names to stages, or a list of stages that each have a `name`");
                 return Vec::new();
             }
         };
         if listed.is_empty() {
-            self.mistakes.error(&stages.place, "there are no stages: the workflow would do nothing");
+            self.diagnostics.error(&stages.place, "there are no stages: the workflow would do nothing");
         }
         if listed.len() > STAGES_MAX {
-            self.mistakes.error(&stages.place, format!("{} stages; at most {STAGES_MAX}", listed.len()));
+            self.diagnostics.error(&stages.place, format!("{} stages; at most {STAGES_MAX}", listed.len()));
             return Vec::new();
         }
         let mut drafts: Vec<Draft> = Vec::new();
@@ -284,13 +284,13 @@ impl Parser<'_> {
         let undone_by: Vec<String> = stages.iter().filter(|_| rolls_back).map(Stage::undone_by).collect();
         for stage in stages.iter().chain(finally) {
             if undone_by.contains(&stage.name) {
-                self.mistakes
+                self.diagnostics
                     .error(&stage.place, format!("`{}` is what the program calls a rollback", stage.name))
                     .help("give the stage another name");
             }
         }
         for stage in finally.iter().filter(|last| stages.iter().any(|stage| stage.name == last.name)) {
-            self.mistakes.error(&stage.place, format!("there is already a stage named `{}`", stage.name));
+            self.diagnostics.error(&stage.place, format!("there is already a stage named `{}`", stage.name));
         }
     }
 
@@ -304,12 +304,12 @@ impl Parser<'_> {
         last: bool,
     ) -> Option<Vec<Draft>> {
         let stage = match form {
-            Form::Version1 => read::<shape::Stage>(node, self.mistakes)?,
+            Form::Version1 => read::<shape::Stage>(node, self.diagnostics)?,
             Form::Article => {
                 let keys = if key.is_some() { &STAGE_KEYS[..] } else { &STAGE_KEYS[1..] };
                 let node = self.without(node, keys);
                 let (name, node) = lift_name(node, key);
-                let mut stage = shape::Stage::from(read::<shape::ArticleStage>(&node, self.mistakes)?);
+                let mut stage = shape::Stage::from(read::<shape::ArticleStage>(&node, self.diagnostics)?);
                 stage.name = name;
                 stage
             }
@@ -318,11 +318,11 @@ impl Parser<'_> {
             (Some(key), None) => Placed { value: key.text.clone(), place: key.place.clone() },
             (None, Some(name)) => name,
             (Some(_), Some(name)) => {
-                self.mistakes.error(&name.place, "the key is the stage's name; `name` is for lists");
+                self.diagnostics.error(&name.place, "the key is the stage's name; `name` is for lists");
                 name
             }
             (None, None) => {
-                self.mistakes
+                self.diagnostics
                     .error(&node.place, "`name` is missing")
                     .help("each stage of a list needs a `name`");
                 return None;
@@ -330,7 +330,7 @@ impl Parser<'_> {
         };
         self.word(&name, "a stage");
         let directory = self.use_.file.parent().unwrap_or(Path::new(""));
-        let mut reader = Reader { config: self.config, directory, mistakes: self.mistakes };
+        let mut reader = Reader { config: self.config, directory, diagnostics: self.diagnostics };
         let agent = stage.agent.value;
         let spec = reader.spec(agent, stage.spec.as_ref(), &stage.agent.place);
         let steps = stage.spec.as_ref().filter(|_| agent == Agent::Dial).and_then(|node| node.get("steps"));
@@ -419,19 +419,19 @@ impl Parser<'_> {
         let own = last.then_some((agent, "finally"));
         let undo = rollback.map(|undo| (&undo.agent, "rollback"));
         for (agent, part) in own.into_iter().chain(undo).filter(|(agent, _)| moves(agent.value)) {
-            self.mistakes
+            self.diagnostics
                 .error(&agent.place, format!("`{part}` takes no `{}` stage", agent.place.text()))
                 .help("capacity, exec, http, notify, update or wait");
         }
         if let Some(on_failure) = on_failure.filter(|_| last)
             && matches!(on_failure.value, OnFailure::Abort | OnFailure::Rollback)
         {
-            self.mistakes
+            self.diagnostics
                 .error(&on_failure.place, "under `finally` nothing is left to stop or undo")
                 .help("`continue`, which is the default there, or `pause`");
         }
         if let Some(undo) = rollback.filter(|_| last) {
-            self.mistakes.error(&undo.agent.place, "what is done under `finally` is never undone");
+            self.diagnostics.error(&undo.agent.place, "what is done under `finally` is never undone");
         }
     }
 
@@ -439,7 +439,7 @@ impl Parser<'_> {
     fn word(&mut self, name: &Placed<String>, what: &str) {
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         if name.value.is_empty() || name.value.len() > 63 || !name.value.bytes().all(fine) {
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("`{}` cannot name {what}", name.value))
                 .help("up to 63 letters, digits, `-`, `_` and `.`");
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Mistakes, SourceSpan, legible, nearest};
+use pointsman_base::{Diagnostics, SourceSpan, legible, nearest};
 use pointsman_config::WorkflowUse;
 use pointsman_config::read::{Placed, read as read_as};
 use pointsman_config::yaml::{Node, Value};
@@ -40,24 +40,29 @@ pub(super) struct Given<'a> {
 }
 
 /// Reads the parameters of a file. The configuration's values replace the defaults, and the `given` ones replace those.
-pub(super) fn read(tree: &Node, use_: &WorkflowUse, given: Given<'_>, mistakes: &mut Mistakes) -> Parameters {
-    let mut parameters = declared(tree, mistakes);
+pub(super) fn read(
+    tree: &Node,
+    use_: &WorkflowUse,
+    given: Given<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Parameters {
+    let mut parameters = declared(tree, diagnostics);
     for (name, text) in &use_.parameters {
-        set(&mut parameters, name, text, None, &use_.place, mistakes);
+        set(&mut parameters, name, text, None, &use_.place, diagnostics);
     }
     for (name, text) in given.values {
-        set(&mut parameters, name, text, Some(given.trust), &use_.place, mistakes);
+        set(&mut parameters, name, text, Some(given.trust), &use_.place, diagnostics);
     }
     parameters
 }
 
-fn declared(tree: &Node, mistakes: &mut Mistakes) -> Parameters {
+fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
     let mut parameters = Parameters::new();
     let entries = match tree.get("parameters").map(|node| (&node.value, &node.place)) {
         None | Some((Value::Null, _)) => &[][..],
         Some((Value::Map(entries), _)) => entries,
         Some((_, place)) => {
-            mistakes.error(place, "expected parameters and their defaults, as in `percent: 100`");
+            diagnostics.error(place, "expected parameters and their defaults, as in `percent: 100`");
             &[]
         }
     };
@@ -68,12 +73,12 @@ fn declared(tree: &Node, mistakes: &mut Mistakes) -> Parameters {
             || name.text.is_empty()
         {
             let others = template::WORDS.join(", ");
-            mistakes
+            diagnostics
                 .error(&name.place, format!("`{}` cannot name a parameter", name.text))
                 .help(format!("letters, digits, `-` and `_`; and not one of {others}"));
         }
-        let (default, pattern) = match default.get("pattern").map(|_| read_as(default, mistakes)) {
-            Some(Some(Declared { default, pattern })) => (default, whole(pattern, mistakes)),
+        let (default, pattern) = match default.get("pattern").map(|_| read_as(default, diagnostics)) {
+            Some(Some(Declared { default, pattern })) => (default, whole(pattern, diagnostics)),
             Some(None) => continue,
             None => (default.clone(), None),
         };
@@ -83,7 +88,7 @@ fn declared(tree: &Node, mistakes: &mut Mistakes) -> Parameters {
                     .insert(name.text.clone(), Parameter { value: default.value, pattern, given: None });
             }
             _ => {
-                mistakes
+                diagnostics
                     .error(
                         &default.place,
                         format!("`{}` needs a default: a text, a number or a boolean", name.text),
@@ -96,14 +101,14 @@ fn declared(tree: &Node, mistakes: &mut Mistakes) -> Parameters {
 }
 
 /// Compiles a pattern so that it matches only a whole value.
-fn whole(pattern: Placed<String>, mistakes: &mut Mistakes) -> Option<(Regex, String)> {
+fn whole(pattern: Placed<String>, diagnostics: &mut Diagnostics) -> Option<(Regex, String)> {
     // Compiled alone first: `a)|(b` is valid only between the parentheses, and would escape the anchors.
     match Regex::new(&pattern).and_then(|_| Regex::new(&format!("^(?:{})$", pattern.value))) {
         Ok(regex) => Some((regex, pattern.value)),
         Err(why) => {
             let why = why.to_string();
             let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            mistakes.error(&pattern.place, format!("not a regular expression: {why}"));
+            diagnostics.error(&pattern.place, format!("not a regular expression: {why}"));
             None
         }
     }
@@ -115,7 +120,7 @@ fn set(
     text: &str,
     trust: Option<Trust>,
     by: &SourceSpan,
-    mistakes: &mut Mistakes,
+    diagnostics: &mut Diagnostics,
 ) {
     let shown = legible(text);
     let Some(parameter) = parameters.get_mut(name) else {
@@ -123,20 +128,22 @@ fn set(
         let near = nearest(name, known.iter().copied()).map(|near| format!("did you mean `{near}`?"));
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
         let message = format!("the workflow has no parameter `{}`; it has {known}", legible(name));
-        mistakes.error(by, message).maybe_help(near);
+        diagnostics.error(by, message).maybe_help(near);
         return;
     };
     match (like(&parameter.value, text), &parameter.pattern) {
         (Err(kind), _) => {
-            mistakes.error(by, format!("parameter `{name}` is {kind}, and `{shown}` is not"));
+            diagnostics.error(by, format!("parameter `{name}` is {kind}, and `{shown}` is not"));
         }
         (Ok(value), _) if value == parameter.value => {}
         (Ok(_), _) if trust.is_some() && template::fault(text).is_some() => {
             let words = template::WORDS.join(", ");
-            mistakes.error(by, format!("parameter `{name}` may contain `${{…}}` only with one of {words}"));
+            diagnostics
+                .error(by, format!("parameter `{name}` may contain `${{…}}` only with one of {words}"));
         }
         (Ok(_), Some((regex, pattern))) if !regex.is_match(text) => {
-            mistakes.error(by, format!("parameter `{name}` must match `{pattern}`, and `{shown}` does not"));
+            diagnostics
+                .error(by, format!("parameter `{name}` must match `{pattern}`, and `{shown}` does not"));
         }
         (Ok(value), pattern) => {
             let trust = trust.map(|trust| if pattern.is_some() { Trust::Operator } else { trust });
@@ -173,7 +180,12 @@ pub(super) fn text(value: &Value) -> String {
 }
 
 /// Fills in the parameters. A value that is nothing but `${name}` gets the parameter's kind, so that a number stays one.
-pub(super) fn fill(node: &Node, place: Place, parameters: &Parameters, mistakes: &mut Mistakes) -> Node {
+pub(super) fn fill(
+    node: &Node,
+    place: Place,
+    parameters: &Parameters,
+    diagnostics: &mut Diagnostics,
+) -> Node {
     let value = match &node.value {
         Value::Text(written) if written.contains("${") => {
             let alone = written.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
@@ -184,7 +196,7 @@ pub(super) fn fill(node: &Node, place: Place, parameters: &Parameters, mistakes:
                     let value = text(&parameter.value);
                     let Some((trust, usual)) = &parameter.given else { return Some(value) };
                     Some(place.encode(before, &value, *trust).unwrap_or_else(|why| {
-                        mistakes.error(&node.place, format!("parameter `{name}` {why}"));
+                        diagnostics.error(&node.place, format!("parameter `{name}` {why}"));
                         // The refused value could cause further errors, which would explain less.
                         usual.clone()
                     }))
@@ -192,11 +204,11 @@ pub(super) fn fill(node: &Node, place: Place, parameters: &Parameters, mistakes:
             }
         }
         Value::List(items) => {
-            Value::List(items.iter().map(|item| fill(item, place.item(), parameters, mistakes)).collect())
+            Value::List(items.iter().map(|item| fill(item, place.item(), parameters, diagnostics)).collect())
         }
         Value::Map(entries) => {
             let filled = entries.iter().map(|(key, value)| {
-                (key.clone(), fill(value, place.below(node, &key.text, value), parameters, mistakes))
+                (key.clone(), fill(value, place.below(node, &key.text, value), parameters, diagnostics))
             });
             Value::Map(filled.collect())
         }

@@ -49,7 +49,7 @@ impl Parser<'_> {
             (Some(written), _) => {
                 let timeout = self.span(written, "timeout");
                 if let Some(span) = elapsed.filter(|span| *span > timeout) {
-                    self.mistakes.error(
+                    self.diagnostics.error(
                         &written.place,
                         format!("a wait of {} does not fit into {}", show_span(span), show_span(timeout)),
                     );
@@ -66,13 +66,13 @@ impl Parser<'_> {
                 let attempt = self.span(written, "attempt_timeout");
                 if attempt > timeout {
                     let (attempt, timeout) = (show_span(attempt), show_span(timeout));
-                    self.mistakes.warn(
+                    self.diagnostics.warn(
                         &written.place,
                         format!("an attempt of {attempt} is cut short by the stage's timeout of {timeout}"),
                     );
                 }
                 if let Some(span) = elapsed.filter(|span| *span > attempt) {
-                    self.mistakes.error(
+                    self.diagnostics.error(
                         &written.place,
                         format!("a wait of {} does not fit into {}", show_span(span), show_span(attempt)),
                     );
@@ -104,7 +104,7 @@ impl Parser<'_> {
         if let Some(attempts) = &written.max_attempts {
             policy.max_attempts = attempts.value;
             if !(1..=ATTEMPTS_MAX).contains(&attempts.value) {
-                self.mistakes
+                self.diagnostics
                     .error(&attempts.place, format!("{} is not between 1 and {ATTEMPTS_MAX}", attempts.value))
                     .help("1 means: no second attempt");
             }
@@ -113,7 +113,7 @@ impl Parser<'_> {
             policy.multiplier = multiplier.value;
             if !(1.0..=MULTIPLIER_MAX).contains(&multiplier.value) {
                 let message = format!("{} is not between 1 and {MULTIPLIER_MAX}", multiplier.value);
-                self.mistakes.error(&multiplier.place, message);
+                self.diagnostics.error(&multiplier.place, message);
             }
         }
         if let Some(interval) = &written.initial_interval {
@@ -124,7 +124,7 @@ impl Parser<'_> {
             None => policy.max_interval = policy.max_interval.max(policy.initial_interval),
         }
         if policy.max_interval < policy.initial_interval {
-            self.mistakes.error(
+            self.diagnostics.error(
                 &written.place,
                 format!(
                     "`max_interval` ({}) is below `initial_interval` ({})",
@@ -141,7 +141,7 @@ impl Parser<'_> {
         let value = span.value.0;
         if !(SPAN_MIN..=SPAN_MAX).contains(&value) {
             let (min, max) = (show_span(SPAN_MIN), show_span(SPAN_MAX));
-            self.mistakes.error(
+            self.diagnostics.error(
                 &span.place,
                 format!("`{key}` of {} is not between {min} and {max}", show_span(value)),
             );

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use pointsman_base::{
-    ClusterId, Index, Mistakes, Named, RegionId, SecretRef, ServiceId, SourceSpan, nearest,
+    ClusterId, Diagnostics, Index, Named, RegionId, SecretRef, ServiceId, SourceSpan, nearest,
 };
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{Node, Value};
@@ -41,7 +41,7 @@ pub(super) struct Reader<'a> {
     pub config: &'a Config,
     /// Directory of the workflow file, which relative paths of secrets start from.
     pub directory: &'a Path,
-    pub mistakes: &'a mut Mistakes,
+    pub diagnostics: &'a mut Diagnostics,
 }
 
 impl Reader<'_> {
@@ -66,12 +66,12 @@ impl Reader<'_> {
     }
 
     fn capacity(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Capacity = read(node, self.mistakes)?;
+        let spec: shape::Capacity = read(node, self.diagnostics)?;
         let percent = spec.percent.as_ref().map_or(100, |percent| percent.value);
         if let Some(written) = &spec.percent
             && !(1..=PERCENT_MAX).contains(&percent)
         {
-            self.mistakes
+            self.diagnostics
                 .error(&written.place, format!("{percent} is not between 1 and {PERCENT_MAX} percent"));
         }
         let extra = self.passed_on(node);
@@ -84,7 +84,7 @@ impl Reader<'_> {
             && named != other
         {
             let (named, other) = (self.config.regions.name(named), self.config.regions.name(other));
-            self.mistakes.error(
+            self.diagnostics.error(
                 &cluster.place,
                 format!("`cluster` stands for region `{other}`, and `region` says `{named}`"),
             );
@@ -106,7 +106,7 @@ impl Reader<'_> {
                 continue;
             }
             if let Some(near) = nearest(&key.text, shape::Capacity::KEYS) {
-                self.mistakes
+                self.diagnostics
                     .warn(&key.place, format!("`{}` is passed on to the hook as it is", key.text))
                     .help(format!("did you mean `{near}`?"));
             }
@@ -135,7 +135,7 @@ impl Reader<'_> {
     }
 
     fn database(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Database = read(node, self.mistakes)?;
+        let spec: shape::Database = read(node, self.diagnostics)?;
         let region = spec.region.as_ref().map(|name| self.region(name));
         let (cluster, by_alias) = self.cluster(&spec.cluster)?;
         let kind = &self.config.clusters[cluster].kind;
@@ -143,14 +143,14 @@ impl Reader<'_> {
             let name = self.config.clusters.name(cluster);
             let galera = matches!(kind, ClusterKind::Galera(_));
             if !galera {
-                self.mistakes
+                self.diagnostics
                     .error(&spec.cluster.place, format!("`{name}` is {}, not Galera", kind.word()))
                     .help(
                         "only a Galera cluster is founded anew; other systems need `role: writer` or nothing",
                     );
             }
             if let Some(region) = &spec.region {
-                self.mistakes
+                self.diagnostics
                     .error(&region.place, "the most advanced member is chosen when the stage runs")
                     .help("leave out `region`");
             }
@@ -158,7 +158,7 @@ impl Reader<'_> {
         }
         if kind.failover().is_none() {
             let (name, system) = (self.config.clusters.name(cluster), kind.word());
-            self.mistakes
+            self.diagnostics
                 .error(&spec.cluster.place, format!("`{name}` is {system}, which chooses its own leader"))
                 .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters; `role: bootstrap` founds a Galera cluster anew");
             return None;
@@ -167,7 +167,7 @@ impl Reader<'_> {
             (Some(named), None) => Some(named?),
             (Some(Some(named)), Some(alias)) if named != alias => {
                 let (named, alias) = (self.config.regions.name(named), self.config.regions.name(alias));
-                self.mistakes.error(
+                self.diagnostics.error(
                     &spec.cluster.place,
                     format!("`cluster` stands for region `{alias}`, and `region` says `{named}`"),
                 );
@@ -184,22 +184,22 @@ impl Reader<'_> {
     }
 
     fn dial(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Dial = read(node, self.mistakes)?;
+        let spec: shape::Dial = read(node, self.diagnostics)?;
         let services = match (&spec.service, &spec.endpoint, &spec.services) {
             (Some(name), None, None) | (None, Some(name), None) => self.service(name).map(|id| vec![id]),
             (None, None, Some(names)) => self.group(names),
             (Some(_), Some(endpoint), _) => {
-                self.mistakes.error(&endpoint.place, "both `service` and `endpoint`: which of them?");
+                self.diagnostics.error(&endpoint.place, "both `service` and `endpoint`: which of them?");
                 None
             }
             (_, _, Some(names)) => {
-                self.mistakes.error(&names.place, "`services` names all of them, without `service`");
+                self.diagnostics.error(&names.place, "`services` names all of them, without `service`");
                 None
             }
             (None, None, None) => {
                 // A key that is present but invalid was reported already.
                 if ["service", "endpoint", "services"].iter().all(|key| node.get(key).is_none()) {
-                    self.mistakes
+                    self.diagnostics
                         .error(&node.place, "`service` is missing")
                         .help("name the service to dial, or those that move together under `services`");
                 }
@@ -211,7 +211,7 @@ impl Reader<'_> {
             (Some(name), None) => self.region(&name).map(|region| Shares::All(Side::Region(region))),
             (None, Some(shares)) => self.shares(&shares),
             (Some(name), Some(_)) => {
-                self.mistakes.error(&name.place, "both `region` and `shares`: which of them?");
+                self.diagnostics.error(&name.place, "both `region` and `shares`: which of them?");
                 None
             }
         };
@@ -222,13 +222,13 @@ impl Reader<'_> {
     /// Services that are dialled together.
     fn group(&mut self, names: &Placed<Vec<Placed<String>>>) -> Option<Vec<ServiceId>> {
         if names.is_empty() {
-            self.mistakes.error(&names.place, "there is no service to dial").help("name at least one");
+            self.diagnostics.error(&names.place, "there is no service to dial").help("name at least one");
         }
         let mut group = Vec::new();
         for name in names.iter() {
             match self.service(name) {
                 Some(id) if group.contains(&id) => {
-                    self.mistakes.error(&name.place, format!("`{}` is named twice", name.value));
+                    self.diagnostics.error(&name.place, format!("`{}` is named twice", name.value));
                 }
                 Some(id) => group.push(id),
                 None => {}
@@ -243,7 +243,7 @@ impl Reader<'_> {
         for (name, percent) in shares.iter() {
             match self.region(name) {
                 Some(region) if bound.insert(region, percent.value).is_some() => {
-                    self.mistakes.error(&name.place, format!("region `{}` is named twice", name.value));
+                    self.diagnostics.error(&name.place, format!("region `{}` is named twice", name.value));
                 }
                 Some(_) => {}
                 None => whole = false,
@@ -251,20 +251,20 @@ impl Reader<'_> {
         }
         let sum: u64 = shares.iter().map(|(_, percent)| u64::from(percent.value)).sum();
         if sum != 100 {
-            self.mistakes.error(&shares.place, format!("the shares add up to {sum} percent, not to 100"));
+            self.diagnostics.error(&shares.place, format!("the shares add up to {sum} percent, not to 100"));
             return None;
         }
         whole.then_some(Shares::Percent(bound))
     }
 
     fn exec(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Exec = read(node, self.mistakes)?;
+        let spec: shape::Exec = read(node, self.diagnostics)?;
         let argv = self.argv(&spec.command);
         let observe = spec.observe.as_ref().map(|observe| self.argv(observe));
         let mut env = BTreeMap::new();
         for (name, value) in &spec.env {
             if name.is_empty() || name.contains(['=', '\0']) {
-                self.mistakes.error(&value.place, format!("`{name}` cannot name an environment variable"));
+                self.diagnostics.error(&value.place, format!("`{name}` cannot name an environment variable"));
             }
             env.extend(self.text(value).map(|text| (name.clone(), text)));
         }
@@ -273,37 +273,37 @@ impl Reader<'_> {
 
     fn argv(&mut self, argv: &Placed<Vec<Placed<String>>>) -> Vec<String> {
         if argv.first().is_none_or(|program| program.value.is_empty()) {
-            self.mistakes
+            self.diagnostics
                 .error(&argv.place, "a command needs a program")
                 .help("write [\"/path/to/program\", \"argument\"]");
         }
         if argv.len() > ARGUMENTS_MAX {
-            self.mistakes.error(&argv.place, format!("more than {ARGUMENTS_MAX} arguments"));
+            self.diagnostics.error(&argv.place, format!("more than {ARGUMENTS_MAX} arguments"));
         }
         for argument in argv.iter() {
             self.template(argument);
             if argument.value.contains('\0') {
-                self.mistakes.error(&argument.place, "an argument cannot hold a NUL byte");
+                self.diagnostics.error(&argument.place, "an argument cannot hold a NUL byte");
             }
         }
         argv.iter().map(|argument| argument.value.clone()).collect()
     }
 
     fn http(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Http = read(node, self.mistakes)?;
+        let spec: shape::Http = read(node, self.diagnostics)?;
         self.template(&spec.url);
         let method = spec.method.as_ref().map_or("POST", |method| method.value.as_str());
         if let Some(written) = &spec.method
             && !METHODS.contains(&method)
         {
-            self.mistakes
+            self.diagnostics
                 .error(&written.place, format!("`{method}` is not a method we send"))
                 .help(format!("one of {}", METHODS.join(", ")));
         }
         if let Some(body) = &spec.body {
             self.template(body);
             if matches!(method, "GET" | "HEAD") {
-                self.mistakes.error(&body.place, format!("{method} carries no body (RFC 9110 §9.3.1)"));
+                self.diagnostics.error(&body.place, format!("{method} carries no body (RFC 9110 §9.3.1)"));
             }
         }
         let headers = self.headers(&spec.headers);
@@ -312,7 +312,7 @@ impl Reader<'_> {
             self.template(&observe.url);
             let mut code = |written: Option<Placed<u16>>, default| match written {
                 Some(code) if !(100..=599).contains(&code.value) => {
-                    self.mistakes.error(&code.place, format!("`{}` is not a status code", code.value));
+                    self.diagnostics.error(&code.place, format!("`{}` is not a status code", code.value));
                     default
                 }
                 Some(code) => code.value,
@@ -320,7 +320,7 @@ impl Reader<'_> {
             };
             let (applied, not_applied) = (code(observe.applied, 200), code(observe.not_applied, 404));
             if applied == not_applied {
-                self.mistakes.error(
+                self.diagnostics.error(
                     &observe.url.place,
                     format!("{applied} cannot mean both that it has happened and that it has not"),
                 );
@@ -348,14 +348,14 @@ impl Reader<'_> {
         for node in nodes {
             match parse_status(node) {
                 Ok(range) => ranges.push((range.first, range.last)),
-                Err(unfit) => unfit.note(&node.place, self.mistakes),
+                Err(unfit) => unfit.note(&node.place, self.diagnostics),
             }
         }
         ranges
     }
 
     fn wait(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Wait = read(node, self.mistakes)?;
+        let spec: shape::Wait = read(node, self.diagnostics)?;
         let interval = spec.interval.as_ref().map_or(INTERVAL, |interval| interval.value.0);
         let usual = if spec.holds.is_some() { FAILURES } else { 1 };
         let consecutive = spec.consecutive.as_ref().map_or(usual, |count| count.value);
@@ -363,7 +363,7 @@ impl Reader<'_> {
             (Some(holds), Some(_)) => Some(Box::new(self.until(holds)?)),
             (Some(_), None) => {
                 let place = node.get("while").map_or(&node.place, |holds| &holds.place);
-                self.mistakes
+                self.diagnostics
                     .error(place, "`while` goes with `for`")
                     .help("write how long it must stay so: `for: 5m`");
                 return None;
@@ -379,7 +379,7 @@ impl Reader<'_> {
                 ];
                 for (key, place) in idle {
                     if let Some(place) = place {
-                        self.mistakes.error(
+                        self.diagnostics.error(
                             place,
                             format!("`{key}` goes with `until` or `while`, not with `for` alone"),
                         );
@@ -389,12 +389,12 @@ impl Reader<'_> {
             }
             (None, Some(until)) => self.until(until)?,
             (Some(span), Some(_)) => {
-                self.mistakes.error(&span.place, "both `for` and `until`: which of them?");
+                self.diagnostics.error(&span.place, "both `for` and `until`: which of them?");
                 return None;
             }
             (None, None) => {
                 if node.get("for").or(node.get("until")).is_none() {
-                    self.mistakes.error(&node.place, "nothing to wait for").help(
+                    self.diagnostics.error(&node.place, "nothing to wait for").help(
                         "write `for: 30s`, or `until: {http: {url: …}}`, or `until: {tcp: {address: …}}`",
                     );
                 }
@@ -404,12 +404,12 @@ impl Reader<'_> {
         if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&interval)
             && let Some(written) = &spec.interval
         {
-            self.mistakes.error(&written.place, "an interval is between 100ms and 1h");
+            self.diagnostics.error(&written.place, "an interval is between 100ms and 1h");
         }
         if let Some(written) = &spec.consecutive
             && !(1..=CONSECUTIVE_MAX).contains(&consecutive)
         {
-            self.mistakes
+            self.diagnostics
                 .error(&written.place, format!("{consecutive} is not between 1 and {CONSECUTIVE_MAX}"));
         }
         Some(Spec::Fixed(Op::Wait(WaitOp { until, holds, interval, consecutive, step: false })))
@@ -421,7 +421,7 @@ impl Reader<'_> {
             None if url.value.contains("${") => return Some(url.value.clone()),
             None => {}
             // Released files with that must still load.
-            Some(fault) => drop(self.mistakes.warn(&url.place, fault).help("it is sent as it stands")),
+            Some(fault) => drop(self.diagnostics.warn(&url.place, fault).help("it is sent as it stands")),
         }
         Some(self.value(url, parse_url)?.to_string())
     }
@@ -441,18 +441,18 @@ impl Reader<'_> {
     }
 
     fn approval(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Approval = read(node, self.mistakes)?;
+        let spec: shape::Approval = read(node, self.diagnostics)?;
         self.template(&spec.question);
         let persons = spec.persons.as_ref().map_or(1, |persons| persons.value);
         if let Some(written) = spec.persons.filter(|persons| !(1..=PERSONS_MAX).contains(&persons.value)) {
-            self.mistakes
+            self.diagnostics
                 .error(&written.place, format!("{persons} is not between 1 and {PERSONS_MAX} persons"));
         }
         Some(Spec::Fixed(Op::Approval(ApprovalOp { question: spec.question.value, persons })))
     }
 
     fn notify(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Notify = read(node, self.mistakes)?;
+        let spec: shape::Notify = read(node, self.diagnostics)?;
         self.template(&spec.message);
         let Some(channel) = self.config.channels.get(&spec.channel.value) else {
             let near = nearest(&spec.channel.value, self.config.channels.keys().map(String::as_str));
@@ -460,7 +460,7 @@ impl Reader<'_> {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => "declare it under `channels:` in the configuration".to_owned(),
             };
-            self.mistakes
+            self.diagnostics
                 .error(&spec.channel.place, format!("there is no channel `{}`", spec.channel.value))
                 .help(help);
             return None;
@@ -475,13 +475,13 @@ impl Reader<'_> {
     pub(super) fn runs_on(&mut self, name: &Placed<String>, agent: Agent) {
         self.template(name);
         if matches!(agent, Agent::Approval | Agent::Dial) {
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, "the daemon itself carries out such a stage")
                 .help("`runs_on` is for capacity, database, exec, http, notify, update and wait");
         } else if !name.value.contains("${") && !self.config.agents.contains_key(&name.value) {
             let near = nearest(&name.value, self.config.agents.keys().map(String::as_str));
             let help = near.map(|near| format!("did you mean `{near}`?"));
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("`agents` in the configuration has no `{}`", name.value))
                 .maybe_help(help);
         }
@@ -489,27 +489,27 @@ impl Reader<'_> {
 
     fn template(&mut self, text: &Placed<String>) {
         if let Some(fault) = template::fault(&text.value) {
-            self.mistakes
+            self.diagnostics
                 .error(&text.place, fault)
                 .help(format!("one of {}", template::WORDS.map(|word| format!("`${{{word}}}`")).join(", ")));
         }
     }
 
     fn value<T>(&mut self, text: &Placed<String>, parse: fn(&str) -> Result<T, InvalidValue>) -> Option<T> {
-        parse(&text.value).map_err(|unfit| unfit.note(&text.place, self.mistakes)).ok()
+        parse(&text.value).map_err(|unfit| unfit.note(&text.place, self.diagnostics)).ok()
     }
 
     fn headers(&mut self, headers: &BTreeMap<String, Node>) -> BTreeMap<String, Text> {
         let mut bound = BTreeMap::new();
         for (name, node) in headers {
             if http::header::HeaderName::from_bytes(name.as_bytes()).is_err() {
-                self.mistakes.error(&node.place, format!("`{name}` cannot name a header"));
+                self.diagnostics.error(&node.place, format!("`{name}` cannot name a header"));
             }
             let text = self.text(node);
             if let Some(Text::Plain(value)) = &text
                 && http::header::HeaderValue::from_str(value).is_err()
             {
-                self.mistakes.error(&node.place, "a header holds no line breaks or control characters");
+                self.diagnostics.error(&node.place, "a header holds no line breaks or control characters");
             }
             bound.extend(text.map(|text| (name.to_ascii_lowercase(), text)));
         }
@@ -527,7 +527,7 @@ impl Reader<'_> {
                 Some(Text::Plain(node.place.text().to_owned()))
             }
             _ => {
-                let secret = read(node, self.mistakes)?;
+                let secret = read(node, self.diagnostics)?;
                 Some(Text::Secret(self.secret(secret)))
             }
         }
@@ -575,7 +575,7 @@ impl Reader<'_> {
             return Some(id);
         }
         if alias.is_some() {
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("alias `{}` stands for no {kind}", name.value))
                 .help(format!("give it a `{kind}` under `aliases:` in the configuration"));
             return None;
@@ -586,7 +586,7 @@ impl Reader<'_> {
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("declare it under `{section}:`, or as one of `aliases:`, in the configuration"),
         };
-        self.mistakes.error(&name.place, format!("there is no {kind} `{}`", name.value)).help(help);
+        self.diagnostics.error(&name.place, format!("there is no {kind} `{}`", name.value)).help(help);
         None
     }
 }

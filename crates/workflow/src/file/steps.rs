@@ -28,9 +28,9 @@ pub(super) struct Steps {
 impl Reader<'_> {
     /// Reads the steps of a dial. `spec`: what the stage does.
     pub(super) fn steps(&mut self, node: &Node, spec: Option<&Spec>) -> Option<Steps> {
-        let steps: shape::Steps = read(node, self.mistakes)?;
+        let steps: shape::Steps = read(node, self.diagnostics)?;
         if let Some(Spec::Dial { shares: Shares::Percent(_), .. }) = spec {
-            self.mistakes
+            self.diagnostics
                 .error(&node.place, "`steps` lead to one region")
                 .help("leave out `shares`; `region` names another region than the one that is moved to");
         }
@@ -38,7 +38,7 @@ impl Reader<'_> {
         let grows = percent.windows(2).all(|pair| pair[0].value < pair[1].value);
         let fits = percent.iter().all(|percent| (1..=99).contains(&percent.value));
         if !grows || !fits || percent.is_empty() || percent.len() > STEPS_MAX {
-            self.mistakes
+            self.diagnostics
                 .error(&percent.place, "these are no steps")
                 .help(format!("1 to 99 percent, each more than the one before, as in `[5, 25]`; at most {STEPS_MAX}. The last step, to 100, comes by itself"));
         }

@@ -101,15 +101,15 @@ fn config(text: &str) -> Config {
     };
     match config::parse(&SourceText::new("pointsman.yaml", text), &around) {
         Ok((config, _)) => config,
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
 }
 
-fn load_with(text: &str, config: &Config) -> Result<(Workflow, Mistakes), Mistakes> {
+fn load_with(text: &str, config: &Config) -> Result<(Workflow, Diagnostics), Diagnostics> {
     parse(&SourceText::new("dir/flow.yaml", text), &config.workflows[0], config)
 }
 
-fn load(text: &str) -> Result<(Workflow, Mistakes), Mistakes> {
+fn load(text: &str) -> Result<(Workflow, Diagnostics), Diagnostics> {
     load_with(text, &config(CONFIG))
 }
 
@@ -119,16 +119,16 @@ fn sound(text: &str) -> Workflow {
             assert!(warnings.is_empty(), "{}", warnings.render(false));
             workflow
         }
-        Err(mistakes) => panic!("{}", mistakes.render(false)),
+        Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
 }
 
-fn messages(result: &Result<(Workflow, Mistakes), Mistakes>) -> Vec<(Severity, String)> {
-    let mistakes = match result {
+fn messages(result: &Result<(Workflow, Diagnostics), Diagnostics>) -> Vec<(Severity, String)> {
+    let diagnostics = match result {
         Ok((_, warnings)) => warnings,
-        Err(mistakes) => mistakes,
+        Err(diagnostics) => diagnostics,
     };
-    mistakes.iter().map(|mistake| (mistake.severity, mistake.to_string())).collect()
+    diagnostics.iter().map(|diagnostic| (diagnostic.severity, diagnostic.to_string())).collect()
 }
 
 fn plan_of(workflow: &Workflow, config: &Config) -> Plan {

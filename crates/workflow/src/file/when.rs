@@ -12,12 +12,12 @@ impl Reader<'_> {
     /// Everything but the names of stages, which are known only when all were read.
     pub(super) fn condition(&mut self, when: &shape::When, parameters: &Parameters, last: bool) -> Condition {
         for health in when.health.iter().filter(|health| health.value == Health::Unknown) {
-            self.mistakes
+            self.diagnostics
                 .error(&health.place, "what is unknown decides nothing")
                 .help("`healthy`, `degraded`, `no_quorum` or `unreachable`");
         }
         if let Some(ended) = when.ended.first().filter(|_| !last) {
-            self.mistakes
+            self.diagnostics
                 .error(&ended.place, "how the execution ends shows only when its stages are over")
                 .help("`ended` is for stages under `finally`; `failed` asks about a single stage");
         }
@@ -36,7 +36,8 @@ impl Reader<'_> {
     /// Which parameter has another value than the one that is asked for.
     fn differs(&mut self, node: &Node, parameters: &Parameters) -> Option<String> {
         let Value::Map(wanted) = &node.value else {
-            self.mistakes.error(&node.place, "expected parameters and their values, as in `{scale: true}`");
+            self.diagnostics
+                .error(&node.place, "expected parameters and their values, as in `{scale: true}`");
             return None;
         };
         let mut differs = None;
@@ -61,6 +62,6 @@ impl Reader<'_> {
         known: impl Iterator<Item = &'n str>,
     ) {
         let near = nearest(name, known).map(|near| format!("did you mean `{near}`?"));
-        self.mistakes.error(place, format!("there is no {kind} `{name}`")).maybe_help(near);
+        self.diagnostics.error(place, format!("there is no {kind} `{name}`")).maybe_help(near);
     }
 }

@@ -11,7 +11,7 @@ impl Binder<'_> {
     pub(super) fn tcp(&mut self, tcp: spec::TcpCheck) -> Option<TcpCheck> {
         let address = self.host_port(&tcp.address);
         if let (Some(send), None) = (&tcp.send, &tcp.expect) {
-            self.mistakes
+            self.diagnostics
                 .error(&send.place, "`send` without `expect`: that something was sent proves nothing")
                 .help("say what must come back, such as `expect: \"+PONG\"`, or leave both out");
         }
@@ -24,7 +24,7 @@ impl Binder<'_> {
             None => None,
         };
         if let (Some(Match::Equals(_)), Some(node)) = (&expect, &tcp.expect) {
-            self.mistakes
+            self.diagnostics
                 .error(&node.place, "`equals` cannot work: a connection has no end to compare with")
                 .help("write the text alone (it must be in what is said), or `{matches: \"^…\"}`");
         }
@@ -55,7 +55,7 @@ impl Binder<'_> {
             Value::Float(_) if node.place.text() == "1.2" => TlsVersion::V1_2,
             Value::Float(_) if node.place.text() == "1.3" => TlsVersion::V1_3,
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(&node.place, format!("`{}` is not a version of TLS to ask for", node.place.text()))
                     .help("1.2 or 1.3; older ones are never spoken");
                 TlsVersion::default()
@@ -77,8 +77,8 @@ mod tests {
             "version: 1\nmode: observe\nsite: {{name: x}}\nlisten: {{dns: [\"127.0.0.1:53\"]}}\nregions:\n  \
              west: {{layers: {{service: [{check}]}}}}\n"
         );
-        let (config, _) =
-            parse(&SourceText::new("c.yaml", text), &around).map_err(|mistakes| mistakes.render(false))?;
+        let (config, _) = parse(&SourceText::new("c.yaml", text), &around)
+            .map_err(|diagnostics| diagnostics.render(false))?;
         Ok(config.checks[pointsman_base::CheckId(0)].kind.clone())
     }
 

@@ -28,7 +28,7 @@ impl Binder<'_> {
             (None, Some(texts)) => DnsRecords::Equals(self.expected(rtype, texts)),
             (Some(texts), Some(_)) => {
                 let place = texts.first().map_or(&dns.server.place, |text| &text.place);
-                self.mistakes.error(place, "either `contains` or `equals`: `equals` lists all records");
+                self.diagnostics.error(place, "either `contains` or `equals`: `equals` lists all records");
                 return None;
             }
         };
@@ -47,7 +47,7 @@ impl Binder<'_> {
                 Some(HostPort { host: text.value.clone(), port: PORT })
             }
             Err(unfit) => {
-                unfit.note(&text.place, self.mistakes);
+                unfit.note(&text.place, self.diagnostics);
                 None
             }
         }
@@ -57,7 +57,7 @@ impl Binder<'_> {
         match RecordType::parse(text.value.as_bytes()).filter(|rtype| !rtype.is_meta()) {
             Some(rtype) => Some(rtype),
             None => {
-                self.mistakes
+                self.diagnostics
                     .error(&text.place, format!("`{}` is not a type of records", text.value))
                     .help("write A, AAAA, SOA … or TYPE65280");
                 None
@@ -68,7 +68,7 @@ impl Binder<'_> {
     fn rcode(&mut self, text: &Placed<String>) -> Option<Rcode> {
         let found = Rcode::NAMED.iter().find(|(_, name)| name.eq_ignore_ascii_case(&text.value));
         if found.is_none() {
-            self.mistakes
+            self.diagnostics
                 .error(&text.place, format!("`{}` is not a response code", text.value))
                 .help("write NOERROR, NXDOMAIN, REFUSED, SERVFAIL …");
         }
@@ -81,7 +81,7 @@ impl Binder<'_> {
             match zone::parse_rdata(rtype, &text.value, &[0]) {
                 Ok(rdata) => expected.push(ExpectedRecord { text: text.value.clone(), rdata }),
                 Err(why) => {
-                    self.mistakes
+                    self.diagnostics
                         .error(&text.place, format!("`{}` is not an {rtype} record: {why}", text.value))
                         .help("write the data as a zone file has it; names are absolute");
                 }

@@ -13,7 +13,7 @@ const COUNT: usize = 3;
 impl Binder<'_> {
     pub(in crate::bind) fn exec(&mut self, exec: spec::ExecCheck) -> Option<ExecCheck> {
         let Some(program) = exec.argv.value.first().filter(|program| !program.is_empty()) else {
-            self.mistakes
+            self.diagnostics
                 .error(&exec.argv.place, "there is no program to run")
                 .help("write `argv: [/usr/local/bin/check, \"--fast\"]`; there is no shell to look it up in");
             return None;
@@ -26,7 +26,7 @@ impl Binder<'_> {
         let mut env = std::collections::BTreeMap::new();
         for (name, node) in &exec.env {
             if name.is_empty() || name.contains(['=', '\0']) {
-                self.mistakes.error(&node.place, format!("`{name}` is not the name of a variable"));
+                self.diagnostics.error(&node.place, format!("`{name}` is not the name of a variable"));
             } else if let Some(value) = self.header(node) {
                 env.insert(name.clone(), value);
             }
@@ -37,7 +37,7 @@ impl Binder<'_> {
     pub(super) fn icmp(&mut self, icmp: &spec::IcmpCheck) -> Option<IcmpCheck> {
         let host = icmp.host.value.trim_start_matches('[').trim_end_matches(']');
         if host.is_empty() || host.contains(['/', ' ', '@']) || host.parse::<std::net::SocketAddr>().is_ok() {
-            self.mistakes
+            self.diagnostics
                 .error(&icmp.host.place, format!("`{}` is not a host", icmp.host.value))
                 .help("write an address or a name, without a port");
             return None;

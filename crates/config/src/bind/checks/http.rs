@@ -19,7 +19,7 @@ impl Binder<'_> {
             Some(nodes) => nodes.iter().filter_map(|node| self.status(node)).collect(),
         };
         if http.status.as_ref().is_some_and(Vec::is_empty) {
-            self.mistakes.error(place, "`status` is empty: no answer would ever pass");
+            self.diagnostics.error(place, "`status` is empty: no answer would ever pass");
         }
         let headers = http
             .headers
@@ -37,7 +37,7 @@ impl Binder<'_> {
                 .collect(),
         };
         if http.method == HttpMethod::Head && (expect.is_some() || http.body.is_some()) {
-            self.mistakes
+            self.diagnostics
                 .error(place, "HEAD has no body, neither in the request nor in the answer")
                 .help("use GET, or leave `expect` and `body` out");
         }
@@ -72,7 +72,7 @@ impl Binder<'_> {
             "1.1" => HttpVersion::V1_1,
             "2" => HttpVersion::V2,
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(
                         &node.place,
                         format!("`{}` is not a version of HTTP that we speak", node.place.text()),

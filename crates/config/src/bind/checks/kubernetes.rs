@@ -20,19 +20,19 @@ impl Binder<'_> {
         if let Some(percent) =
             own.ready_percent.as_ref().filter(|percent| !(1..=100).contains(&percent.value))
         {
-            self.mistakes.error(&percent.place, "`ready_percent` is 1 to 100");
+            self.diagnostics.error(&percent.place, "`ready_percent` is 1 to 100");
         }
         if let Some(zones) = own.zones.as_ref().filter(|zones| zones.value == 0) {
-            self.mistakes.error(&zones.place, "`zones` is at least 1");
+            self.diagnostics.error(&zones.place, "`zones` is at least 1");
         }
         let is_label = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if let Some(label) = own.region.as_ref().filter(|label| !is_label(&label.value)) {
-            self.mistakes
+            self.diagnostics
                 .error(&label.place, format!("`{}` cannot be the value of a label", label.value))
                 .help(format!("`kubectl get nodes -L {REGION_LABEL}` shows the values"));
         }
         let Some(cluster) = region.and_then(|region| self.regions[region].kubernetes.clone()) else {
-            self.mistakes
+            self.diagnostics
                 .error(place, "this check asks the Kubernetes cluster of its region, and there is none")
                 .help("give the region `kubernetes: {kubeconfig: {file: …}}`");
             return None;

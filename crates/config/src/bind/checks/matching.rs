@@ -18,7 +18,7 @@ impl Binder<'_> {
     pub(super) fn octets(&mut self, node: &Node) -> Option<Vec<u8>> {
         match text(node) {
             Some(text) => Some(text.into_bytes()),
-            None => match read::<spec::Octets>(node, self.mistakes)? {
+            None => match read::<spec::Octets>(node, self.diagnostics)? {
                 spec::Octets::Hex(text) => self.hex(&text),
                 spec::Octets::Base64(text) => self.base64(&text),
             },
@@ -29,7 +29,7 @@ impl Binder<'_> {
     pub(super) fn matching(&mut self, node: &Node) -> Option<Match> {
         let test = match text(node) {
             Some(text) => Match::Contains(text.into_bytes()),
-            None => match read::<spec::Match>(node, self.mistakes)? {
+            None => match read::<spec::Match>(node, self.diagnostics)? {
                 spec::Match::Contains(text) => Match::Contains(text.into_bytes()),
                 spec::Match::Equals(text) => Match::Equals(text),
                 spec::Match::Matches(text) => Match::Regex(Box::new(self.regex(&text)?)),
@@ -38,7 +38,7 @@ impl Binder<'_> {
             },
         };
         if matches!(&test, Match::Contains(wanted) if wanted.is_empty()) {
-            self.mistakes.error(&node.place, "an empty text is in every answer: say what must come");
+            self.diagnostics.error(&node.place, "an empty text is in every answer: say what must come");
         }
         Some(test)
     }
@@ -46,7 +46,7 @@ impl Binder<'_> {
     /// Reads what one value in a JSON document must be.
     pub(super) fn json_test(&mut self, pointer: &Placed<String>, node: &Node) -> Option<JsonTest> {
         if !is_pointer(&pointer.value) {
-            self.mistakes
+            self.diagnostics
                 .error(&pointer.place, format!("`{}` is not a JSON pointer (RFC 6901)", pointer.value))
                 .help("write the way to the value, as in `/status` or `/nodes/0/role`; `~1` is a slash in a key");
             return None;
@@ -69,7 +69,7 @@ impl Binder<'_> {
                 // The last line says what is wrong; those before it only mark the place in the expression.
                 let why = why.to_string();
                 let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                self.mistakes
+                self.diagnostics
                     .error(&text.place, format!("`{}` is not a regular expression: {why}", text.value))
                     .help("the syntax is RE2's: no back-references, no look-around");
                 None
@@ -81,7 +81,7 @@ impl Binder<'_> {
         let digits: Vec<u8> = text.value.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
         let mut octets = Vec::new();
         if !from_hex(&digits, &mut octets) {
-            self.mistakes.error(&text.place, "not hexadecimal: two digits for each octet, as in `0d 0a`");
+            self.diagnostics.error(&text.place, "not hexadecimal: two digits for each octet, as in `0d 0a`");
             return None;
         }
         Some(octets)
@@ -89,7 +89,7 @@ impl Binder<'_> {
 
     fn base64(&mut self, text: &Placed<String>) -> Option<Vec<u8>> {
         let Some(octets) = from_base64(&text.value) else {
-            self.mistakes.error(&text.place, "not base 64 (RFC 4648 §4)");
+            self.diagnostics.error(&text.place, "not base 64 (RFC 4648 §4)");
             return None;
         };
         Some(octets)

@@ -47,7 +47,7 @@ impl Binder<'_> {
             let region = self.inside(region, &item.place)?;
             return Some((self.cluster_check(region, layer, &name, false)?, Part::default()));
         }
-        let (kind, schedule) = match read::<spec::Check>(item, self.mistakes)? {
+        let (kind, schedule) = match read::<spec::Check>(item, self.diagnostics)? {
             spec::Check::Tcp(Beside { shared, own }) => (CheckKind::Tcp(self.tcp(own)?), shared),
             spec::Check::Tls(Beside { shared, own }) => (CheckKind::Tls(self.tls(own)?), shared),
             spec::Check::Http(http) => {
@@ -88,7 +88,7 @@ impl Binder<'_> {
         if !kind.answers_anew() {
             bound.retry = Retry::NEVER;
             if let Some(retry) = &schedule.retry_interval {
-                self.mistakes
+                self.diagnostics
                     .error(&retry.place, format!("`{}` has no `retry_interval`", kind.word()))
                     .help("to look again at once would find the same report again");
             }
@@ -98,7 +98,7 @@ impl Binder<'_> {
 
     fn inside(&mut self, region: Option<RegionId>, place: &SourceSpan) -> Option<RegionId> {
         if region.is_none() {
-            self.mistakes.error(place, "a cluster is no anchor").help("name a check of a target outside");
+            self.diagnostics.error(place, "a cluster is no anchor").help("name a check of a target outside");
         }
         region
     }
@@ -112,7 +112,7 @@ impl Binder<'_> {
     ) -> Option<Check> {
         let cluster = self.cluster(name)?;
         if !matches!(layer, Layer::Quorum | Layer::Replication) {
-            self.mistakes
+            self.diagnostics
                 .error(
                     &name.place,
                     format!("cluster `{}` does not belong into layer `{}`", name.value, layer.word()),
@@ -125,7 +125,7 @@ impl Binder<'_> {
         });
         if !found {
             let region = self.regions.name(region);
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("cluster `{}` has no group inside region `{region}`", name.value))
                 .help(format!("add `{region}: […]` under the cluster's `inside`"));
             return None;

@@ -14,16 +14,18 @@ impl Binder<'_> {
     ) -> Option<PrometheusCheck> {
         let url = self.url(&own.url);
         if url.as_ref().is_some_and(|url| url.query().is_some()) {
-            self.mistakes.error(&own.url.place, "the URL of a Prometheus server has no query of its own");
+            self.diagnostics.error(&own.url.place, "the URL of a Prometheus server has no query of its own");
         }
         if own.query.value.trim().is_empty() {
-            self.mistakes.error(&own.query.place, "`query` is empty").help("write an expression in PromQL");
+            self.diagnostics
+                .error(&own.query.place, "`query` is empty")
+                .help("write an expression in PromQL");
         }
         let beyond = match (own.above, own.below) {
             (Some(above), None) => Some(Beyond::Above(above.value)),
             (None, Some(below)) => Some(Beyond::Below(below.value)),
             (None, None) | (Some(_), Some(_)) => {
-                self.mistakes
+                self.diagnostics
                     .error(place, "exactly one of `above` and `below` is needed")
                     .help("write either `above: N` or `below: N`");
                 None
@@ -32,7 +34,7 @@ impl Binder<'_> {
         let mut access = self.access(own.tls);
         access.credential = match (own.bearer, own.basic) {
             (Some(_), Some(basic)) => {
-                self.mistakes
+                self.diagnostics
                     .error(&basic.user.place, "`bearer` and `basic` exclude each other")
                     .help("write either `bearer` or `basic`");
                 None

@@ -31,14 +31,15 @@ impl Binder<'_> {
         let name = own.name.value;
         let is_taken = |kind: &CheckKind| matches!(kind, CheckKind::Push(other) if other.name == name);
         if self.checks.iter().any(|(_, check)| is_taken(&check.kind)) {
-            self.mistakes
+            self.diagnostics
                 .error(&own.name.place, format!("two targets report themselves as `{name}`"))
                 .help("reports go to /v1/push/NAME: each needs a name of its own");
         }
         let (ttl, least, most) = (own.ttl.value.0, PushCheck::TTL_MIN, PushCheck::TTL_MAX);
         if !(least..=most).contains(&ttl) {
             let (ttl, least, most) = (show_span(ttl), show_span(least), show_span(most));
-            self.mistakes.error(&own.ttl.place, format!("a ttl of {ttl} is not between {least} and {most}"));
+            self.diagnostics
+                .error(&own.ttl.place, format!("a ttl of {ttl} is not between {least} and {most}"));
         }
         Some(PushCheck { token: self.secret(own.token), name, ttl, silence: own.silence })
     }
@@ -54,7 +55,7 @@ impl Binder<'_> {
             let mut interval = |span: &Placed<spec::Span>, key: &str| {
                 if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&span.value.0) {
                     let (least, most) = (show_span(INTERVAL_MIN), show_span(INTERVAL_MAX));
-                    self.mistakes.error(&span.place, format!("`{key}` is not between {least} and {most}"));
+                    self.diagnostics.error(&span.place, format!("`{key}` is not between {least} and {most}"));
                 }
                 span.value.0
             };
@@ -75,7 +76,7 @@ impl Binder<'_> {
             let uses =
                 |kind: &CheckKind| matches!(kind, CheckKind::Alertmanager(own) if own.from == name.value);
             if !self.checks.iter().any(|(_, check)| uses(&check.kind)) {
-                self.mistakes
+                self.diagnostics
                     .warn(&name.place, format!("no check uses the alerts of `{}`", name.value))
                     .help(format!(
                         "write `- alertmanager: {{from: {}, matchers: […]}}` into a layer",
@@ -99,7 +100,7 @@ impl Binder<'_> {
             let help = meant.map_or("name it under `alertmanagers`".to_owned(), |meant| {
                 format!("did you mean `{meant}`?")
             });
-            self.mistakes
+            self.diagnostics
                 .error(&own.from.place, format!("there is no Alertmanager `{}`", own.from.value))
                 .help(help);
         }
@@ -108,7 +109,7 @@ impl Binder<'_> {
             match matcher(&text.value) {
                 Ok(matcher) => matchers.push(matcher),
                 Err(why) => {
-                    self.mistakes
+                    self.diagnostics
                         .error(&text.place, format!("`{}` is not a matcher: {why}", text.value))
                         .help("write it as in Alertmanager: 'alertname=\"Down\"', 'severity=~\"page|critical\"'; also != and !~");
                 }
@@ -116,7 +117,7 @@ impl Binder<'_> {
         }
         let sound = matchers.len() == own.matchers.value.len();
         if sound && matchers.iter().all(|matcher| matcher.holds(&BTreeMap::new())) {
-            self.mistakes
+            self.diagnostics
                 .error(
                     &own.matchers.place,
                     "these matchers hold for every alert, for one that always fires too",
@@ -130,7 +131,7 @@ impl Binder<'_> {
     /// Reports what makes no sense for a check that probes nothing.
     fn is_told(&mut self, scope: CheckScope<'_>, shared: &spec::Schedule, place: &SourceSpan) {
         if scope.region.is_none() {
-            self.mistakes
+            self.diagnostics
                 .error(
                     place,
                     "a check that only receives reports is no anchor: it shows that others reach us, not that we reach them",
@@ -139,7 +140,8 @@ impl Binder<'_> {
         }
         for (given, key) in [(shared.timeout.is_some(), "timeout"), (shared.source.is_some(), "source")] {
             if given {
-                self.mistakes.error(place, format!("`{key}` means nothing here: this check sends no probes"));
+                self.diagnostics
+                    .error(place, format!("`{key}` means nothing here: this check sends no probes"));
             }
         }
     }
@@ -190,7 +192,7 @@ mod tests {
         );
         match parse(&SourceText::new("c.yaml", text), &around) {
             Ok((config, _)) => config.checks.names().map(ToString::to_string).collect::<Vec<_>>().join(" "),
-            Err(mistakes) => mistakes.render(false),
+            Err(diagnostics) => diagnostics.render(false),
         }
     }
 

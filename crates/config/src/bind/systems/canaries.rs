@@ -43,7 +43,7 @@ impl Binder<'_> {
         self.writes(name, Canary::Exec(check), TIME_TO_TRUTH, frame, place, |binder, text| {
             let fine = !text.value.is_empty() && !text.value.chars().any(char::is_control);
             if !fine {
-                binder.mistakes.error(&text.place, "a member of a canary by a program needs a name");
+                binder.diagnostics.error(&text.place, "a member of a canary by a program needs a name");
             }
             fine.then(|| Endpoint::Named(text.value.clone()))
         });
@@ -73,7 +73,7 @@ impl Binder<'_> {
         place: SourceSpan,
     ) {
         if !own.table.value.contains('.') {
-            self.mistakes
+            self.diagnostics
                 .error(&own.table.place, "the table needs its database")
                 .help("write it like `pointsman.canary`");
         }
@@ -90,7 +90,7 @@ impl Binder<'_> {
         place: SourceSpan,
     ) {
         if own.replicas.value > REPLICAS_MAX {
-            self.mistakes
+            self.diagnostics
                 .error(&own.replicas.place, format!("at most {REPLICAS_MAX} replicas can be waited for"));
         }
         let canary = RedisCanary {
@@ -131,7 +131,7 @@ impl Binder<'_> {
         };
         let named = matches!(*parts, ["projects", _, "instances", _, "databases", _]);
         if !named || !parts.iter().all(|part| plain(&part)) {
-            self.mistakes
+            self.diagnostics
                 .error(&own.database.place, format!("`{}` is not a database of Spanner", own.database.value))
                 .help("write it like `projects/shop/instances/prod/databases/orders`");
         }
@@ -143,7 +143,7 @@ impl Binder<'_> {
                 server.unwrap_or_else(|| METADATA_SERVER.parse().expect("it is a URL")),
             ),
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, "either `service_account`, or `metadata_server`, or `anonymous`")
                     .help("without any of them the machine's own account is used");
                 SpannerIdentity::Nobody
@@ -172,12 +172,12 @@ impl Binder<'_> {
         endpoint: impl FnMut(&mut Self, &Placed<String>) -> Option<Endpoint>,
     ) {
         if self.times(&frame, &place).interval < WRITES_APART {
-            self.mistakes
+            self.diagnostics
                 .error(&place, "a canary writes in every round: not more often than once in a second")
                 .help("give it an `interval` of its own, such as 5s");
         }
         if let Some(retry) = frame.retry_interval.as_ref().filter(|retry| retry.value.0 < WRITES_APART) {
-            self.mistakes
+            self.diagnostics
                 .error(&retry.place, "a canary writes in every round: a `retry_interval` of 1s at least");
         }
         let group_place = place.clone();
@@ -188,7 +188,7 @@ impl Binder<'_> {
             let ways = self.groups[group].members.len();
             if ways > WAYS_MAX {
                 let group = self.groups.name(group).to_string();
-                self.mistakes
+                self.diagnostics
                     .error(
                         &group_place,
                         format!("`{group}` writes through {ways} members in every round; at most {WAYS_MAX}"),
@@ -208,7 +208,7 @@ impl Binder<'_> {
         if let Some(table) = &table
             && (table.value.split('.').count() > 2 || !table.value.split('.').all(plain))
         {
-            self.mistakes
+            self.diagnostics
                 .error(&table.place, format!("`{}` is not a table that needs no quotes", table.value))
                 .help("letters, digits and `_`, perhaps with a schema before it: `ops.pointsman_canary`");
         }
@@ -221,7 +221,7 @@ impl Binder<'_> {
         if let Some(beginning) = &beginning
             && (beginning.value.is_empty() || beginning.value.chars().any(|c| c.is_control() || c == ' '))
         {
-            self.mistakes.error(&beginning.place, "a key has no spaces, and is not empty");
+            self.diagnostics.error(&beginning.place, "a key has no spaces, and is not empty");
         }
         let beginning = beginning.map_or_else(|| KEY.to_owned(), |key| key.value);
         format!("{beginning}{}", self.site)
@@ -244,11 +244,11 @@ mod tests {
         let around =
             Environment { directory: "/etc".into(), state: None, runtime: None, processors: 2, site: None };
         let loaded = parse(&SourceText::new("pointsman.yaml", text.as_str()), &around);
-        loaded.map(|(config, _)| config).map_err(|mistakes| mistakes.render(false))
+        loaded.map(|(config, _)| config).map_err(|diagnostics| diagnostics.render(false))
     }
 
     fn canary(cluster: &str) -> Canary {
-        let config = load(cluster).unwrap_or_else(|mistakes| panic!("{mistakes}"));
+        let config = load(cluster).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
         match &config.clusters.values().next().unwrap().kind {
             ClusterKind::Canary(canary) => (**canary).clone(),
             other => panic!("{other:?}"),
@@ -299,8 +299,8 @@ mod tests {
             ),
             ("canary_etcd: {inside: {eu: [\"http://a:1\"]}, username: b}", "both `username` and `password`"),
         ] {
-            let mistakes = load(&format!("    {cluster}")).map(|_| ()).unwrap_err();
-            assert!(mistakes.contains(complaint), "{cluster}: {mistakes}");
+            let diagnostics = load(&format!("    {cluster}")).map(|_| ()).unwrap_err();
+            assert!(diagnostics.contains(complaint), "{cluster}: {diagnostics}");
         }
     }
 }

@@ -31,7 +31,7 @@ impl Binder<'_> {
             }
             (None, None, None) => None,
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, "either `token`, or both `user` and `password`, or none of them");
                 None
             }
@@ -40,7 +40,7 @@ impl Binder<'_> {
             None => VALUE.to_owned(),
             Some(body) => {
                 if !body.value.contains(VALUE) {
-                    self.mistakes
+                    self.diagnostics
                         .error(&body.place, "the body does not hold `{value}`")
                         .help("it is where the value to be read back goes");
                 }
@@ -77,7 +77,7 @@ impl Binder<'_> {
             let url = binder.base_url(text)?;
             if !everywhere && url.host_str().and_then(DynamodbOptions::region_of).is_none() {
                 binder
-                    .mistakes
+                    .diagnostics
                     .error(&text.place, "the name of this endpoint does not tell its region")
                     .help("write the `region` that requests are signed for, such as eu-west-1");
             }
@@ -123,7 +123,7 @@ mod tests {
                 site: None,
             };
             let loaded = parse(&SourceText::new("pointsman.yaml", text.as_str()), &around);
-            let (config, _) = loaded.map_err(|mistakes| mistakes.render(false))?;
+            let (config, _) = loaded.map_err(|diagnostics| diagnostics.render(false))?;
             match &config.clusters.values().next().unwrap().kind {
                 ClusterKind::Canary(canary) => match &**canary {
                     Canary::Dynamodb(options) => Ok(options.clone()),
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(options.region("dynamodb.us-east-1.amazonaws.com"), "us-east-1");
         assert_eq!(options.region("dynamodb.shop.example.com"), "eu-west-1");
         assert!(load("", "https://dynamodb.us-east-1.amazonaws.com").is_ok());
-        let mistakes = load("", "http://127.0.0.1:8000").unwrap_err();
-        assert!(mistakes.contains("does not tell its region"), "{mistakes}");
+        let diagnostics = load("", "http://127.0.0.1:8000").unwrap_err();
+        assert!(diagnostics.contains("does not tell its region"), "{diagnostics}");
     }
 }

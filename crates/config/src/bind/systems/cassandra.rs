@@ -39,7 +39,7 @@ impl Binder<'_> {
             }
             (None, None) => None,
             (Some(_), None) | (None, Some(_)) => {
-                self.mistakes.error(&name.place, "Cassandra's login needs both `user` and `password`");
+                self.diagnostics.error(&name.place, "Cassandra's login needs both `user` and `password`");
                 None
             }
         };
@@ -60,7 +60,7 @@ impl Binder<'_> {
         given: Vec<(Placed<String>, Placed<spec::Keyspace>)>,
     ) -> BTreeMap<String, Keyspace> {
         if given.is_empty() || given.len() > KEYSPACES_MAX {
-            self.mistakes
+            self.diagnostics
                 .error(&name.place, format!("`{}` watches {} keyspaces", name.value, given.len()))
                 .help(format!("name those that matter, 1 to {KEYSPACES_MAX} of them, with the consistency level that clients use"));
         }
@@ -68,7 +68,7 @@ impl Binder<'_> {
         for (keyspace, Placed { value, place }) in given {
             let replication = value.replication.map(|replication| {
                 if !replication.iter().any(|(_, replicas)| *replicas > 0) {
-                    self.mistakes
+                    self.diagnostics
                         .error(&place, format!("`{}` has no replicas anywhere", keyspace.value))
                         .help("write how many each datacenter has, like {eu: 3, us: 3}, or leave `replication` to the schema");
                 }
@@ -80,7 +80,7 @@ impl Binder<'_> {
             {
                 let words =
                     format!("`{}` has no replicas in `{}` (`replication`)", keyspace.value, datacenter.value);
-                self.mistakes.error(&datacenter.place, words);
+                self.diagnostics.error(&datacenter.place, words);
             }
             let datacenter = value.datacenter.map(|datacenter| datacenter.value);
             keyspaces.insert(keyspace.value, Keyspace { level: value.level, datacenter, replication });
@@ -105,7 +105,7 @@ impl Binder<'_> {
                 })
             }
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(&canary.table.place, format!("`{}` is no table that can be read", canary.table.value))
                     .help("write it like \"pointsman.canary\", a table with one primary key of type int, by default `id`");
                 None

@@ -28,7 +28,7 @@ impl Binder<'_> {
         let sql = own.sql.map(|sql| {
             // Any replica answers that, for as long as it likes.
             if sql.read.value.to_ascii_lowercase().contains("as of system time") {
-                self.mistakes
+                self.diagnostics
                     .error(&sql.read.place, "a read of the past proves nothing: any replica may answer it")
                     .help("leave out `AS OF SYSTEM TIME`");
             }

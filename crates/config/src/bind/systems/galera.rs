@@ -30,7 +30,7 @@ impl Binder<'_> {
         let linearizable_timeout =
             self.patience(own.linearizable_timeout, LINEARIZABLE_TIMEOUT, &times, help);
         if own.arbitrators > ARBITRATORS_MAX {
-            self.mistakes
+            self.diagnostics
                 .error(&place, format!("{} arbitrators; at most {ARBITRATORS_MAX}", own.arbitrators));
         }
         let options = GaleraOptions {

@@ -32,12 +32,12 @@ impl Binder<'_> {
             }
             (None, None) => None,
             (Some(_), None) | (None, Some(_)) => {
-                self.mistakes.error(&name.place, "a login needs both `user` and `password`");
+                self.diagnostics.error(&name.place, "a login needs both `user` and `password`");
                 None
             }
         };
         if let Some(mechanism) = own.mechanism.as_ref().filter(|_| access.credential.is_none()) {
-            self.mistakes
+            self.diagnostics
                 .error(&mechanism.place, "a mechanism without a login: `user` and `password` are missing");
         }
         self.beginnings(&own.topics);

@@ -61,7 +61,7 @@ impl Binder<'_> {
             None => default,
             Some(span) if span.value.0 < times.timeout => {
                 let timeout = show_span(times.timeout);
-                self.mistakes
+                self.diagnostics
                     .error(&span.place, format!("shorter than the local probe's {timeout}"))
                     .help(why.to_owned());
                 default

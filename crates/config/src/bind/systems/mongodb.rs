@@ -44,7 +44,7 @@ impl Binder<'_> {
         for (text, address) in without_vote {
             let listed = Endpoint::Port(address);
             if !groups.iter().any(|id| self.groups[*id].members.iter().any(|m| m.endpoint == listed)) {
-                self.mistakes
+                self.diagnostics
                     .error(&text.place, format!("{listed} is not a member of `{}`", name.value))
                     .help("a member without a vote is listed among the members, and here again");
             }
@@ -58,27 +58,27 @@ impl Binder<'_> {
             _ if by_certificate => {
                 let place = mechanism.as_ref().map(|given| given.place.clone())?;
                 if !own.tls.as_ref().is_some_and(|tls| tls.cert.is_some() && tls.key.is_some()) {
-                    self.mistakes
+                    self.diagnostics
                         .error(&place, "`x509` logs in by a client certificate")
                         .help("give it: `tls: {ca: …, cert: …, key: …}`");
                 }
                 if let Some(password) = &own.password {
-                    self.mistakes.error(&password.place, "`x509` takes no password");
+                    self.diagnostics.error(&password.place, "`x509` takes no password");
                 }
             }
             (Some(_), Some(_)) => {}
             (None, None) => {
                 let stray = mechanism.as_ref().map(|given| &given.place);
                 if let Some(place) = stray.or(own.database.as_ref().map(|given| &given.place)) {
-                    self.mistakes.error(place, "nobody logs in: give `user` and `password` too");
+                    self.diagnostics.error(place, "nobody logs in: give `user` and `password` too");
                 }
                 return None;
             }
             (Some(lone), None) => {
-                self.mistakes.error(&lone.place, "a user logs in with a password: give `password` too");
+                self.diagnostics.error(&lone.place, "a user logs in with a password: give `password` too");
             }
             (None, Some(lone)) => {
-                self.mistakes.error(&lone.place, "a password is that of a user: give `user` too");
+                self.diagnostics.error(&lone.place, "a password is that of a user: give `user` too");
             }
         }
         Some(MongodbLogin {

@@ -44,7 +44,7 @@ impl Binder<'_> {
         // A wildcard or a space would make another command of it.
         let plain = |c: char| c.is_ascii_graphic() && c != '*' && c != '>';
         if subject.value.is_empty() || !subject.value.chars().all(plain) {
-            self.mistakes
+            self.diagnostics
                 .error(&subject.place, "not a subject to publish to")
                 .help("words with dots between them, like pointsman.probe");
         }

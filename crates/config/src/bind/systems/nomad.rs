@@ -38,7 +38,7 @@ impl Binder<'_> {
             // What belongs to Nomad itself (`nomad/jobs/…`) can be seen by workloads.
             let reserved = path == "nomad" || path.starts_with("nomad/") || path.starts_with('/');
             if path.is_empty() || path.len() > PATH_CHARS_MAX || !path.chars().all(fits) || reserved {
-                self.mistakes
+                self.diagnostics
                     .error(&variable.place, format!("`{path}` is no path of a variable of its own"))
                     .help(
                         "such as `pointsman`: letters, digits, `-`, `_`, `~` and `/`, and not below `nomad/`",

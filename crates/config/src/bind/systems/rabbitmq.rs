@@ -39,7 +39,7 @@ impl Binder<'_> {
             let vhost = publish.vhost.as_ref();
             for name in [Some(&publish.queue), vhost].into_iter().flatten() {
                 if name.value.is_empty() || name.value.len() > NAME_BYTES_MAX {
-                    self.mistakes.error(
+                    self.diagnostics.error(
                         &name.place,
                         format!("a name in AMQP has between 1 and {NAME_BYTES_MAX} bytes"),
                     );
@@ -70,7 +70,7 @@ impl Binder<'_> {
     pub(in crate::bind) fn beginnings(&mut self, patterns: &[Placed<String>]) {
         for pattern in patterns {
             if pattern.value.strip_suffix('*').unwrap_or(&pattern.value).contains('*') {
-                self.mistakes
+                self.diagnostics
                     .error(&pattern.place, format!("`{}` has a `*` that is not its end", pattern.value))
                     .help("a name, or the beginning of names and a `*`");
             }

@@ -66,7 +66,7 @@ impl Binder<'_> {
         };
         let place = &quorum.path.place;
         if status.is_empty() {
-            self.mistakes.error(place, "`status` is empty: no answer would ever prove a quorum");
+            self.diagnostics.error(place, "`status` is empty: no answer would ever prove a quorum");
         }
         RaftHttpQuorum {
             path: self.path_of(quorum.path),
@@ -83,7 +83,7 @@ impl Binder<'_> {
         let fits = text.value.starts_with('/') && !text.value.starts_with("//");
         let fits = fits && text.value.chars().all(plain);
         if !fits {
-            self.mistakes.error(&text.place, "not a path").help("like `/status`, with a query if need be");
+            self.diagnostics.error(&text.place, "not a path").help("like `/status`, with a query if need be");
         }
         text.value
     }
@@ -91,7 +91,7 @@ impl Binder<'_> {
     /// RFC 6901 §3.
     fn pointer(&mut self, text: Placed<String>) -> Option<String> {
         if !text.value.starts_with('/') {
-            self.mistakes
+            self.diagnostics
                 .error(&text.place, "not a JSON pointer (RFC 6901)")
                 .help("keys and list positions with a slash before each, like `/raft/leader`");
             return None;

@@ -36,7 +36,8 @@ impl Binder<'_> {
 
     pub(super) fn redis_login(&mut self, login: spec::RedisLogin) -> RedisLogin {
         if let (Some(user), None) = (&login.user, &login.password) {
-            self.mistakes.error(&user.place, "a user of Redis logs in with a password: give `password` too");
+            self.diagnostics
+                .error(&user.place, "a user of Redis logs in with a password: give `password` too");
         }
         RedisLogin {
             user: login.user.map(|user| user.value),
@@ -50,7 +51,7 @@ impl Binder<'_> {
             Some(("sentinel", rest)) => (true, rest),
             Some(("redis", rest)) => (false, rest),
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(&text.place, format!("`{}` is neither a Sentinel nor a server", text.value))
                     .help("write it like \"sentinel://redis1.example.com:26379\" or \"redis://redis1.example.com:6379\"");
                 return None;
@@ -70,12 +71,13 @@ impl Binder<'_> {
             let (servers, group) = (members.len() - sentinels, self.groups.name(group).to_string());
             match (sentinels, servers) {
                 (0, _) | (_, 0) => {
-                    self.mistakes
+                    self.diagnostics
                         .error(place, format!("`{group}` has {sentinels} Sentinels and {servers} servers"))
                         .help("list both: \"sentinel://…\" those that vote, \"redis://…\" those that have the data");
                 }
                 (n, _) if n < 3 || n % 2 == 0 => {
-                    self.mistakes.warn(place, format!("`{group}` has {n} Sentinels: three or five are best"));
+                    self.diagnostics
+                        .warn(place, format!("`{group}` has {n} Sentinels: three or five are best"));
                 }
                 _ => {}
             }

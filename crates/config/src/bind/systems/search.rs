@@ -40,7 +40,7 @@ impl Binder<'_> {
             (None, None, Some(key)) => Some(Credential::ApiKey(self.secret(key))),
             (None, None, None) => None,
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(&name.place, "either both `user` and `password`, or `api_key`, or none of them");
                 None
             }
@@ -51,7 +51,7 @@ impl Binder<'_> {
             let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
             let begins = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '.';
             if !index.value.starts_with(begins) || !index.value.chars().all(plain) {
-                self.mistakes
+                self.diagnostics
                     .error(&index.place, format!("`{}` is no name of an index", index.value))
                     .help("lower-case letters, digits, `-`, `_` and `.`; it is one index, not a pattern");
             }

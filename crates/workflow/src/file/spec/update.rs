@@ -24,10 +24,10 @@ const HOSTED_ZONE_BYTES_MAX: usize = 32;
 
 impl Reader<'_> {
     pub(super) fn update(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Update = read(node, self.mistakes)?;
+        let spec: shape::Update = read(node, self.diagnostics)?;
         let zone = Name::parse(&spec.zone.value);
         if let Err(why) = &zone {
-            self.mistakes.error(&spec.zone.place, format!("`{}`: {why}", spec.zone.value));
+            self.diagnostics.error(&spec.zone.place, format!("`{}`: {why}", spec.zone.value));
         }
         let host = match (spec.route53, spec.server, spec.key) {
             (None, Some(server), Some(key)) => self.server(&server, &key),
@@ -35,14 +35,14 @@ impl Reader<'_> {
                 zone.as_ref().ok().and_then(|zone| self.hosted_zone(route53, zone))
             }
             (Some(route53), ..) => {
-                self.mistakes
+                self.diagnostics
                     .error(&route53.place, "`route53` beside `server` or `key`: which of them?")
                     .help("`server` and `key` are for a name server that takes dynamic updates");
                 return None;
             }
             (None, server, _) => {
                 let missing = if server.is_some() { "key" } else { "server" };
-                self.mistakes
+                self.diagnostics
                     .error(&node.place, format!("`{missing}` is missing"))
                     .help("write `server` and `key`, or `route53`");
                 return None;
@@ -52,7 +52,7 @@ impl Reader<'_> {
         let weighs = matches!(&host, ZoneHost::Route53 { route53 } if !route53.weights.is_empty());
         if spec.records.is_empty() && !weighs {
             let or = if matches!(host, ZoneHost::Route53 { .. }) { ", and so is `weights`" } else { "" };
-            self.mistakes
+            self.diagnostics
                 .error(&node.place, format!("`records` is missing{or}: there is nothing to change"))
                 .help("write `records: {REGION: [\"www 60 A 192.0.2.10\"]}`");
             return None;
@@ -67,14 +67,14 @@ impl Reader<'_> {
         let address = text.parse::<SocketAddr>();
         let address = address.or_else(|_| text.parse::<IpAddr>().map(|address| (address, DNS_PORT).into()));
         if address.is_err() {
-            self.mistakes
+            self.diagnostics
                 .error(&server.place, format!("`{text}` is not an address"))
                 .help("write that of the zone's primary server, like `192.0.2.53` or `192.0.2.53:5353`");
         }
         let wanted = Name::parse(&key.value).ok();
         let known = self.config.keys.iter().find(|known| Some(&known.name) == wanted.as_ref());
         if known.is_none() {
-            self.mistakes
+            self.diagnostics
                 .error(&key.place, format!("there is no key `{}`", key.value))
                 .help("declare it under `keys:` in the configuration");
         }
@@ -95,8 +95,9 @@ impl Reader<'_> {
                 let source = SourceText::new("record", format!("$TTL {TTL}\n{}\n", line.value));
                 let mut no_files = |_: &Path| Err("a record includes no file".to_owned());
                 if let Err(wrong) = pointsman_zone::parse_view(&source, zone, &mut no_files) {
-                    let why = wrong.iter().next().map_or_else(String::new, |mistake| mistake.message.clone());
-                    self.mistakes
+                    let why =
+                        wrong.iter().next().map_or_else(String::new, |diagnostic| diagnostic.message.clone());
+                    self.diagnostics
                         .error(&line.place, format!("`{}`: {why}", line.value))
                         .help("write it as in a zone file: `www 60 A 192.0.2.10`");
                 }
@@ -112,7 +113,7 @@ impl Reader<'_> {
         let is_id = (1..=HOSTED_ZONE_BYTES_MAX).contains(&id.value.len())
             && id.value.bytes().all(|byte| byte.is_ascii_alphanumeric());
         if !is_id {
-            self.mistakes.error(&id.place, format!("`{}` is not the id of a hosted zone", id.value)).help(
+            self.diagnostics.error(&id.place, format!("`{}` is not the id of a hosted zone", id.value)).help(
                 "`aws route53 list-hosted-zones` shows it after `/hostedzone/`, like `Z0123456789ABCDEFGHIJ`",
             );
         }
@@ -132,7 +133,7 @@ impl Reader<'_> {
                 profile: profile.map_or_else(|| PROFILE.to_owned(), |profile| profile.value),
             },
             _ => {
-                self.mistakes
+                self.diagnostics
                     .error(&place, "Route 53 needs either an access key or a file with credentials")
                     .help("write `access_key_id` and `secret_access_key`, or `credentials` with or without a `profile`");
                 return None;
@@ -150,7 +151,9 @@ impl Reader<'_> {
     fn weights(&mut self, names: Entries<Entries<Placed<u32>>>, zone: &Name, place: &SourceSpan) -> Weights {
         let mut weights = Weights::new();
         if names.is_empty() {
-            self.mistakes.error(place, "no name gets weights here").help("write `{www: {IDENTIFIER: 100}}`");
+            self.diagnostics
+                .error(place, "no name gets weights here")
+                .help("write `{www: {IDENTIFIER: 100}}`");
         }
         for (name, sets) in names.0 {
             let absolute = match name.value.as_str() {
@@ -164,17 +167,17 @@ impl Reader<'_> {
                         let fits = u8::try_from(weight.value);
                         if fits.is_err() {
                             let why = format!("{} is not a weight between 0 and 255", weight.value);
-                            self.mistakes.error(&weight.place, why);
+                            self.diagnostics.error(&weight.place, why);
                         }
                         (identifier.value, fits.unwrap_or_default())
                     });
                     weights.insert(parsed.to_string(), sets.collect());
                 }
                 Ok(parsed) => {
-                    self.mistakes.error(&name.place, format!("{parsed} is not in {zone}"));
+                    self.diagnostics.error(&name.place, format!("{parsed} is not in {zone}"));
                 }
                 Err(why) => {
-                    self.mistakes.error(&name.place, format!("`{}`: {why}", name.value));
+                    self.diagnostics.error(&name.place, format!("`{}`: {why}", name.value));
                 }
             }
         }

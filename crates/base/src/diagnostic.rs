@@ -24,7 +24,7 @@ pub enum Severity {
 
 /// One mistake.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Mistake {
+pub struct Diagnostic {
     /// Whether the mistake stops the load.
     pub severity: Severity,
     /// Where the mistake is in its file.
@@ -39,8 +39,8 @@ pub struct Mistake {
 
 /// The mistakes found so far.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Mistakes {
-    all: Vec<Mistake>,
+pub struct Diagnostics {
+    all: Vec<Diagnostic>,
     unreadable: bool,
 }
 
@@ -51,30 +51,30 @@ const SHOWN_MAX: usize = 50;
 /// Errors in a one-line summary; `pointsman check` shows all of them.
 const BRIEF_MAX: usize = 5;
 
-impl Mistakes {
+impl Diagnostics {
     /// Notes an error.
-    pub fn error(&mut self, place: &SourceSpan, message: impl Into<String>) -> &mut Mistake {
+    pub fn error(&mut self, place: &SourceSpan, message: impl Into<String>) -> &mut Diagnostic {
         self.add(Severity::Error, place, message.into())
     }
 
     /// Notes something that loads, but that the operator should look at.
-    pub fn warn(&mut self, place: &SourceSpan, message: impl Into<String>) -> &mut Mistake {
+    pub fn warn(&mut self, place: &SourceSpan, message: impl Into<String>) -> &mut Diagnostic {
         self.add(Severity::Warning, place, message.into())
     }
 
-    fn add(&mut self, severity: Severity, place: &SourceSpan, message: String) -> &mut Mistake {
+    fn add(&mut self, severity: Severity, place: &SourceSpan, message: String) -> &mut Diagnostic {
         let message = shortened(&without_secrets(message, place)).into_owned();
-        self.all.push(Mistake { severity, place: place.clone(), message, help: None, secret: false });
+        self.all.push(Diagnostic { severity, place: place.clone(), message, help: None, secret: false });
         self.all.last_mut().expect("one was pushed")
     }
 
     /// A single mistake: the file could not even be read.
     pub fn unreadable(path: &str, why: impl fmt::Display) -> Self {
-        let mut mistakes = Self::default();
-        mistakes
+        let mut diagnostics = Self::default();
+        diagnostics
             .error(&SourceSpan::whole(&SourceText::new(path, "")), format!("cannot read the file: {why}"));
-        mistakes.unreadable = true;
-        mistakes
+        diagnostics.unreadable = true;
+        diagnostics
     }
 
     /// Whether the file could not even be read, so that nothing is known of its content.
@@ -83,23 +83,23 @@ impl Mistakes {
     }
 
     /// Adds the mistakes that another reader found.
-    pub fn extend(&mut self, other: Mistakes) {
+    pub fn extend(&mut self, other: Diagnostics) {
         self.all.extend(other.all);
     }
 
     /// Adds one that was made elsewhere.
-    pub fn push(&mut self, mistake: Mistake) {
-        self.all.push(mistake);
+    pub fn push(&mut self, diagnostic: Diagnostic) {
+        self.all.push(diagnostic);
     }
 
     /// Whether any of them stops the load.
     pub fn fatal(&self) -> bool {
-        self.all.iter().any(|mistake| mistake.severity == Severity::Error)
+        self.all.iter().any(|diagnostic| diagnostic.severity == Severity::Error)
     }
 
     /// How many mistakes stop the load.
     pub fn errors(&self) -> usize {
-        self.all.iter().filter(|mistake| mistake.severity == Severity::Error).count()
+        self.all.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).count()
     }
 
     /// Whether there are none at all.
@@ -107,16 +107,17 @@ impl Mistakes {
         self.all.is_empty()
     }
 
-    /// All mistakes: as they were found, or by place after [`Mistakes::sorted`].
-    pub fn iter(&self) -> std::slice::Iter<'_, Mistake> {
+    /// All mistakes: as they were found, or by place after [`Diagnostics::sorted`].
+    pub fn iter(&self) -> std::slice::Iter<'_, Diagnostic> {
         self.all.iter()
     }
 
     /// Sorts by file and place, and drops repeats.
     pub fn sorted(mut self) -> Self {
         self.all.sort_by(|a, b| {
-            let key =
-                |m: &Mistake| (m.place.source().name().to_owned(), m.place.span().start, m.message.clone());
+            let key = |m: &Diagnostic| {
+                (m.place.source().name().to_owned(), m.place.span().start, m.message.clone())
+            };
             key(a).cmp(&key(b))
         });
         self.all.dedup();
@@ -124,7 +125,7 @@ impl Mistakes {
     }
 
     /// The value if nothing stops the load, else the mistakes.
-    pub fn unless_fatal<T>(self, value: Option<T>) -> Result<(T, Mistakes), Mistakes> {
+    pub fn unless_fatal<T>(self, value: Option<T>) -> Result<(T, Diagnostics), Diagnostics> {
         match value {
             Some(value) if !self.fatal() => Ok((value, self)),
             _ => Err(self.sorted()),
@@ -133,7 +134,7 @@ impl Mistakes {
 
     /// The first few errors, on one line.
     pub fn brief(&self) -> String {
-        let errors = self.all.iter().filter(|mistake| mistake.severity == Severity::Error);
+        let errors = self.all.iter().filter(|diagnostic| diagnostic.severity == Severity::Error);
         errors.take(BRIEF_MAX).map(ToString::to_string).collect::<Vec<_>>().join("; ")
     }
 
@@ -143,11 +144,11 @@ impl Mistakes {
         let mut out = String::new();
         // Warnings get only the room that errors leave.
         let mut room = [SHOWN_MAX.saturating_sub(self.errors()), SHOWN_MAX];
-        for mistake in &self.all {
-            let room = &mut room[usize::from(mistake.severity == Severity::Error)];
+        for diagnostic in &self.all {
+            let room = &mut room[usize::from(diagnostic.severity == Severity::Error)];
             if *room > 0 {
                 *room -= 1;
-                let _ = writeln!(out, "{}\n", mistake.render(&renderer));
+                let _ = writeln!(out, "{}\n", diagnostic.render(&renderer));
             }
         }
         if self.all.len() > SHOWN_MAX {
@@ -157,7 +158,7 @@ impl Mistakes {
     }
 }
 
-impl Mistake {
+impl Diagnostic {
     /// Adds how to fix it.
     pub fn help(&mut self, help: impl Into<String>) -> &mut Self {
         self.help = Some(shortened(&help.into()).into_owned());
@@ -224,7 +225,7 @@ fn without_secrets(message: String, place: &SourceSpan) -> String {
     secrets.fold(message, |message, secret| message.replace(&text[secret], MASK))
 }
 
-impl fmt::Display for Mistake {
+impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.place, self.message)?;
         match &self.help {
@@ -234,19 +235,19 @@ impl fmt::Display for Mistake {
     }
 }
 
-impl fmt::Display for Mistakes {
+impl fmt::Display for Diagnostics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (n, mistake) in self.all.iter().enumerate() {
+        for (n, diagnostic) in self.all.iter().enumerate() {
             if n > 0 {
                 f.write_str("; ")?;
             }
-            mistake.fmt(f)?;
+            diagnostic.fmt(f)?;
         }
         Ok(())
     }
 }
 
-impl std::error::Error for Mistakes {}
+impl std::error::Error for Diagnostics {}
 
 #[cfg(test)]
 mod tests {
@@ -255,12 +256,12 @@ mod tests {
     #[test]
     fn errors_are_shown_however_many_warnings_precede_them() {
         let place = SourceSpan::whole(&SourceText::new("f", "a\n"));
-        let mut mistakes = Mistakes::default();
+        let mut diagnostics = Diagnostics::default();
         for nth in 0..2 * SHOWN_MAX {
-            mistakes.warn(&place, format!("remark {nth}"));
+            diagnostics.warn(&place, format!("remark {nth}"));
         }
-        mistakes.error(&place, "broken");
-        let text = mistakes.render(false);
+        diagnostics.error(&place, "broken");
+        let text = diagnostics.render(false);
         assert!(text.contains("error: broken") && text.ends_with("… and 51 more\n"), "{text}");
         assert_eq!(text.matches("warning: ").count(), SHOWN_MAX - 1);
     }
@@ -268,9 +269,10 @@ mod tests {
     #[test]
     fn a_secret_on_the_line_is_shown_neither_there_nor_in_the_message() {
         let source = SourceText::new("f", "a: 1\ndsn: host=db password=hünter2 port=x\n");
-        let mut mistakes = Mistakes::default();
-        mistakes.error(&SourceSpan::new(&source, 10..42), "`host=db password=hünter2 port=x` has a bad port");
-        let text = mistakes.render(false);
+        let mut diagnostics = Diagnostics::default();
+        diagnostics
+            .error(&SourceSpan::new(&source, 10..42), "`host=db password=hünter2 port=x` has a bad port");
+        let text = diagnostics.render(false);
         assert!(!text.contains("nter2") && text.contains("f:2:6"), "{text}");
         assert!(text.contains("2 | dsn: host=db password=******** port=x"), "{text}");
     }
@@ -278,9 +280,11 @@ mod tests {
     #[test]
     fn renders_place_snippet_and_cure() {
         let source = SourceText::new("pointsman.yaml", "version: 1\nmod: act\n");
-        let mut mistakes = Mistakes::default();
-        mistakes.error(&SourceSpan::new(&source, 11..14), "unknown key `mod`").help("did you mean `mode`?");
-        let text = mistakes.render(false);
+        let mut diagnostics = Diagnostics::default();
+        diagnostics
+            .error(&SourceSpan::new(&source, 11..14), "unknown key `mod`")
+            .help("did you mean `mode`?");
+        let text = diagnostics.render(false);
         assert!(text.contains("pointsman.yaml:2:1"), "{text}");
         assert!(text.contains("mod: act"), "{text}");
         assert!(text.contains("did you mean `mode`?"), "{text}");
