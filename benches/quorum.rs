@@ -15,6 +15,9 @@ mod common;
 #[allow(unused_imports, reason = "some are for its tests alone")]
 #[path = "../tests/clusters/raft.rs"]
 mod raft;
+#[allow(dead_code, unused_imports, reason = "the tests in `raft` import it")]
+#[path = "../tests/clusters/truth.rs"]
+mod truth;
 
 use std::path::Path;
 use std::process::Command;

@@ -1,12 +1,13 @@
 #!/bin/sh
 # Fetches the programs that only the long tests (`make test-long`) use and that Debian 12 does not have:
 #   - programs from other Debian releases, from the mirror that this machine's apt uses
-#   - Vault, Nomad, TiKV's PD, Kubernetes, external-dns and new versions of etcd, built with Go (some forty minutes, and
-#     gigabytes in Go's caches)
+#   - TiKV's PD, external-dns, an OpenTelemetry collector and new versions of etcd, built with Go (gigabytes in Go's caches)
 #   - octoDNS, from PyPI
-#   - MongoDB and Valkey, from conda-forge; without micromamba their tests are skipped
+#   - MongoDB, Valkey, MySQL 8.4 and 9, PostgreSQL 18, Kubernetes, Vault and Nomad, from conda-forge; without micromamba
+#     their tests are skipped
 #   - the released versions of Pointsman
-# Nothing is installed: the programs go to ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests, where the tests look for them.
+# Nothing is installed: the programs go to ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests, where the tests look for them,
+# and PostgreSQL to /var/cache/pointsman-tests.
 #
 # Each program that could not be fetched is reported, and the tests that need it fail, so that `make test-long`
 # never reports a system as tested that was missing.
@@ -45,17 +46,8 @@ build_go() {
         echo "tests: no Go to build $program with; the tests that need it will fail"
     fi
 }
-# directory next to this file:Go package of the program:build tags
-for line in \
-    vault:github.com/hashicorp/vault:minimal \
-    nomad:github.com/hashicorp/nomad:minimal \
-    pd:github.com/tikv/pd/cmd/pd-server:without_dashboard \
-    pd:github.com/tikv/pd/tools/pd-heartbeat-bench:without_dashboard \
-    kubernetes:k8s.io/kubernetes/cmd/kube-apiserver: \
-    kubernetes:k8s.io/kubernetes/cmd/kube-controller-manager:; do
-    folder=${line%%:*} line=${line#*:}
-    package=${line%%:*} tags=${line#*:}
-    build_go "${package##*/}" "$package" "$tags" cp "$here/$folder/go.mod" "$here/$folder/tools.go" .
+for package in github.com/tikv/pd/cmd/pd-server github.com/tikv/pd/tools/pd-heartbeat-bench; do
+    build_go "${package##*/}" "$package" without_dashboard cp "$here/pd/go.mod" "$here/pd/tools.go" .
 done
 # Later versions of etcd than Debian has.
 etcd=go.etcd.io/etcd/server/v3
@@ -67,10 +59,19 @@ build_go otelcol . "" cp "$here/otel/go.mod" "$here/otel/main.go" .
 # A client of dynamic updates that keeps a zone like a Kubernetes cluster.
 dns=sigs.k8s.io/external-dns
 build_go external-dns "$dns" "" sh -c "go mod init pointsman.tests/external-dns && go get $dns@v0.20.0"
-if [ ! -x "$cache/conda/bin/mongod" ]; then
-    micromamba create -y -q -p "$cache/conda" --override-channels -c conda-forge mongodb valkey-server ||
-        echo "tests: MongoDB and Valkey could not be fetched with micromamba; their tests are skipped"
-fi
+# conda PREFIX PACKAGE…
+conda() {
+    prefix=$1
+    shift
+    [ -d "$prefix/bin" ] || micromamba create -y -q -p "$prefix" --override-channels -c conda-forge "$@" ||
+        echo "tests: $* could not be fetched with micromamba; their tests are skipped"
+}
+conda "$cache/conda" mongodb valkey-server
+conda "$cache/conda-tools" kubernetes-server vault=1.21 nomad
+conda "$cache/conda-mysql-8.4" mysql-server=8.4 mysql-client=8.4
+conda "$cache/conda-mysql-9" mysql-server=9 mysql-client=9
+# PostgreSQL does not run as root, and its user cannot enter root's home directory.
+conda /var/cache/pointsman-tests/postgresql-18 postgresql=18
 # octoDNS and its provider for dynamic updates.
 if [ ! -x "$cache/octodns/bin/octodns-sync" ]; then
     echo "tests: fetching octoDNS"
@@ -134,22 +135,3 @@ for line in $wanted; do
         echo "tests: $package of $release could not be fetched; the tests that need it will fail"
     rm -rf "$apt"
 done
-
-# MySQL needs newer libraries than Debian 12 has, so it gets a directory for chroot with everything that it depends on.
-# The packages' own scripts are not run.
-if [ ! -x "$cache/mysql/usr/sbin/mysqld" ]; then
-    echo "tests: fetching MySQL of Debian's sid, with its libraries"
-    apt=$cache/apt-mysql
-    make_apt "$apt" sid
-    (
-        cd "$apt/unpacked"
-        export APT_CONFIG="$apt/apt.conf"
-        mkdir -p usr/bin usr/lib usr/lib64 usr/sbin tmp var/tmp
-        ln -s usr/bin usr/lib usr/lib64 usr/sbin .
-        apt-get update -qq &&
-            apt-get install -y -qq --download-only --no-install-recommends mysql-server-core mysql-client-core &&
-            for archive in "$apt"/cache/archives/*.deb; do dpkg -x "$archive" . || exit 1; done
-    ) && rm -rf "$cache/mysql" && mv "$apt/unpacked" "$cache/mysql" ||
-        echo "tests: MySQL could not be fetched; the tests that need it will fail"
-    rm -rf "$apt"
-fi

@@ -34,6 +34,7 @@ curl:curl
 haproxy:haproxy
 dnsdist:dnsdist
 nginx-light:nginx
+python3-kazoo:/usr/lib/python3/dist-packages/kazoo/__init__.py
 python3-pymongo:/usr/lib/python3/dist-packages/pymongo/__init__.py
 python3-aiosmtpd:/usr/lib/python3/dist-packages/aiosmtpd/__init__.py
 python3-grpcio:/usr/lib/python3/dist-packages/grpc/__init__.py

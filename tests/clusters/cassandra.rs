@@ -8,6 +8,7 @@ use crate::common::daemon::{BINARY, Daemon, complete};
 use crate::common::net::Net;
 use crate::common::served::Served;
 use crate::common::{now, until};
+use crate::truth;
 use pointsman_config::Level;
 use pointsman_io::cql::Answer;
 
@@ -213,4 +214,16 @@ fn parted_datacenters_both_serve_and_their_writes_diverge() {
     cassandra.start_node(&net, 5);
     served.until_health(1, "healthy", PATIENCE);
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    let Some(net) = Net::start(4) else { return };
+    let Some(cassandra) = Cassandra::start(&net, &[0, 0, 0]) else { return };
+    let members: Vec<_> = (0..3).map(|n| format!("{}:{PORT}", net.address(n))).collect();
+    truth::compare(&net, "cassandra", OPTIONS, &members, truth::ALL, |n| {
+        let write = "INSERT INTO orders.orders (id) VALUES (1)";
+        matches!(cassandra.ask(&net, n, SHOP, write, Level::LocalQuorum), Some(Answer::Rows(_)))
+    });
 }

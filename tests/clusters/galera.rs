@@ -13,6 +13,7 @@ use crate::common;
 use crate::common::galera::Galera;
 use crate::common::scene::Scene;
 use crate::common::{parted, until};
+use crate::truth;
 
 fn scene(name: &str, members: usize) -> Option<Scene<Galera>> {
     let galera = Galera::find(members, false)?;
@@ -166,4 +167,16 @@ fn an_arbitrator_votes_and_is_not_asked() {
     scene.until("degraded");
     scene.kill(1);
     scene.until("no_quorum");
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    let Some(scene) = scene("galera-truth", 3) else { return };
+    let (net, directory) = (&scene.net, scene.scratch.path());
+    truth::compare_scene(&scene, truth::ALL, |host| {
+        let socket = format!("{}/n{host}/s", directory.display());
+        let write = format!("REPLACE shop.stock VALUES (1{host}, {})", fastrand::u32(..));
+        truth::client(net, &["mariadb", "--no-defaults", "-uroot", "-S", &socket, "-e", &write]).is_some()
+    });
 }

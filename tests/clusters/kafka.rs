@@ -3,9 +3,14 @@
 
 use std::time::Duration;
 
+use rskafka::client::ClientBuilder;
+use rskafka::client::partition::{Compression, UnknownTopicHandling};
+use rskafka::record::Record;
+
 use crate::common::kafka::{Kafka, PORT};
 use crate::common::net::Net;
 use crate::common::served::Served;
+use crate::truth;
 
 const NODES: usize = 3;
 const SITE: usize = NODES;
@@ -69,4 +74,31 @@ fn stopped_nodes() {
     kafka.resume(0);
     kafka.resume(1);
     served.until("quorum", PATIENCE, &["split_brain"]);
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    let Some(net) = Net::start(NODES + 1) else { return };
+    let Some(_kafka) = Kafka::start(&net, NODES) else { return };
+    let members: Vec<_> = (0..NODES).map(|n| format!("{}:{PORT}", net.address(n))).collect();
+    truth::compare(&net, "kafka", OPTIONS, &members, truth::ALL, |n| {
+        let write = write_to_every_partition(members[n].clone());
+        let write = async { tokio::time::timeout(Duration::from_secs(truth::WRITE_SECONDS), write).await };
+        matches!(net.within(SITE, write).join().unwrap(), Ok(Ok(())))
+    });
+}
+
+/// Each write waits for all replicas that are in sync, which must be at least two.
+async fn write_to_every_partition(broker: String) -> Result<(), rskafka::client::error::Error> {
+    let client = ClientBuilder::new(vec![broker]).build().await?;
+    for partition in 0..6 {
+        let partition = client.partition_client("orders", partition, UnknownTopicHandling::Error).await?;
+        let timestamp =
+            rskafka::chrono::DateTime::from_timestamp_millis(pointsman_io::Clock.now().wall.as_millisecond())
+                .unwrap();
+        let record = Record { key: None, value: Some(Vec::new()), headers: [].into(), timestamp };
+        partition.produce(vec![record], Compression::NoCompression).await?;
+    }
+    Ok(())
 }

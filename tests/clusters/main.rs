@@ -24,3 +24,4 @@ mod raft;
 mod ranges;
 mod redis_cluster;
 mod redis_sentinel;
+mod truth;

@@ -9,11 +9,15 @@ use serde_json::{Value, json};
 use crate::common::net::Net;
 use crate::common::scene::{PATIENCE, Scene, System};
 use crate::common::{Program, find_conda, now, until};
+use crate::truth;
 
 /// Runs the command in its second argument at a member, with MongoDB's own driver.
 const CLIENT: &str = "import json, sys, pymongo
 client = pymongo.MongoClient(sys.argv[1], directConnection=True, serverSelectionTimeoutMS=2000, socketTimeoutMS=int(sys.argv[3]))
 sys.exit('writeConcernError' in client.admin.command(json.loads(sys.argv[2])))";
+
+const WRITE: &str =
+    r#"{"insert": "t", "documents": [{}], "writeConcern": {"w": "majority", "wtimeout": 3000}}"#;
 
 struct Mongodb(PathBuf);
 
@@ -51,12 +55,7 @@ fn command(scene: &Scene<Mongodb>, host: usize, command: &str, seconds: u32) -> 
 }
 
 fn writes_at(scene: &Scene<Mongodb>, host: usize) -> bool {
-    command(
-        scene,
-        host,
-        r#"{"insert": "t", "documents": [{}], "writeConcern": {"w": "majority", "wtimeout": 3000}}"#,
-        4,
-    )
+    command(scene, host, WRITE, 4)
 }
 
 fn writes(scene: &Scene<Mongodb>) -> bool {
@@ -141,4 +140,14 @@ fn a_forced_reconfiguration_gives_the_quorum_back() {
     until("writes", PATIENCE, || writes_at(&scene, 2));
     scene.until_region(2, "degraded");
     stay(&scene, &[2], Duration::from_secs(20));
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    let Some(scene) = scene("mongodb-truth", false) else { return };
+    let net = &scene.net;
+    truth::compare_scene(&scene, truth::ALL, |host| {
+        truth::client(net, &["/usr/bin/python3", "-c", CLIENT, &net.address(host), WRITE, "4000"]).is_some()
+    });
 }

@@ -1,10 +1,10 @@
-//! Watches a real MySQL group in every state that leads to quorum loss and back. MySQL is not in Debian 12:
-//! see tests/common/mysql.rs.
+//! Watches a real MySQL group in every state that leads to quorum loss and back.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
 use crate::common::mysql::Mysql;
 use crate::common::parted;
 use crate::common::scene::Scene;
+use crate::truth;
 
 fn scene(name: &str, hosts: usize) -> Option<Scene<Mysql>> {
     let mut scene = Scene::prepare(name, hosts, Mysql::find(hosts)?)?;
@@ -93,4 +93,15 @@ fn parted_with_the_daemon_on_either_side_and_out_of_its_sight() {
     assert!(words.contains("which proved that it commits"), "{words}");
     scene.heal();
     scene.until("quorum");
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    // Members that were expelled rejoin only after five minutes, so each fault gets a group of its own.
+    for fault in truth::ALL {
+        let Some(scene) = scene("mysql-truth", 3) else { return };
+        let mysql = &scene.system;
+        truth::compare_scene(&scene, &[*fault], |host| mysql.commits(host));
+    }
 }

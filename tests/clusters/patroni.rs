@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::common::patroni::{Patroni, primary};
 use crate::common::scene::{PATIENCE, Scene};
 use crate::common::{parted, until};
+use crate::truth;
 
 fn scene(name: &str) -> Option<Scene<Patroni>> {
     scene_of(name, 3)
@@ -125,5 +126,16 @@ fn until_another(scene: &Scene<Patroni>, first: usize) {
     until("another primary", PATIENCE, || {
         std::thread::sleep(Duration::from_millis(200));
         primary(&scene.net, scene.hosts()).is_some_and(|host| host != first)
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    let Some(scene) = scene("patroni-truth") else { return };
+    let net = &scene.net;
+    truth::compare_scene(&scene, truth::ALL, |host| {
+        let write = "CREATE TABLE IF NOT EXISTS t (n int); INSERT INTO t VALUES (1)";
+        truth::client(net, &["psql", "-w", "-h", &net.address(host), "-U", "postgres", "-c", write]).is_some()
     });
 }

@@ -7,6 +7,7 @@ use crate::common::net::Net;
 use crate::common::parted;
 use crate::common::rabbitmq::{MANAGEMENT, Rabbitmq};
 use crate::common::served::Served;
+use crate::truth;
 
 const NODES: usize = 3;
 const SITE: usize = NODES;
@@ -118,4 +119,23 @@ fn parted_with_the_daemon_on_either_side() {
         minority.iter().for_each(|node| rabbitmq.kill(*node));
         rabbitmq.bring_back(&net, minority);
     });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    // RabbitMQ recovers from a partition only with a restart, so each fault gets a cluster of its own.
+    for fault in truth::ALL {
+        let Some(net) = Net::start(NODES + 1) else { return };
+        let Some(_rabbitmq) = Rabbitmq::start(&net, NODES) else { return };
+        let members: Vec<_> = (0..NODES).map(|n| format!("http://{}:{MANAGEMENT}", net.address(n))).collect();
+        truth::compare(&net, "rabbitmq", &format!("{OPTIONS}\ninterval: 4s"), &members, &[*fault], |n| {
+            // The API waits for the queue's confirmation.
+            let url = format!("{}/api/exchanges/%2F/amq.default/publish", members[n]);
+            let message =
+                r#"{"properties":{},"routing_key":"pointsman","payload":"","payload_encoding":"string"}"#;
+            truth::client(&net, &["curl", "-sf", "-u", "guest:guest", "-d", message, &url])
+                .is_some_and(|reply| reply.contains("true"))
+        });
+    }
 }

@@ -11,9 +11,11 @@ use pointsman_config::Config;
 
 use crate::common;
 use crate::common::fleet::{Fleet, Launch};
+use crate::common::net::Net;
 use crate::common::search::{ELASTICSEARCH, OPENSEARCH, Search};
 use crate::common::watch::Watch;
-use crate::common::{Scratch, find, find_foreign, lacks, until};
+use crate::common::{Scratch, find, find_conda, find_foreign, lacks, until};
+use crate::truth;
 
 /// Elections, the times to truth, and the start of four JVMs on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -27,6 +29,19 @@ fn inside(fleet: &Fleet, system: &str, port: &str, keys: &str) -> Arc<Config> {
     let members: Vec<String> =
         (0..fleet.size()).map(|n| format!("\"{}\"", port.replace("HOST", &fleet.address(n)))).collect();
     config(system, keys, &format!("inside: {{here: [{}]}}", members.join(", ")), &["here"])
+}
+
+/// Compares the verdicts on three members with whether a write succeeds at the member with the given address.
+fn compare_with_writes(
+    fleet: &Fleet,
+    system: &str,
+    port: &str,
+    keys: &str,
+    writes_at: impl Fn(&Net, &str) -> bool + Sync,
+) {
+    let net = &fleet.net;
+    let members: Vec<String> = (0..3).map(|n| port.replace("HOST", &net.address(n))).collect();
+    truth::compare(net, system, keys, &members, truth::ALL, |n| writes_at(net, &net.address(n)));
 }
 
 fn config(system: &str, keys: &str, members: &str, regions: &[&str]) -> Arc<Config> {
@@ -272,6 +287,16 @@ pub mod zookeeper {
         watch.until(Standing::NoQuorum, &[Standing::SplitBrain], PATIENCE);
         watch.only(&[Standing::NoQuorum], Duration::from_secs(5));
     }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn verdicts_match_the_truth() {
+        let Some(fleet) = start(3, 3, "", &[]) else { return };
+        const WRITE: &str = "import sys, kazoo.client\nz = kazoo.client.KazooClient(sys.argv[1])\nz.start()\nz.create('/t', sequence=True)";
+        compare_with_writes(&fleet, "zookeeper", PORT, KEYS, |net, host| {
+            truth::client(net, &["/usr/bin/python3", "-c", WRITE, host]).is_some()
+        });
+    }
 }
 
 pub mod nats {
@@ -412,6 +437,17 @@ pub mod nats {
         watch.until(Standing::Quorum, &[Standing::SplitBrain], PATIENCE);
         until_passed(&mut watch, PATIENCE);
     }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn verdicts_match_the_truth() {
+        let Some(fleet) = start(3, debian()) else { return };
+        make_stream(&fleet);
+        const WRITE: &str = r#"exec 3<>/dev/tcp/$0/4222; printf 'CONNECT {}\r\nSUB in 1\r\nPUB pointsman.probe in 1\r\nx\r\n' >&3; grep -qm1 '"seq": *[1-9]' <&3"#;
+        compare_with_writes(&fleet, "nats", PORT, KEYS, |net, host| {
+            truth::client(net, &["bash", "-c", WRITE, host]).is_some()
+        });
+    }
 }
 
 pub mod etcd {
@@ -513,6 +549,15 @@ pub mod etcd {
         let Some(mut fleet) = start(3, debian()) else { return };
         let config = inside(&fleet, "raft_http", PORT, IN_JSON);
         three_voters_in_every_state(&mut fleet, &config);
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn verdicts_match_the_truth() {
+        let Some(fleet) = start(3, debian()) else { return };
+        compare_with_writes(&fleet, "etcd", PORT, KEYS, |net, host| {
+            truth::request(net, "POST", &format!("http://{host}:2379/v3/kv/put"), "", r#"{"key":"dA=="}"#)
+        });
     }
 }
 
@@ -631,6 +676,15 @@ pub mod consul {
         fleet.kill(0);
         watch.until(Standing::Degraded, LOST, PATIENCE);
     }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn verdicts_match_the_truth() {
+        let Some(fleet) = start(3, "") else { return };
+        compare_with_writes(&fleet, "consul", PORT, KEYS, |net, host| {
+            truth::request(net, "PUT", &format!("http://{host}:8500/v1/kv/t"), "", "1")
+        });
+    }
 }
 
 pub mod nomad {
@@ -641,7 +695,7 @@ pub mod nomad {
 
     /// Starts Nomad servers, without clients; `acl` says whether they require tokens.
     pub fn start(size: usize, acl: bool) -> Option<Fleet> {
-        let nomad = find_foreign("nomad", "Nomad 1.10.5, built with Go")?;
+        let nomad = find_conda("nomad")?;
         let launch: Launch = Box::new(move |net, n, size, directory| {
             let own = net.address(n);
             let others = (0..size).filter(|other| *other != n);
@@ -736,6 +790,16 @@ pub mod nomad {
         fleet.resume(0);
         fleet.resume(1);
         watch.until(Standing::Quorum, &[Standing::SplitBrain], PATIENCE);
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn verdicts_match_the_truth() {
+        let Some(fleet) = start(3, false) else { return };
+        compare_with_writes(&fleet, "nomad", PORT, KEYS, |net, host| {
+            let body = format!(r#"{{"Items":{{"n":"{}"}}}}"#, fastrand::u64(..));
+            truth::request(net, "PUT", &format!("http://{host}:4646/v1/var/t"), "", &body)
+        });
     }
 }
 
@@ -949,6 +1013,26 @@ mod search {
         rest.iter().for_each(|n| fleet.start_member(*n));
         until_all_vote(&mut watch, 5);
     }
+
+    fn verdicts_match_the_truth(system: Search) {
+        let Some(fleet) = start(system, 3) else { return };
+        compare_with_writes(&fleet, system.name, PORT, KEYS, |net, host| {
+            let url = format!("http://{host}:9200/pointsman/_doc?wait_for_active_shards=2");
+            truth::request(net, "POST", &url, "content-type: application/json", "{}")
+        });
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn opensearch_verdicts_match_the_truth() {
+        verdicts_match_the_truth(OPENSEARCH);
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn elasticsearch_verdicts_match_the_truth() {
+        verdicts_match_the_truth(ELASTICSEARCH);
+    }
 }
 
 mod vault {
@@ -964,7 +1048,7 @@ mod vault {
     /// Starts the nodes of one cluster. Also returns a file with a token that has no rights beyond the policy
     /// `default`.
     fn start(scratch: &Scratch) -> Option<(Fleet, PathBuf)> {
-        let vault = find_foreign("vault", "vault 1.21.0, built with Go")?;
+        let vault = find_conda("vault")?;
         find("curl", "curl", &[])?;
         let (key, token) = (scratch.path().join("key"), scratch.path().join("token"));
         let wanted = key.clone();
@@ -1091,5 +1175,19 @@ mod vault {
         assert_eq!(facts(&round.views[gone[0]]).errors, ["sealed"]);
         std::fs::write(&key, text).unwrap();
         watch.until(Standing::Quorum, &[Standing::SplitBrain], PATIENCE);
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn verdicts_match_the_truth() {
+        let scratch = Scratch::new("vault-truth");
+        let Some((fleet, token)) = start(&scratch) else { return };
+        let header = format!("x-vault-token: {}", std::fs::read_to_string(&token).unwrap());
+        let keys = format!("{KEYS}      token: {{file: {token:?}}}\n");
+        let net = &fleet.net;
+        let members: Vec<String> = (0..3).map(|n| PORT.replace("HOST", &net.address(n))).collect();
+        truth::compare(net, "vault", &keys, &members, truth::ALL, |n| {
+            truth::request(net, "PUT", &format!("{}/v1/cubbyhole/t", members[n]), &header, r#"{"n":1}"#)
+        });
     }
 }

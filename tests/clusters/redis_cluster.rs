@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::common::net::Net;
 use crate::common::scene::{PATIENCE, Scene, System};
 use crate::common::{Program, find, find_conda, until};
+use crate::truth;
 
 struct Cluster {
     server: PathBuf,
@@ -134,4 +135,19 @@ fn the_canary_follows_redirections() {
         at(1, &format!("cluster countkeysinslot {slot}")).trim() == "1"
     });
     assert_eq!(scene.verdict(), "quorum");
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    let Some(server) = find("redis-server", "redis-server", &[]) else { return };
+    let Some(scene) = scene("redis-cluster-truth", Cluster { server, nodes: 2, kind: "redis_cluster:" })
+    else {
+        return;
+    };
+    let net = &scene.net;
+    truth::compare_scene(&scene, truth::ALL, |host| {
+        let set = |key| truth::client(net, &["redis-cli", "-c", "-h", &net.address(host), "set", key, "1"]);
+        ["a", "b", "c"].into_iter().all(|key| set(key).as_deref() == Some("OK\n"))
+    });
 }

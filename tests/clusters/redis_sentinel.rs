@@ -5,6 +5,7 @@ use crate::common;
 use crate::common::parted;
 use crate::common::redis::Redis;
 use crate::common::scene::{PATIENCE, Scene};
+use crate::truth;
 
 fn scene(name: &str, hosts: usize, more: &'static str) -> Option<Scene<Redis>> {
     let redis = Redis::find(hosts, more)?;
@@ -83,5 +84,18 @@ fn parted_with_the_daemon_on_either_side() {
     // the other Sentinels notice and elect one.
     parted::in_every_way(&scene.net, &scene.daemon, "degraded", |_| {
         scene.until("quorum");
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn verdicts_match_the_truth() {
+    let Some(scene) = scene("redis-truth", 3, "") else { return };
+    let net = &scene.net;
+    truth::compare_scene(&scene, truth::ALL, |host| {
+        let write =
+            format!("printf 'SET t 1\\nWAIT 1 2000\\n' | redis-cli -a s3cret -h {}", net.address(host));
+        truth::client(net, &["sh", "-c", &write])
+            .is_some_and(|replies| ["OK\n1\n", "OK\n2\n"].contains(&replies.as_str()))
     });
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{Program, Scratch, find, find_foreign, ports, until};
+use super::{Program, Scratch, find, find_conda, ports, until};
 
 const TOKEN: &str = "a-token-of-the-tests";
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -23,8 +23,8 @@ impl Kubernetes {
     /// Starts the API server with an etcd of its own, and the controllers of deployments, stateful sets and autoscalers.
     /// `None`: it is not installed.
     pub fn start() -> Option<Self> {
-        let server = find_foreign("kube-apiserver", "kubernetes")?;
-        let controllers = find_foreign("kube-controller-manager", "kubernetes")?;
+        let server = find_conda("kube-apiserver")?;
+        let controllers = find_conda("kube-controller-manager")?;
         let etcd = find("etcd", "etcd-server", &[])?;
         find("curl", "curl", &[])?;
         let scratch = Scratch::new("kubernetes");

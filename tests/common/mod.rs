@@ -118,7 +118,10 @@ pub fn find_foreign(program: &str, package: &str) -> Option<PathBuf> {
 /// Finds a program from conda-forge. Without it the test is skipped, even where tools are required, because many
 /// machines have no micromamba.
 pub fn find_conda(program: &str) -> Option<PathBuf> {
-    let path = Some(cache().join("conda/bin").join(program)).filter(|path| path.exists());
+    let mysql = format!("conda-mysql-{}", std::env::var("POINTSMAN_TEST_MYSQL").as_deref().unwrap_or("9"));
+    let places =
+        ["conda", "conda-tools", &mysql].map(|prefix| cache().join(prefix).join("bin").join(program));
+    let path = places.into_iter().find(|path| path.exists());
     if path.is_none() {
         let _ = writeln!(
             std::io::stderr(),

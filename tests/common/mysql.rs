@@ -1,5 +1,4 @@
-//! Members of a real MySQL group. Debian 12 has no MySQL: the programs are another release's, in a directory
-//! for chroot that tests/install-tools-long.sh makes.
+//! Members of a real MySQL group. The programs are from conda-forge, because Debian 12 has no MySQL.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -7,7 +6,7 @@ use std::time::Duration;
 
 use super::net::Net;
 use super::scene::System;
-use super::{Program, until};
+use super::{Program, Scratch, find_conda, until};
 
 const GROUP: &str = "f3c1a5d2-0000-11f1-9aaa-0242ac110002";
 const USERS: &str = "CREATE USER watch@'%' IDENTIFIED WITH caching_sha2_password BY 'w4tch';
@@ -19,34 +18,26 @@ GRANT REPLICATION SLAVE, CONNECTION_ADMIN, BACKUP_ADMIN, GROUP_REPLICATION_STREA
 ";
 
 pub struct Mysql {
-    root: PathBuf,
-    /// Path of this test's files, as seen inside the chroot.
-    inside: String,
+    server: PathBuf,
+    files: Scratch,
     hosts: usize,
 }
 
 impl Mysql {
-    /// Finds the chroot. `None`: it does not exist; the reason was printed.
+    /// `None`: MySQL is not installed; the reason was printed.
     pub fn find(hosts: usize) -> Option<Self> {
-        let root = super::cache().join("mysql");
-        if !root.join("usr/sbin/mysqld").exists() {
-            super::lacks("MySQL 8 or 9 (tests/install-tools-long.sh)");
-            return None;
-        }
-        let inside = format!("/var/tmp/pointsman-test-{}", std::process::id());
-        std::fs::create_dir_all(root.join(&inside[1..])).unwrap();
-        Some(Self { root, inside, hosts })
+        Some(Self { server: find_conda("mysqld")?, files: Scratch::new("mysql-group"), hosts })
     }
 
     /// Creates a data directory with the tests' users, and a certificate that names every host.
     pub fn seed(&self) {
-        let place = self.root.join(&self.inside[1..]);
+        let place = self.files.path();
         std::fs::write(place.join("users.sql"), USERS).unwrap();
-        super::servers::certificates(&place);
-        let mut init = Command::new("chroot");
-        init.arg(&self.root).args(["mysqld", "--no-defaults", "--initialize-insecure", "--user=root"]);
-        init.arg(format!("--datadir={}/seed", self.inside));
-        init.arg(format!("--init-file={}/users.sql", self.inside));
+        super::servers::certificates(place);
+        let mut init = Command::new(&self.server);
+        init.args(["--no-defaults", "--initialize-insecure", "--user=root"]);
+        init.arg(format!("--datadir={}/seed", self.files.path().display()));
+        init.arg(format!("--init-file={}/users.sql", self.files.path().display()));
         let output = init.stdin(Stdio::null()).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         // Without this file every server generates a UUID of its own.
@@ -54,9 +45,13 @@ impl Mysql {
     }
 
     fn sql(&self, host: usize, sql: &str) -> Output {
-        let mut client = Command::new("chroot");
-        client.arg(&self.root).args(["mysql", "--no-defaults", "-uroot", "-Nse", sql, "-S"]);
-        client.arg(format!("{}/n{host}/s", self.inside));
+        let mut client = Command::new("timeout");
+        // A statement hangs at a member that is frozen or has no quorum.
+        client
+            .arg(if sql.contains("GROUP_REPLICATION") { "90" } else { "6" })
+            .arg(self.server.with_file_name("mysql"))
+            .args(["--no-defaults", "-uroot", "-Nse", sql, "-S"]);
+        client.arg(format!("{}/n{host}/s", self.files.path().display()));
         client.output().unwrap()
     }
 
@@ -98,25 +93,18 @@ impl Mysql {
     }
 }
 
-impl Drop for Mysql {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(self.root.join(&self.inside[1..]));
-    }
-}
-
 impl System for Mysql {
     fn start(&mut self, net: &Net, host: usize, directory: &Path) -> Vec<Program> {
-        let place = self.root.join(&self.inside[1..]);
+        let place = self.files.path();
         let own = place.join(format!("n{host}"));
         if !own.exists() {
             let copied = Command::new("cp").arg("-r").arg(place.join("seed")).arg(&own).status().unwrap();
             assert!(copied.success());
         }
-        let (address, inside) = (net.address(host), format!("{}/n{host}", self.inside));
+        let (address, inside) = (net.address(host), format!("{}/n{host}", self.files.path().display()));
         let seeds: Vec<_> = (0..self.hosts).map(|host| format!("{}:33061", net.address(host))).collect();
-        let mut server = net.on(host, "chroot");
-        server.arg(&self.root).args([
-            "mysqld",
+        let mut server = net.on(host, self.server.to_str().unwrap());
+        server.args([
             "--no-defaults",
             "--user=root",
             "--mysqlx=OFF",
@@ -133,9 +121,9 @@ impl System for Mysql {
         server.arg(format!("--datadir={inside}")).arg(format!("--socket={inside}/s"));
         server.arg(format!("--pid-file={inside}/pid")).arg(format!("--bind-address={address}"));
         server.arg(format!("--report-host={address}"));
-        server.arg(format!("--ssl-ca={}/ca.pem", self.inside));
-        server.arg(format!("--ssl-cert={}/server.pem", self.inside));
-        server.arg(format!("--ssl-key={}/server.key", self.inside));
+        server.arg(format!("--ssl-ca={}/ca.pem", self.files.path().display()));
+        server.arg(format!("--ssl-cert={}/server.pem", self.files.path().display()));
+        server.arg(format!("--ssl-key={}/server.key", self.files.path().display()));
         server.arg(format!("--loose-group_replication_group_name={GROUP}"));
         server.arg(format!("--loose-group_replication_local_address={address}:33061"));
         server.arg(format!("--loose-group_replication_group_seeds={}", seeds.join(",")));
@@ -156,7 +144,7 @@ impl System for Mysql {
 MEMBERS
 ",
             password.display(),
-            self.root.join(&self.inside[1..]).join("ca.pem").display(),
+            self.files.path().join("ca.pem").display(),
         )
     }
 

@@ -38,8 +38,8 @@ GRANT SELECT ON performance_schema.* TO pointsman@'%';\n";
 pub enum Kind {
     /// From Debian's packages.
     Mariadb,
-    /// In the directory for chroot that `tests/install-tools-long.sh` makes.
-    Mysql(PathBuf),
+    /// From conda-forge.
+    Mysql,
 }
 
 impl Kind {
@@ -51,32 +51,14 @@ impl Kind {
 
     /// MySQL. `None`: not fetched.
     pub fn mysql() -> Option<Self> {
-        let root = super::cache().join("mysql");
-        if !root.join("usr/sbin/mysqld").exists() {
-            super::lacks("MySQL 8 or 9 (tests/install-tools-long.sh)");
-            return None;
-        }
-        Some(Self::Mysql(root))
+        super::find_conda("mysqld").map(|_| Self::Mysql)
     }
 
     /// A program of the product.
     fn program(&self, mariadb: &str, mysql: &str) -> Command {
         match self {
             Self::Mariadb => Command::new(find(mariadb, "mariadb-server", &["/usr/sbin"]).unwrap()),
-            Self::Mysql(root) => {
-                let mut command = Command::new("chroot");
-                command.arg(root).arg(mysql);
-                command
-            }
-        }
-    }
-
-    /// Where files lie, for this test and for the server.
-    fn place(&self, scratch: &Path, name: &str) -> (PathBuf, PathBuf) {
-        let inside = scratch.join(name);
-        match self {
-            Self::Mariadb => (inside.clone(), inside),
-            Self::Mysql(root) => (root.join(inside.strip_prefix("/").unwrap()), inside),
+            Self::Mysql => Command::new(super::find_conda(mysql).unwrap()),
         }
     }
 
@@ -84,7 +66,7 @@ impl Kind {
     fn model(&self) -> Arc<Scratch> {
         static MODELS: Mutex<[Weak<Scratch>; 2]> = Mutex::new([Weak::new(), Weak::new()]);
         let mut models = MODELS.lock().unwrap_or_else(PoisonError::into_inner);
-        let model = &mut models[usize::from(matches!(self, Self::Mysql(_)))];
+        let model = &mut models[usize::from(matches!(self, Self::Mysql))];
         model.upgrade().unwrap_or_else(|| {
             let made = self.make();
             *model = Arc::downgrade(&made);
@@ -94,26 +76,25 @@ impl Kind {
 
     fn make(&self) -> Arc<Scratch> {
         let scratch = Arc::new(Scratch::new("mysql-model"));
-        let (place, inside) = self.place(scratch.path(), "");
-        std::fs::create_dir_all(&place).unwrap();
-        servers::certificates(&place);
+        let place = scratch.path();
+        servers::certificates(place);
         let users = if matches!(self, Self::Mariadb) { OF_MARIADB } else { OF_MYSQL };
         let first = if matches!(self, Self::Mariadb) { "FLUSH PRIVILEGES;\n" } else { "" };
         std::fs::write(place.join("users.sql"), format!("{first}{USERS}{users}")).unwrap();
         let mut install = self.program("mariadb-install-db", "mysqld");
-        install.arg("--no-defaults").arg(format!("--datadir={}", inside.join("data").display()));
+        install.arg("--no-defaults").arg(format!("--datadir={}", place.join("data").display()));
         install.arg("--user=root");
         match self {
             Self::Mariadb => {
                 install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]);
-                install.arg(format!("--extra-file={}", inside.join("users.sql").display()));
+                install.arg(format!("--extra-file={}", place.join("users.sql").display()));
                 install.args(["--innodb-flush-log-at-trx-commit=0", "--innodb-log-file-size=8M"]);
                 // Two servers that share a directory for temporary files delete each other's tables there.
-                install.env("TMPDIR", &place);
+                install.env("TMPDIR", place);
             }
-            Self::Mysql(_) => {
+            Self::Mysql => {
                 install.arg("--initialize-insecure");
-                install.arg(format!("--init-file={}", inside.join("users.sql").display()));
+                install.arg(format!("--init-file={}", place.join("users.sql").display()));
             }
         }
         let output = install.stdin(Stdio::null()).output().unwrap();
@@ -130,8 +111,7 @@ pub struct Server {
     pub kind: Kind,
     host: Host,
     number: u32,
-    /// Files of this server, for this test and for the server.
-    place: (PathBuf, PathBuf),
+    data: PathBuf,
     /// `read_only = ON` is in its configuration, as it should be.
     starts_read_only: bool,
     program: Option<Program>,
@@ -144,17 +124,15 @@ impl Server {
     fn new(kind: &Kind, number: u32, host: &Host) -> Self {
         let model = kind.model();
         let scratch = Scratch::new("mysql");
-        let place = kind.place(scratch.path(), "data");
-        std::fs::create_dir_all(place.0.parent().unwrap()).unwrap();
-        let from = kind.place(model.path(), "data").0;
-        let copied = Command::new("cp").arg("-a").arg(from).arg(&place.0).status().unwrap();
+        let data = scratch.path().join("data");
+        let copied = Command::new("cp").arg("-a").arg(model.path().join("data")).arg(&data).status().unwrap();
         assert!(copied.success());
         Self {
             port: ports::free(),
             kind: kind.clone(),
             host: host.clone(),
             number,
-            place,
+            data,
             starts_read_only: true,
             program: None,
             scratch,
@@ -196,16 +174,16 @@ impl Server {
 
     /// The command that runs the server.
     pub fn command(&self) -> Command {
-        let inside = &self.place.1;
-        let certificates = self.kind.place(self._model.path(), "").1;
+        let data = &self.data;
+        let certificates = self._model.path();
         let mut server = self.kind.program("mariadbd", "mysqld");
         server.args(["--no-defaults", "--user=root", "--skip-name-resolve"]);
         server.arg(format!("--bind-address={}", self.host.address));
         server.arg(format!("--port={}", self.port)).arg(format!("--server-id={}", self.number));
-        server.arg(format!("--datadir={}", inside.display()));
-        server.arg(format!("--socket={}", inside.join("s").display()));
-        server.arg(format!("--pid-file={}", inside.join("pid").display()));
-        server.arg(format!("--tmpdir={}", inside.display()));
+        server.arg(format!("--datadir={}", data.display()));
+        server.arg(format!("--socket={}", data.join("s").display()));
+        server.arg(format!("--pid-file={}", data.join("pid").display()));
+        server.arg(format!("--tmpdir={}", data.display()));
         server.args(["--log-bin=binlog", "--binlog-format=ROW", "--sync-binlog=0"]);
         server.args(["--innodb-flush-log-at-trx-commit=2", "--innodb-buffer-pool-size=16M"]);
         server.arg(format!("--ssl-ca={}", certificates.join("ca.pem").display()));
@@ -218,7 +196,7 @@ impl Server {
             Kind::Mariadb => {
                 server.args(["--log-slave-updates=ON", "--gtid-strict-mode=ON", "--innodb-log-file-size=8M"]);
             }
-            Kind::Mysql(_) => {
+            Kind::Mysql => {
                 server.args(["--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--mysqlx=OFF"]);
                 server.args(["--innodb-redo-log-capacity=16M", "--secure-file-priv=NULL"]);
             }
@@ -228,7 +206,7 @@ impl Server {
 
     /// The data directory.
     pub fn data(&self) -> &Path {
-        &self.place.0
+        &self.data
     }
 
     fn log(&self) -> PathBuf {
@@ -258,7 +236,7 @@ impl Server {
                 "CHANGE MASTER TO MASTER_HOST='{host}', MASTER_PORT={port}, MASTER_USER='replica', \
                  MASTER_PASSWORD='copy', MASTER_CONNECT_RETRY=1, MASTER_USE_GTID=slave_pos; START SLAVE"
             ),
-            Kind::Mysql(_) => format!(
+            Kind::Mysql => format!(
                 "CHANGE REPLICATION SOURCE TO SOURCE_HOST='{host}', SOURCE_PORT={port}, SOURCE_USER='replica', \
                  SOURCE_PASSWORD='copy', SOURCE_CONNECT_RETRY=1, SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1; \
                  START REPLICA"
@@ -288,7 +266,7 @@ impl Server {
     fn client(&self, sql: &str) -> Command {
         let mut client = self.kind.program("mariadb", "mysql");
         client.args(["--no-defaults", "-uroot", "-Nse", sql, "--connect-timeout=5", "-S"]);
-        client.arg(self.place.1.join("s"));
+        client.arg(self.data.join("s"));
         if matches!(self.kind, Kind::Mariadb) {
             // Reading the system's certificates would take most of its time.
             client.arg("--skip-ssl");
@@ -333,12 +311,12 @@ impl Server {
     pub fn wait_for(&self, replica: &Self) {
         let position = match self.kind {
             Kind::Mariadb => "SELECT @@global.gtid_binlog_pos",
-            Kind::Mysql(_) => "SELECT REPLACE(@@global.gtid_executed, '\\n', '')",
+            Kind::Mysql => "SELECT REPLACE(@@global.gtid_executed, '\\n', '')",
         };
         let position = self.sql(position);
         let applied = match self.kind {
             Kind::Mariadb => format!("SELECT MASTER_GTID_WAIT('{position}', 1)"),
-            Kind::Mysql(_) => format!("SELECT WAIT_FOR_EXECUTED_GTID_SET('{position}', 1)"),
+            Kind::Mysql => format!("SELECT WAIT_FOR_EXECUTED_GTID_SET('{position}', 1)"),
         };
         until("the replica to catch up", Duration::from_secs(30), || replica.sql(&applied) == "0");
     }
@@ -359,7 +337,7 @@ impl Server {
 
     /// The CA that has signed the certificates of all servers.
     pub fn ca(&self) -> PathBuf {
-        self.kind.place(self._model.path(), "").0.join("ca.pem")
+        self._model.path().join("ca.pem")
     }
 
     /// Writes a password file.
@@ -382,8 +360,8 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
-        if let Kind::Mysql(_) = self.kind {
-            let _ = std::fs::remove_dir_all(self.place.0.parent().unwrap());
+        if let Kind::Mysql = self.kind {
+            let _ = std::fs::remove_dir_all(self.data.parent().unwrap());
         }
     }
 }

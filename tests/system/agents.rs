@@ -338,6 +338,8 @@ async fn notify_tells_with_a_key_against_doubles() {
             to: Receiver::Webhook { url, headers: BTreeMap::new() },
             message: "eu-west is \"out\"".to_owned(),
             settled: false,
+            incident: None,
+            resolves: Vec::new(),
         })
     };
     let secret = op(Text::Secret(SecretRef::File(place.clone())));
@@ -361,7 +363,14 @@ async fn chats_and_pagers_get_their_own_form() {
     let (server, seen) = server(|_, _| StatusCode::ACCEPTED.into_response()).await;
     let op = |to: Receiver, settled: bool| {
         let message = "<!channel> eu & us\nwhat to do".to_owned();
-        Op::Notify(NotifyOp { channel: "ops".to_owned(), to, message, settled })
+        Op::Notify(NotifyOp {
+            channel: "ops".to_owned(),
+            to,
+            message,
+            settled,
+            incident: None,
+            resolves: Vec::new(),
+        })
     };
     let slack = Receiver::Slack { slack: Text::Plain(server.url("/slack")) };
     is_applied(&apply(op(slack, false)).await, "`ops` was told");
@@ -369,6 +378,16 @@ async fn chats_and_pagers_get_their_own_form() {
     for settled in [false, true] {
         let to = Receiver::Pagerduty { pagerduty: service.clone() };
         is_applied(&apply(op(to, settled)).await, "`ops` was told");
+    }
+    // A question, and then the execution's failure.
+    for (incident, resolves) in [("question", vec![]), ("over", vec!["question".to_owned()])] {
+        let Op::Notify(message) = op(Receiver::Pagerduty { pagerduty: service.clone() }, false) else {
+            panic!()
+        };
+        is_applied(
+            &apply(Op::Notify(NotifyOp { incident: Some(incident.to_owned()), resolves, ..message })).await,
+            "`ops`",
+        );
     }
     let bodies: Vec<serde_json::Value> =
         seen.lock().unwrap().iter().map(|(.., body)| serde_json::from_str(body).unwrap()).collect();
@@ -379,6 +398,9 @@ async fn chats_and_pagers_get_their_own_form() {
     assert_eq!(brief(&bodies[1]), ["key", "trigger", "petstore-failover-7"]);
     assert_eq!(brief(&bodies[2]), ["key", "resolve", "petstore-failover-7"]);
     assert_eq!(bodies[1]["payload"]["summary"], "<!channel> eu & us");
+    let [question, failure, resolved] = [3, 4, 5].map(|n| brief(&bodies[n]));
+    assert_eq!([&question[1], &failure[1], &resolved[1]], ["trigger", "trigger", "resolve"]);
+    assert!(question[2] != "petstore-failover-7" && question[2] != failure[2] && question[2] == resolved[2]);
 }
 
 #[tokio::test]
@@ -421,6 +443,8 @@ class Handler(Debugging):
             to: Receiver::Mail { mail },
             message,
             settled: false,
+            incident: None,
+            resolves: Vec::new(),
         })
     };
     for _ in 0..2 {

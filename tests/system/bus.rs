@@ -23,6 +23,8 @@ const ARTICLE: &str = include_str!("../integration/workflow/article.yaml");
 /// Two agents that share a topic, and the daemon that uses them.
 struct World {
     kafka: Kafka,
+    /// Accepts connections and never answers, as a frozen broker does.
+    silent: std::net::TcpListener,
     etcd: Etcd,
     database: [Postgres; 2],
     shop: Shop,
@@ -40,7 +42,15 @@ impl World {
         kafka.create_topic(TOPIC, 2, &[]);
         let daemon = Daemon::prepare("bus");
         let shop = Shop::start().await;
-        let mut world = Self { kafka, etcd, database: [old, new], shop, daemon, agents: [None, None] };
+        let mut world = Self {
+            kafka,
+            silent: std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+            etcd,
+            database: [old, new],
+            shop,
+            daemon,
+            agents: [None, None],
+        };
         world.configure();
         for n in 0..2 {
             world.start_agent(n);
@@ -54,7 +64,8 @@ impl World {
 
     fn configure(&self) {
         let bus = format!(
-            "{{kafka: {{brokers: [\"{}\"], topic: {TOPIC}}}, etcd: {{endpoints: [\"{}\"]}}",
+            "{{kafka: {{brokers: [\"{}\", \"{}\"], topic: {TOPIC}}}, etcd: {{endpoints: [\"{}\"]}}",
+            self.silent.local_addr().unwrap(),
             self.kafka.address(0),
             self.etcd.url(0)
         );
@@ -197,6 +208,18 @@ stages:
 async fn stages_go_over_kafka_and_happen_once() {
     let Some(mut world) = World::start().await else { return };
 
+    // A lease that etcd has kept for too long, because it restarts the time of leases with every election.
+    let granted = world.etcd.ctl(0, &["lease", "grant", "3600"]).1;
+    let old_lease = granted.split(' ').nth(1).unwrap().to_owned();
+    let id = i64::from_str_radix(&old_lease, 16).unwrap();
+    let record = format!(r#"{{"id":{id},"granted":"2020-01-01T00:00:00Z"}}"#);
+    assert!(
+        world
+            .etcd
+            .ctl(0, &["put", &format!("/pointsman-agents/leases/{id}"), &record, "--lease", &old_lease])
+            .0
+    );
+
     // Each agent says what it lacks.
     until("the agents to miss a program", PATIENCE, || {
         world.daemon.cli(&["workflow", "ready"]).out.matches("thaw` is no program").count() == 2
@@ -212,6 +235,10 @@ async fn stages_go_over_kafka_and_happen_once() {
     assert!(headline.contains("petstore-db"), "{headline}");
     assert_eq!(world.shop.times_asked_for_room(), 1, "{}", world.logs());
     assert_eq!(world.told("\"agent.call\"").iter().sum::<usize>(), 3, "{}", world.logs());
+
+    let leases = world.etcd.ctl(0, &["get", "--prefix", "--keys-only", "/pointsman-agents/leases/"]).1;
+    assert_eq!(leases.split_whitespace().count(), 1, "all calls share one lease: {leases}");
+    assert!(!world.etcd.ctl(0, &["lease", "list"]).1.contains(&old_lease));
 
     // Every message comes again, on both partitions, with others that nobody can read.
     let mut again: Vec<Record> =

@@ -198,7 +198,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
 fn log_of(server: &Server) -> WriterLog {
     let (sql, read): (_, fn(&str) -> Option<GtidSet>) = match server.kind {
         Kind::Mariadb => ("SELECT @@global.gtid_binlog_state", GtidSet::mariadb),
-        Kind::Mysql(_) => ("SELECT REPLACE(@@global.gtid_executed, '\n', '')", GtidSet::mysql),
+        Kind::Mysql => ("SELECT REPLACE(@@global.gtid_executed, '\n', '')", GtidSet::mysql),
     };
     let position = read(&server.sql(sql)).unwrap().count();
     WriterLog::new(0, 0, LogMark { position, at: Clock.now().wall })
@@ -250,7 +250,7 @@ async fn roles_and_settings(kind: &Kind) {
     let servers = Server::cluster(kind, 3);
     let (default, own, shown) = match kind {
         Kind::Mariadb => ("FOR", "MASTER TO MASTER_CONNECT_RETRY", "SHOW SLAVE STATUS"),
-        Kind::Mysql(_) => ("TO", "REPLICATION SOURCE TO SOURCE_CONNECT_RETRY", "SHOW REPLICA STATUS"),
+        Kind::Mysql => ("TO", "REPLICATION SOURCE TO SOURCE_CONNECT_RETRY", "SHOW REPLICA STATUS"),
     };
     servers[0].sql(&format!(
         "CREATE ROLE mover; GRANT RELOAD, PROCESS ON *.* TO mover; GRANT mover TO pointsman@'%'; \
@@ -263,7 +263,7 @@ async fn roles_and_settings(kind: &Kind) {
     let replication = Some(("replica".to_owned(), Some(servers[0].password(&"x".repeat(33)))));
     long.mysql = Some(Box::new(MysqlOp { replication }));
     let found = format!("{:?}", Agents::new(Net::new()).ready(&Op::Database(long)).await);
-    assert_eq!(found.contains("at most 32 characters"), matches!(kind, Kind::Mysql(_)), "{found}");
+    assert_eq!(found.contains("at most 32 characters"), matches!(kind, Kind::Mysql), "{found}");
 
     applied(apply(PROMOTE, writer(&servers, "west")).await, "south follows west");
     servers[1].sql("INSERT INTO shop.orders (note) VALUES ('new')");

@@ -3,6 +3,8 @@
 //! An outcome must never claim more than is known. What could not be sent did not happen; what was
 //! sent and not answered may have happened, and the outcome says so, whatever the target's health.
 //! Nothing is retried here: the engine decides that, with the outcome in its journal.
+// The compiler lays out the nested futures of a database move recursively.
+#![recursion_limit = "256"]
 
 mod bus;
 mod capacity;

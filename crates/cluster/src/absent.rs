@@ -7,7 +7,7 @@ use pointsman_config::SilentMeans;
 
 use super::case::Case;
 use super::past::Past;
-use super::{NodeView, Standing};
+use super::{Evidence, NodeView, Standing};
 
 /// How many members failed to answer, by kind of failure.
 #[derive(Default, Debug)]
@@ -61,11 +61,11 @@ impl Absent {
         parts.join(", ")
     }
 
-    /// Standing of a group that can commit and can lose `margin` more voters. `words` is the reason.
-    pub(super) fn beside(&self, margin: i64, words: String) -> (Standing, String) {
-        match margin {
-            1.. => (Standing::Quorum, words),
-            _ => (Standing::Degraded, format!("{words}; none can be spared{}", self.aside())),
+    /// Standing of a group that can commit. `words` is the reason.
+    pub(super) fn beside(&self, is_intact: bool, words: String) -> (Standing, String) {
+        match is_intact {
+            true => (Standing::Quorum, words),
+            false => (Standing::Degraded, format!("{words}; none can be spared{}", self.aside())),
         }
     }
 
@@ -76,6 +76,13 @@ impl Absent {
             words => format!(" ({words})"),
         }
     }
+}
+
+/// Whether a group that can commit can also lose a voter, or is too small for that and complete. A group of one or two
+/// voters would otherwise always be degraded, and its region would never get clients back.
+pub(super) fn is_intact(case: &Case<'_>, evidence: &Evidence) -> bool {
+    let all_answer = case.round.views.iter().all(|view| matches!(view, NodeView::Answered(_)));
+    evidence.margin > 0 || (evidence.voters <= 2 && evidence.agreeing == evidence.voters && all_answer)
 }
 
 /// Standing of a region in a group that goes on, when none of the region's members reported facts. If all of

@@ -30,6 +30,8 @@ const ANNOUNCED: &str = "announcement/";
 const STATE: &str = "state directory";
 /// Subject of the last message about an execution: it is over.
 const OVER: &str = "over";
+/// Separates the stage from the identity of a question in its subject.
+const QUESTION: &str = "/asked-";
 /// Subject of an execution's trace, which goes to no channel but to the collector of traces.
 const TRACE: &str = "trace";
 /// The collector's place among the names of channels, none of which is empty.
@@ -187,6 +189,12 @@ impl Daemon {
             let resolves = notified && without_incidents != channels;
             if concerns_people || resolves || traced {
                 let told = self.notices.told.entry(id.clone()).or_default();
+                // A question that timed out may have arrived, so its incident must be resolved too.
+                let attempted =
+                    self.notices.pending.iter().filter(|((of, ..), it)| of == id && it.attempts > 0);
+                for ((_, subject, _), _) in attempted {
+                    told.entry(subject.clone()).or_default();
+                }
                 if !concerns_people {
                     told.insert(
                         OVER.to_owned(),
@@ -216,6 +224,7 @@ impl Daemon {
                 _ => Receiver::from(config.channels.get(channel)?),
             };
             (pending.under_way, pending.attempts) = (true, pending.attempts + 1);
+            let (incident, resolves) = incidents(about, pending.settled, self.notices.told.get(execution));
             Some(Call {
                 execution: ExecutionId(execution.clone()),
                 stage: about.clone(),
@@ -227,6 +236,8 @@ impl Daemon {
                     to,
                     message: pending.text.clone(),
                     settled: pending.settled,
+                    incident,
+                    resolves,
                 }),
                 timeout: CALL_TIMEOUT,
                 began: None,
@@ -347,6 +358,14 @@ impl Daemon {
     }
 }
 
+/// The incident that a message opens at a pager, and those that it resolves. Each question and the failure of an
+/// execution get an incident of their own, because an earlier one may have been acknowledged.
+fn incidents(subject: &str, settled: bool, sent: Option<&SentNotice>) -> (Option<String>, Vec<String>) {
+    let is_urgent = subject.contains(QUESTION) || (subject == OVER && !settled);
+    let questions = sent.into_iter().flat_map(BTreeMap::keys).filter(|sent| sent.contains(QUESTION));
+    (is_urgent.then(|| subject.to_owned()), questions.filter(|_| subject == OVER).cloned().collect())
+}
+
 /// Identifies a question by its hazards, or else by its text without numbers.
 ///
 /// A question with a larger amount is a new one, because the earlier approval does not cover it.
@@ -358,7 +377,7 @@ fn subject(decision: &Decision) -> String {
         // A question that can no longer be approved needs another answer.
         hazards => format!("{} {}", String::from_iter(hazards), decision.choices.contains(&Word::Approve)),
     };
-    format!("{stage}/asked-{:08x}", stable_hash(identity.as_bytes()) >> 32)
+    format!("{stage}{QUESTION}{:08x}", stable_hash(identity.as_bytes()) >> 32)
 }
 
 /// The text with every word that contains a digit replaced by `#`.
@@ -399,6 +418,19 @@ fn end(view: &ExecutionView) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn questions_and_failures_open_incidents_of_their_own() {
+        let question = format!("promote{QUESTION}1");
+        let sent =
+            SentNotice::from([(question.clone(), BTreeSet::new()), (TRACE.to_owned(), BTreeSet::new())]);
+        let next = format!("promote{QUESTION}2");
+        assert_eq!(incidents(&next, false, Some(&sent)), (Some(next), vec![]));
+        assert_eq!(incidents(OVER, false, Some(&sent)), (Some(OVER.to_owned()), vec![question.clone()]));
+        assert_eq!(incidents(OVER, true, Some(&sent)), (None, vec![question]));
+        // An alert is raised and resolved under one key.
+        assert_eq!(incidents("raised", false, None), (None, vec![]));
+    }
 
     #[test]
     fn a_question_is_the_same_with_other_numbers_in_it() {

@@ -284,7 +284,14 @@ mod tests {
         };
         let url = Text::Plain("http://h".into());
         let to = Receiver::Webhook { url, headers: BTreeMap::new() };
-        let notify = NotifyOp { channel: "c".into(), to, message: "m".into(), settled: false };
+        let notify = NotifyOp {
+            channel: "c".into(),
+            to,
+            message: "m".into(),
+            settled: false,
+            incident: None,
+            resolves: Vec::new(),
+        };
         let dial = DialOp::of("s", BTreeMap::new());
         let table = [
             (Op::Wait(wait), Recovery::Redo),

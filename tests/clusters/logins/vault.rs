@@ -3,13 +3,13 @@
 use std::process::Command;
 use std::time::Duration;
 
-use crate::common::{Program, find, find_foreign, ports, until};
+use crate::common::{Program, find, find_conda, ports, until};
 use crate::logins::{House, START, WRONG};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn vault_by_token_over_tls() {
-    let Some(vault) = find_foreign("vault", "vault 1.21.0, built with Go") else { return };
+    let Some(vault) = find_conda("vault") else { return };
     let Some(curl) = find("curl", "curl", &[]) else { return };
     let house = House::new("vault-logins");
     let [api, cluster] = [(); 2].map(|()| ports::free());

@@ -1,5 +1,5 @@
 //! A server that keeps the rules of Route 53 on which late calls depend, and that moto does not keep: a batch goes through
-//! as a whole or not at all, and a record set is deleted only by its exact values.
+//! as a whole or not at all, has a limited size, and deletes a record set only by its exact values.
 
 use std::sync::{Arc, Mutex};
 
@@ -74,6 +74,17 @@ impl Zone {
         if let Some(other) = self.meanwhile.take() {
             self.sets.retain(|set| place_of(set) != place_of(&other));
             self.sets.push(other);
+        }
+        // An UPSERT counts twice against both limits.
+        let (mut records, mut characters) = (0, 0);
+        for change in batch.split("<Change>").skip(1) {
+            let factor = if part(change, "Action") == "UPSERT" { 2 } else { 1 };
+            for record in change.split("<ResourceRecord>").skip(1) {
+                (records, characters) = (records + factor, characters + factor * part(record, "Value").len());
+            }
+        }
+        if records > 1000 || characters > 32_000 {
+            return (400, error("InvalidChangeBatch", "the batch is too large"));
         }
         let mut sets = self.sets.clone();
         for change in batch.split("<Change>").skip(1) {
@@ -237,6 +248,12 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
     perform(&to("eu"), Act::Apply, 99, "back").await;
     let late = perform(&to("eu"), Act::Apply, 99, "back").await;
     assert!(late.starts_with("Stale") && late.contains("4.1 move-9-ijkl/dns"), "{late}");
+    // The readiness test finds a batch that is too large, although the server gives it the code that it gives every trial.
+    let Op::Update(mut large) = to("us") else { panic!() };
+    let many = (0..1001).map(|n| format!("www A 10.0.{}.{}", n / 250, n % 250));
+    large.records.insert("us".to_owned(), many.collect());
+    let found = ready(&Op::Update(large)).await;
+    assert!(found.contains("1000 records"), "{found}");
     // Weights that would lead nowhere, or everywhere, are told before they are needed.
     zone.lock().unwrap().sets.retain(|set| part(set, "SetIdentifier") != "us");
     let found = ready(&to("us")).await;

@@ -5,22 +5,27 @@
 //!                              started   the last call that was begun          agent
 //!                              lock      an agent is at work (its lease)       agent
 //!                              result    what came of it                       agent
+//!        leases/ID                       the lease of one day's calls          daemon
 //! ```
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pointsman_base::Timestamp;
 use pointsman_config::EtcdStore;
+use pointsman_io::Clock;
 use pointsman_io::etcd::messages::{Compare, Expected, Keep, Operation, Pair, Put, Range, Transaction};
 use pointsman_io::etcd::{Client, below};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use super::semaphore::{Concluded, Kept, Request, Seen, Started};
 
 /// How long the keys of a call are kept: no execution takes as long.
-const KEPT: Duration = Duration::from_secs(60 * 24 * 3600);
+const KEPT: Duration = Duration::from_secs(61 * 24 * 3600);
+/// Calls share a lease for this long.
+const LEASE_SHARED: Duration = Duration::from_secs(24 * 3600);
 /// An agent that is silent for this long counts as gone.
 const SILENT_MAX: Duration = Duration::from_secs(5);
 /// Time until the next attempt after etcd has not answered.
@@ -33,6 +38,19 @@ const WATCH_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Keys {
     options: EtcdStore,
     client: Client,
+}
+
+/// A lease that the keys of calls are bound to.
+#[derive(Serialize, Deserialize)]
+struct CallLease {
+    id: i64,
+    granted: Timestamp,
+}
+
+impl CallLease {
+    fn age(&self, now: Timestamp) -> Duration {
+        Duration::try_from(now.duration_since(self.granted)).unwrap_or_default()
+    }
 }
 
 /// A lease that is renewed for as long as this exists.
@@ -107,9 +125,22 @@ impl Keys {
         tokio::time::timeout(WATCH_MAX, change).await.unwrap_or(Ok(()))
     }
 
-    /// The lease for all keys of one call.
+    /// The lease for the keys of a new call.
+    ///
+    /// Old leases are revoked here, because etcd restarts the time of all leases whenever it elects a leader.
     pub async fn grant(&self) -> Result<i64, String> {
-        self.client.grant(KEPT).await
+        let now = Clock.now().wall;
+        let (leases, _) = self.list::<CallLease>("leases/").await?;
+        for lease in leases.values().filter(|lease| lease.age(now) > KEPT) {
+            // If this fails, the next call tries again.
+            let _ = self.client.revoke(lease.id).await;
+        }
+        if let Some(lease) = leases.values().find(|lease| lease.age(now) < LEASE_SHARED) {
+            return Ok(lease.id);
+        }
+        let id = self.client.grant(KEPT).await?;
+        self.publish(&format!("leases/{id}"), &CallLease { id, granted: now }, id).await?;
+        Ok(id)
     }
 
     /// Makes a call the newest one, or closes it. `false`: something has changed since it was `seen`.

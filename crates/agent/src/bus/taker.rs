@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use pointsman_base::{Timestamp, show_span};
 use pointsman_config::Bus;
 use pointsman_io::{Clock, Net};
@@ -74,12 +75,14 @@ impl Taker {
     }
 
     /// Takes calls for as long as all its parts work.
-    pub async fn run(self: Arc<Self>) {
-        tokio::select! {
-            () = self.register() => {}
-            () = self.tell_readiness() => {}
-            () = Arc::clone(&self).look_after() => {}
-        }
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::select! {
+                () = self.register() => {}
+                () = self.tell_readiness() => {}
+                () = Arc::clone(&self).look_after() => {}
+            }
+        })
     }
 
     /// Tells daemons that this agent is there.

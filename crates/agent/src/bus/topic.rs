@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use pointsman_base::{Timestamp, stable_hash};
 use pointsman_config::{KafkaMechanism, KafkaTopic};
 use pointsman_io::{Clock, Net, TrustFiles, read_secret};
@@ -53,11 +54,25 @@ pub(super) struct Reader {
 }
 
 impl Topic {
+    /// Connects through the broker that answers first. The library would try the brokers in turn, without a time limit
+    /// for each.
     pub async fn connect(net: &Net, kafka: &KafkaTopic) -> Result<Self, String> {
+        let attempts =
+            kafka.brokers.iter().map(|broker| Self::connect_through(net, kafka, broker.to_string()));
+        let (mut attempts, mut first_error) = (attempts.collect::<FuturesUnordered<_>>(), None);
+        while let Some(attempt) = attempts.next().await {
+            match attempt {
+                Ok(topic) => return Ok(topic),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        Err(first_error.unwrap_or_else(|| "Kafka: no broker is configured".to_owned()))
+    }
+
+    async fn connect_through(net: &Net, kafka: &KafkaTopic, broker: String) -> Result<Self, String> {
         bound(async {
-            let brokers = kafka.brokers.iter().map(ToString::to_string).collect();
             let mut builder =
-                ClientBuilder::new(brokers).client_id("pointsman").backoff_config(BackoffConfig {
+                ClientBuilder::new(vec![broker]).client_id("pointsman").backoff_config(BackoffConfig {
                     init_backoff: Duration::from_millis(50),
                     max_backoff: RETRIES_MAX,
                     base: 2.0,

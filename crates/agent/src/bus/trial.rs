@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use pointsman_base::{Timestamp, Token};
 use pointsman_config::Bus;
 use pointsman_io::{Clock, Net};
@@ -35,7 +36,15 @@ struct Trial {
 ///
 /// # Errors
 /// Kafka or etcd cannot be reached, or no agent takes a call.
-pub async fn try_agents(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tried, String> {
+pub fn try_agents<'a>(
+    bus: &'a Bus,
+    op: Op,
+    restart: Option<Restart<'a>>,
+) -> LocalBoxFuture<'a, Result<Tried, String>> {
+    Box::pin(run_trial(bus, op, restart))
+}
+
+async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tried, String> {
     let run = format!("{:x}", Clock.now().wall.as_nanosecond());
     let execution = ExecutionId(format!("agent-test-1-{run}"));
     let (keys, topic) = (Keys::connect(&bus.etcd).await?, Topic::connect(&Net::new(), &bus.kafka).await?);

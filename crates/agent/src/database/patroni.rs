@@ -149,9 +149,20 @@ pub(super) async fn switch_over(
             let why = String::from_utf8_lossy(&answer.body);
             Err(not_applied(format!("Patroni refuses the switchover: {}", why.trim()), Retry::Backoff))
         }
-        // It answers when the switchover is over, or with 503 while that continues.
-        _ => Ok(()),
+        // The request may have reached Patroni's store even so, which is why `requested` stays set.
+        Ok(answer) => match switchover_failure(answer.status, &answer.body) {
+            Some(why) => Err(unknown(format!("Patroni reports: {why}; see the log of {leader}"))),
+            None => Ok(()),
+        },
+        Err(_) => Ok(()),
     }
+}
+
+/// Patroni's reason if it has given up on a switchover. It uses status 503 for that, and also for a switchover that is
+/// still in progress; only the text differs.
+fn switchover_failure(status: StatusCode, body: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(body);
+    (status == StatusCode::SERVICE_UNAVAILABLE && text.contains("failed")).then(|| text.trim().to_owned())
 }
 
 async fn leads(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Result<bool, Failure> {
@@ -297,6 +308,16 @@ mod tests {
         assert_eq!(picked(&[no, None, yes, no]), (strings(&["db0", "db1", "db2"]), strings(&["east"])));
         // Where no Patroni answers, the servers themselves tell whether they do.
         assert_eq!(picked(&[None, None, yes, no]), (strings(&["db0", "db1", "db2"]), vec![]));
+    }
+
+    #[test]
+    fn a_failed_switchover_is_not_waited_for() {
+        let failure = |body: &str| switchover_failure(StatusCode::SERVICE_UNAVAILABLE, body.as_bytes());
+        for body in ["Switchover failed", "failed to write switchover key into DCS"] {
+            assert_eq!(failure(body).as_deref(), Some(body));
+        }
+        assert_eq!(failure("Switchover status unknown"), None);
+        assert_eq!(switchover_failure(StatusCode::OK, b"Successfully failed over to \"b\""), None);
     }
 
     #[test]

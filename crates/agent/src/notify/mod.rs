@@ -6,6 +6,7 @@ mod mail;
 
 use std::collections::BTreeMap;
 
+use pointsman_base::stable_hash;
 use pointsman_io::web::place;
 use pointsman_io::{Deadline, Net};
 use pointsman_workflow::{Act, Call, NotifyOp, Outcome, Receiver, Text};
@@ -27,6 +28,7 @@ pub(super) async fn perform(net: &Net, call: &Call, op: &NotifyOp, deadline: Dea
 }
 
 async fn tell(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Step<Outcome> {
+    let address = format!("the address of channel `{}`", op.channel);
     let (to, further, body) = match &op.to {
         Receiver::Mail { mail } => return mail::send(call, op, mail, deadline).await,
         Receiver::Webhook { url, headers } => {
@@ -47,11 +49,19 @@ async fn tell(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Step
         }
         Receiver::Pagerduty { pagerduty } => {
             let key = text(&pagerduty.key, deadline).await?;
-            (pagerduty.url.clone(), BTreeMap::new(), event(call, op, &key))
+            let to = url(&pagerduty.url, &address)?;
+            let send =
+                async |event| post(net, call, op, (to.clone(), BTreeMap::new()), &event, deadline).await;
+            // The message goes first, so that an incident is open at all times while somebody is needed.
+            let outcome = send(event(call, op, &key)).await?;
+            for incident in &op.resolves {
+                let dedup_key = dedup_key(call, Some(incident));
+                send(json!({"routing_key": key, "event_action": "resolve", "dedup_key": dedup_key})).await?;
+            }
+            return Ok(outcome);
         }
     };
-    let url = url(&to, &format!("the address of channel `{}`", op.channel))?;
-    post(net, call, op, (url, further), &body, deadline).await
+    post(net, call, op, (url(&to, &address)?, further), &body, deadline).await
 }
 
 async fn post(
@@ -80,15 +90,22 @@ fn slack_text(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// An event for PagerDuty (Events API v2). All events of an execution belong to one incident, which the last one
-/// resolves.
+/// The key of one of an execution's incidents at PagerDuty, which accepts at most 255 characters.
+fn dedup_key(call: &Call, incident: Option<&String>) -> String {
+    match incident {
+        Some(incident) => format!("{}/{:016x}", call.execution.0, stable_hash(incident.as_bytes())),
+        None => call.execution.0.clone(),
+    }
+}
+
+/// An event for PagerDuty (Events API v2).
 fn event(call: &Call, op: &NotifyOp, key: &str) -> Value {
     let first = op.message.lines().next().unwrap_or_default();
     let action = if op.settled { "resolve" } else { "trigger" };
     json!({
         "routing_key": key,
         "event_action": action,
-        "dedup_key": call.execution.0,
+        "dedup_key": dedup_key(call, op.incident.as_ref()),
         "payload": {
             "summary": first.chars().take(SUMMARY_MAX).collect::<String>(),
             "source": "pointsman",

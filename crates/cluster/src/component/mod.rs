@@ -26,7 +26,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::part::{Part, Rival};
-use super::absent::{Absent, Turnout, nobody_answers, without_quorum};
+use super::absent::{Absent, Turnout, is_intact, nobody_answers, without_quorum};
 use super::case::Case;
 use super::past::{CatchUp, Past};
 use super::quorum_probes::QuorumProbes;
@@ -97,7 +97,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
                 // Proven by the read alone: how many more may be lost is not known from here.
                 evidence.margin = 0;
             }
-            committing(past, part, majority, &evidence, &absent)
+            committing(case, past, part, majority, &evidence, &absent)
         } else if absent.leaves_no(last_majority, voters) && !part.as_ref().is_some_and(Part::has_shrunk) {
             past.refused(format!("{} of {voters} voters refuse connections", absent.refused))
         } else if !answered.is_empty() {
@@ -140,6 +140,7 @@ fn answered<'a>(case: &Case<'a>) -> Vec<Member<'a>> {
 /// Standing of a group with a quorum: how many voters it can spare, whether it takes writes, and whether it
 /// has caught up.
 fn committing(
+    case: &Case<'_>,
     past: &mut Past,
     part: &Part<'_>,
     majority: usize,
@@ -177,7 +178,7 @@ fn committing(
     if stalled > 0 {
         words = format!("{words}; {stalled} held up by flow control");
     }
-    absent.beside(evidence.margin, words)
+    absent.beside(is_intact(case, evidence), words)
 }
 
 fn has_caught_up(facts: &ComponentFacts, target: u64) -> bool {

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::RegionId;
 
-use super::absent::{Absent, Turnout, nobody_answers, out_of_sight, without_quorum};
+use super::absent::{Absent, Turnout, is_intact, nobody_answers, out_of_sight, without_quorum};
 use super::case::Case;
 use super::past::Past;
 use super::quorum_probes::QuorumProbes;
@@ -84,7 +84,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
         };
         let others = absent.words();
         let others = if others.is_empty() { others } else { format!("; {others}") };
-        let standing = if evidence.margin > 0 { Standing::Quorum } else { Standing::Degraded };
+        let standing = if is_intact(case, &evidence) { Standing::Quorum } else { Standing::Degraded };
         (standing, format!("{words}{others}"))
     } else if absent.refused >= majority {
         past.refused(format!("{} of {members} members refuse connections", absent.refused))

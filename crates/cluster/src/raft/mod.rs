@@ -49,7 +49,7 @@ use self::commit::{Stall, margin, spare_copies};
 use self::contacts::ContactHistory;
 use self::electorate::Electorate;
 use self::leader::{Leader, split};
-use super::absent::{Absent, Turnout, nobody_answers, without_quorum_among};
+use super::absent::{Absent, Turnout, is_intact, nobody_answers, without_quorum_among};
 use super::case::Case;
 use super::past::{CatchUp, Past};
 use super::quorum_probes::QuorumProbes;
@@ -169,7 +169,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
                 let words = format!("{agreeing} of {voters} voters follow {who}, and nothing that it writes");
                 (Standing::NoQuorum, format!("{words} reaches a majority"))
             }
-            None => committing(past, &answered, leader.as_ref(), majority, &evidence, &absent),
+            None => committing(case, past, &answered, leader.as_ref(), majority, &evidence, &absent),
         }
     } else if voters == 0 {
         (Standing::Unknown, "none of the members has a vote".to_owned())
@@ -250,6 +250,7 @@ fn note_removed(case: &Case<'_>, notes: &mut RaftHistory, leader: &Leader, answe
 
 /// Standing of a group with a quorum: how many voters it can spare, and whether it has caught up.
 fn committing(
+    case: &Case<'_>,
     past: &mut Past,
     answered: &[Voter<'_>],
     leader: Option<&Leader>,
@@ -291,7 +292,7 @@ fn committing(
         evidence.agreeing == evidence.voters && answered.iter().all(|(_, facts)| !facts.syncing);
     match is_complete && answered.iter().any(|(_, facts)| facts.arbiter) {
         true => (Standing::Quorum, who),
-        false => absent.beside(evidence.margin, who),
+        false => absent.beside(is_intact(case, evidence), who),
     }
 }
 

@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 
 pub(super) use self::named::master_named;
 use self::named::{Named, is_sentinel};
-use super::absent::{Absent, Turnout, may_go_on, nobody_answers, without_quorum};
+use super::absent::{Absent, Turnout, is_intact, may_go_on, nobody_answers, without_quorum};
 use super::case::Case;
 use super::past::Past;
 use super::{Evidence, Facts, Judgement, NodeView, RedisFacts, SentinelFacts, Standing};
@@ -191,7 +191,8 @@ fn reigning(
         "{} of {} Sentinels name {place} as the master of epoch {}, {} replicas follow",
         evidence.agreeing, evidence.voters, named.epoch, facts.good_replicas
     );
-    absent.beside(evidence.margin, words)
+    let has_replica = servers_of(case) == 1 || facts.good_replicas > 0;
+    absent.beside(has_replica && is_intact(case, evidence), words)
 }
 
 /// The only master, if most servers follow it, whatever becomes of the Sentinels.

@@ -466,7 +466,14 @@ impl Reader<'_> {
             return None;
         };
         let (to, message) = (Receiver::from(channel), spec.message.value);
-        Some(Spec::Fixed(Op::Notify(NotifyOp { channel: spec.channel.value, to, message, settled: false })))
+        Some(Spec::Fixed(Op::Notify(NotifyOp {
+            channel: spec.channel.value,
+            to,
+            message,
+            settled: false,
+            incident: None,
+            resolves: Vec::new(),
+        })))
     }
 
     // ── texts ──

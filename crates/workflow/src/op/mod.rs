@@ -296,6 +296,13 @@ pub struct NotifyOp {
     /// The matter that earlier messages were about is settled, so that nobody need be called any more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub settled: bool,
+    /// Distinguishes this message's incident at a pager from the execution's other incidents. A pager does not notify
+    /// anybody of a message that is added to an acknowledged incident.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<String>,
+    /// The execution's other incidents that this message resolves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resolves: Vec<String>,
 }
 
 /// Who gets a message, and in which form.
