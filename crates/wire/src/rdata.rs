@@ -191,7 +191,7 @@ fn parse_field<'a>(
                 word = words.next_word()?;
             }
             if !append_base64(&text, out) {
-                return Err("the base 64 text is cut short or wrongly padded".into());
+                return Err("the base 64 text is cut short".into());
             }
         }
         Field::Salt | Field::Hash => {

@@ -290,9 +290,11 @@ fn committing(
     // A set with an arbiter may have no copy to spare by design. If it stayed degraded, it would never get clients back.
     let is_complete =
         evidence.agreeing == evidence.voters && answered.iter().all(|(_, facts)| !facts.syncing);
+    // A system that has shrunk its list of voters on its own is not small by design.
+    let has_shrunk = evidence.margin < 1 && answered.len() > evidence.voters;
     match is_complete && answered.iter().any(|(_, facts)| facts.arbiter) {
         true => (Standing::Quorum, who),
-        false => absent.beside(is_intact(case, evidence), who),
+        false => absent.beside(!has_shrunk && is_intact(case, evidence), who),
     }
 }
 

@@ -47,7 +47,9 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
         // The last writer is not seen, or members that are cut off go on naming one.
         false if writer && silent > 0 && !may_go_on => &[NoQuorum, Unknown],
         // A complete group of two can spare no voter, and never could.
-        true if up > majority || up == all => &[Quorum],
+        true if up == all && world.learners.iter().all(|learner| *learner == Voter::Up) => &[Quorum],
+        true if up == all && up == majority => &[Quorum, Degraded],
+        true if up > majority => &[Quorum],
         true if up == majority => &[Degraded],
         // The quorum is there, but too little of it is seen: a proof counts only for a moment.
         true => &[Degraded, Quorum, Unknown, Electing],
