@@ -275,8 +275,12 @@ impl Setup {
             if guarantee.staleness_max > rto {
                 let slowest = guarantee.detection.iter().max_by_key(|(_, detection)| detection.within);
                 let slowest = slowest.map_or(String::new(), |(_, detection)| detection.check.clone());
-                diagnostics
-                    .error(
+                // Released versions left the members' own time out, and a configuration that they accepted must start.
+                let known = guarantee.detection.iter().map(|(_, it)| it.within - it.unnoticed).max();
+                let is_error =
+                    guarantee.staleness_max - guarantee.detection_max + known.unwrap_or_default() > rto;
+                let report = if is_error { Diagnostics::error } else { Diagnostics::warn };
+                report(&mut diagnostics,
                         &service.place,
                         format!(
                             "`{}` promises an rto of {}, and a client may stay in a broken region for {}",

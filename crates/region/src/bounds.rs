@@ -6,6 +6,7 @@ use std::time::Duration;
 use pointsman_base::{CheckId, Named, RegionId};
 use pointsman_config::{
     CheckKind, Config, Failback, Layer, LayerChecks, RETRIES_PER_SECOND, Schedule, Service, SwitchedBy,
+    SystemFamily,
 };
 use pointsman_health::Verdict;
 
@@ -26,8 +27,11 @@ pub struct Detection {
     pub check: String,
     /// The longest time until it fails, whichever way the target breaks.
     pub within: Duration,
-    /// The same if the target refuses connections, or if the members of a cluster answer or refuse.
+    /// The same if the target, or a majority of a cluster, refuses connections.
     pub refused: Duration,
+    /// The part of `within` that the members of a cluster may need to notice the failure themselves.
+    #[serde(skip)]
+    pub unnoticed: Duration,
 }
 
 /// The time bounds of one service.
@@ -79,7 +83,7 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
                 true => turn + takes + truth.max(gap(takes)) + gap(takes) * (schedule.fall - 1),
                 false => turn + takes + truth + falling(takes),
             };
-            (lost(schedule.timeout), lost(ROUND.min(schedule.timeout)))
+            (unnoticed(config, check) + lost(schedule.timeout), lost(ROUND.min(schedule.timeout)))
         }
         // Counted from the moment the alert fires.
         CheckKind::Alertmanager(ref alerts) => {
@@ -93,6 +97,17 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
             (within, within)
         }
         _ => (falling(schedule.timeout), falling(ANSWER.min(schedule.timeout))),
+    }
+}
+
+/// How long the members of a cluster may still report a quorum after they have lost it. They must notice the loss
+/// within `time_to_truth`; the same time is then allowed for an election.
+fn unnoticed(config: &Config, check: CheckId) -> Duration {
+    let CheckKind::Cluster(cluster) = config.checks[check].kind else { return Duration::ZERO };
+    let cluster = &config.clusters[cluster];
+    match cluster.kind.profile().family {
+        SystemFamily::Database | SystemFamily::Canary => Duration::ZERO,
+        _ => cluster.time_to_truth,
     }
 }
 
@@ -150,7 +165,12 @@ pub fn place_detection(
         let (silent, refused) = detection(config, check);
         let anchored = if waits.anchored { word } else { Duration::ZERO };
         let within = silent + word.saturating_sub(meanwhile);
-        Detection { check: config.checks.name(check).to_string(), within, refused: refused + anchored }
+        Detection {
+            check: config.checks.name(check).to_string(),
+            within,
+            refused: refused + anchored,
+            unnoticed: unnoticed(config, check),
+        }
     });
     each.reduce(|one, other| {
         let refused = one.refused.max(other.refused);
