@@ -1,28 +1,34 @@
-# Everything a developer needs has a short name here; each is one command that also runs alone.
+# Short names for the commands that a developer needs.
 
 .PHONY: demo fuzz simulate simulate-promotions failovers test test-long lint doc deny bench bench-peers dist install package clean
 
-# The main job, in under a minute, with nothing else installed.
+# Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
-	cargo run --release -- demo
+	cargo run -- demo
 
-# Installs what the tests run against (see tests/install-tools.sh), then passes them all; or those of some areas:
+# Installs the servers that the tests use (tests/install-tools.sh), then runs all tests, or those of some areas:
 # `make test ONLY="patroni cluster"`. The compiler works while packages are installed.
 ONLY ?=
 test:
-	$(if $(ONLY),,./tests/build.sh --quiet &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
+	$(if $(ONLY),,./tests/build.sh --workspace --quiet &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
 	./tests/run.sh $(ONLY)
 
-# The same with TIMES as many tries of every randomised test, and all cases where `make test` takes some of many.
-# Then the long matrix of real clusters; both, whatever one finds.
-# A system that could not be had fails its tests there; POINTSMAN_TEST_REQUIRE=no lets them pass with a remark.
+# The same with TIMES as many tries of every randomised test, and all cases where `make test` takes a sample. Then the
+# long tests with real clusters, and the tests of databases with other versions. A failure does not stop later parts.
+# A system that is not installed fails its tests; with POINTSMAN_TEST_REQUIRE=no they are skipped with a message.
 TIMES ?= 20
+LONG = cargo test --release --locked --no-fail-fast
+POSTGRESQL_18 = /var/cache/pointsman-tests/postgresql-18/bin
 test-long:
 	./tests/install-tools.sh --long
 	./tests/install-tools-long.sh
 	failed=; export POINTSMAN_TEST_REQUIRE=$${POINTSMAN_TEST_REQUIRE:-1} CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true; \
-	POINTSMAN_TEST_TIMES=$(TIMES) cargo test --release --locked --no-fail-fast || failed=1; \
-	cargo test --release --locked --no-fail-fast --test clusters --test system -- --ignored --test-threads 2 --skip schedule:: || failed=1; \
+	POINTSMAN_TEST_TIMES=$(TIMES) $(LONG) --workspace -- --test-threads 6 || failed=1; \
+	$(LONG) --test clusters --test system -- --ignored --test-threads 4 --skip schedule:: || failed=1; \
+	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --test clusters --test system -- --ignored --test-threads 2 database_mysql:: mysql_gr::a_ || failed=1; \
+	if [ -d $(POSTGRESQL_18) ]; then \
+	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) --test clusters --test system -- --test-threads 6 postgres:: database:: || failed=1; \
+	else echo "ignored: needs PostgreSQL 18 (install micromamba)"; fi; \
 	test -z "$$failed"
 
 # Looks for inputs that break what reads from networks and files, SECONDS of it for each target.
@@ -37,7 +43,7 @@ fuzz:
 	        -max_total_time=$(SECONDS) -max_len=4096 -timeout=20 || exit 1; \
 	done
 
-# Runs whole daemons through random troubles, one run for each of SEEDS numbers from SEED on. `make test` tries a few.
+# Runs whole daemons through random faults, one run for each of SEEDS numbers from SEED on. `make test` tries a few.
 SEED ?= 1
 SEEDS ?= 1000
 simulate: simulate-promotions
@@ -55,10 +61,10 @@ failovers:
 
 lint:
 	cargo fmt --all -- --check
-	cargo clippy --all-targets --locked -- -D warnings
+	cargo clippy --workspace --all-targets --locked -- -D warnings
 
 doc:
-	RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
 deny:
 	cargo deny --locked check bans licenses sources
@@ -78,7 +84,7 @@ bench-peers:
 	cargo bench --bench peers -- zone dynamic --flood
 	cargo bench --bench updates
 
-# The program as people install it.
+# The program for installation.
 dist:
 	cargo build --profile dist --locked --bin pointsman
 

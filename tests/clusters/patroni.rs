@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::common::patroni::{Patroni, primary};
 use crate::common::scene::{PATIENCE, Scene};
 use crate::common::{parted, until};
-use crate::truth;
+use crate::truth::{self, Fault};
 
 fn scene(name: &str) -> Option<Scene<Patroni>> {
     scene_of(name, 3)
@@ -134,7 +134,9 @@ fn until_another(scene: &Scene<Patroni>, first: usize) {
 fn verdicts_match_the_truth() {
     let Some(scene) = scene("patroni-truth") else { return };
     let net = &scene.net;
-    truth::compare_scene(&scene, truth::ALL, |host| {
+    // A frozen primary is `unknown` by design: it may be running where only the daemon cannot see it.
+    let faults = [Fault::MinorityFrozen, Fault::Partition, Fault::MajorityKilled];
+    truth::compare_scene(&scene, &faults, |host| {
         let write = "CREATE TABLE IF NOT EXISTS t (n int); INSERT INTO t VALUES (1)";
         truth::client(net, &["psql", "-w", "-h", &net.address(host), "-U", "postgres", "-c", write]).is_some()
     });

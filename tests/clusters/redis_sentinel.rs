@@ -90,12 +90,15 @@ fn parted_with_the_daemon_on_either_side() {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    let Some(scene) = scene("redis-truth", 3, "") else { return };
-    let net = &scene.net;
-    truth::compare_scene(&scene, truth::ALL, |host| {
-        let write =
-            format!("printf 'SET t 1\\nWAIT 1 2000\\n' | redis-cli -a s3cret -h {}", net.address(host));
-        truth::client(net, &["sh", "-c", &write])
-            .is_some_and(|replies| ["OK\n1\n", "OK\n2\n"].contains(&replies.as_str()))
-    });
+    // A Sentinel that was frozen ignores failures for 30 s (TILT mode), so each fault gets servers of its own.
+    for fault in truth::ALL {
+        let Some(scene) = scene("redis-truth", 3, "") else { return };
+        let net = &scene.net;
+        truth::compare_scene(&scene, &[*fault], |host| {
+            let write =
+                format!("printf 'SET t 1\\nWAIT 1 2000\\n' | redis-cli -a s3cret -h {}", net.address(host));
+            truth::client(net, &["sh", "-c", &write])
+                .is_some_and(|replies| ["OK\n1\n", "OK\n2\n"].contains(&replies.as_str()))
+        });
+    }
 }
