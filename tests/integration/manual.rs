@@ -1,4 +1,4 @@
-//! Every command and configuration that the manual shows is one that the program takes.
+//! Every command and configuration that the manual shows is accepted by the program.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,25 +12,39 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The pages, by their names.
-fn pages() -> BTreeMap<String, String> {
-    let mut files: Vec<PathBuf> = vec![root().join("README.md")];
-    files.extend(std::fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path()));
+/// The Markdown files in a directory and its subdirectories.
+fn markdown_files(directory: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            files.extend(markdown_files(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            files.push(path);
+        }
+    }
+    files
+}
+
+/// The text of the README and of every page under `docs/`, by path from the repository's root.
+pub(crate) fn pages() -> BTreeMap<String, String> {
+    let mut files = markdown_files(&root().join("docs"));
+    files.push(root().join("README.md"));
     let name = |file: &Path| file.strip_prefix(root()).unwrap().display().to_string();
     files.iter().map(|file| (name(file), std::fs::read_to_string(file).unwrap())).collect()
 }
 
-/// The commands of a page: those within a line, and those that stand on lines of their own.
+/// The commands of a page: inline code, and lines of code blocks.
 fn commands(page: &str) -> BTreeSet<String> {
     let within = page.split('`').filter(|part| !part.contains('\n'));
     let own = page.lines().map(|line| line.trim_start().trim_start_matches("$ "));
     let all = within.chain(own).filter(|text| text.starts_with("pointsman ") && !text.ends_with(':'));
-    // What is left after a comment, and what stands for a value.
+    // Drop trailing comments, and commands that continue on the next line.
     let bare = all.map(|text| text.split(" #").next().unwrap().trim().to_owned());
     bare.filter(|text| !text.ends_with('\\')).collect()
 }
 
-/// The words of a command, as a shell sees them. Words in brackets may be left out, and are.
+/// Splits a command into arguments as a shell does. Optional arguments in brackets are dropped.
 fn words(command: &str) -> Vec<String> {
     let command = command.split(" [").next().unwrap();
     let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
@@ -43,7 +57,7 @@ fn words(command: &str) -> Vec<String> {
         }
     }
     words.push(word);
-    // What stands for an address must be one.
+    // The placeholder `ADDRESS` must parse as an address.
     let filled = words.into_iter().map(|word| if word == "ADDRESS" { "192.0.2.7".to_owned() } else { word });
     filled.filter(|word| !word.is_empty()).collect()
 }
@@ -61,20 +75,26 @@ fn run(arguments: &[String]) -> Output {
 fn commands_are_understood() {
     let (mut tried, mut wrong) = (0, String::new());
     for (page, text) in pages() {
+        // This page is generated from the parser, and its usage lines are not commands.
+        if page == "docs/reference/cli.md" {
+            continue;
+        }
         for command in commands(&text) {
             let words = words(&command);
-            // The demonstration needs nothing, and would begin.
+            // The demo needs no configuration, so it would really run.
             if words.get(1).is_some_and(|word| word == "demo") {
                 continue;
             }
             tried += 1;
             let output = run(&words[1..]);
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            // A command may be mentioned without what it needs.
-            let mentioned = said.contains("required arguments were not provided") || said.contains("Usage: ");
-            let mistaken = said.contains("unexpected argument") || said.contains("unrecognized subcommand");
-            if output.status.code() == Some(2) && (mistaken || !mentioned) {
-                writeln!(wrong, "{page}: {command}\n{said}").unwrap();
+            let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+            // A command may be mentioned without its required arguments.
+            let mentioned =
+                stderr.contains("required arguments were not provided") || stderr.contains("Usage: ");
+            let unknown =
+                stderr.contains("unexpected argument") || stderr.contains("unrecognized subcommand");
+            if output.status.code() == Some(2) && (unknown || !mentioned) {
+                writeln!(wrong, "{page}: {command}\n{stderr}").unwrap();
             }
         }
     }
@@ -88,7 +108,7 @@ fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     page.split(begin.as_str()).skip(1).map(|rest| rest.split("```").next().unwrap()).collect()
 }
 
-/// What a configuration has besides an example: its parts by their keys.
+/// The top-level keys that complete a partial example.
 const REST: &str = "\
 version: 1
 mode: answer
@@ -162,15 +182,12 @@ fn completed(example: &str) -> String {
 fn configurations_load() {
     let directory = std::env::temp_dir().join(format!("pointsman-manual-{}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
-    let copy = |from: &str, to: &str| {
-        std::fs::copy(root().join(from), directory.join(to)).unwrap();
-    };
-    copy("zones/gtm.example.com.zone", "gtm.example.com.zone");
-    copy("tests/geoip/GeoLite2-City-Test.mmdb", "city.mmdb");
+    std::fs::copy(root().join("tests/geoip/GeoLite2-City-Test.mmdb"), directory.join("city.mmdb")).unwrap();
     let zone = "@ 60 SOA ns1 host 1 60 60 60 60\n@ 60 NS ns1\nns1 60 A 192.0.2.53\n";
     let view = "intranet 60 A 10.0.0.1\n";
     let workflow = "version: 1\nstages: {settle: {agent: wait, spec: {for: 5s}}}\n";
     for (name, text) in [
+        ("gtm.example.com.zone", zone),
         ("example.com.zone", zone),
         ("example.com.office.zone", view),
         ("networks.txt", "10.0.0.0/8 office\n"),
@@ -189,7 +206,7 @@ fn configurations_load() {
             let whole = if example.contains("version: 1") { example.to_owned() } else { completed(example) };
             let file = directory.join("pointsman.yaml");
             std::fs::write(&file, whole).unwrap();
-            // A whole configuration is there to be copied.
+            // Readers copy complete configurations, so these must have no warnings.
             let copied = example.contains("version: 1");
             match sys::load(&file) {
                 Err(diagnostics) => writeln!(wrong, "{page}:\n{}", diagnostics.render(false)).unwrap(),
