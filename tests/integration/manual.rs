@@ -89,8 +89,9 @@ fn commands_are_understood() {
             let output = run(&words[1..]);
             let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
             // A command may be mentioned without its required arguments.
-            let mentioned =
-                stderr.contains("required arguments were not provided") || stderr.contains("Usage: ");
+            let mentioned = ["required arguments were not provided", "a value is required", "Usage: "]
+                .into_iter()
+                .any(|phrase| stderr.contains(phrase));
             let unknown =
                 stderr.contains("unexpected argument") || stderr.contains("unrecognized subcommand");
             if output.status.code() == Some(2) && (unknown || !mentioned) {
