@@ -226,7 +226,6 @@ fn quoted_after(word: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_metric_and_log_event_is_listed() {
-    let listed = std::fs::read_to_string(root().join("docs/monitoring.md")).unwrap();
     let metrics: BTreeSet<String> = ["describe_gauge!(", "describe_counter!(", "describe_histogram!("]
         .into_iter()
         .flat_map(quoted_after)
@@ -238,7 +237,10 @@ fn every_metric_and_log_event_is_listed() {
     events.extend(quoted_after("event = "));
     events.retain(|event| event.chars().all(|c| c.is_ascii_lowercase() || matches!(c, '.' | '_')));
     assert!(metrics.len() > 60 && events.len() > 50, "{} metrics, {} events", metrics.len(), events.len());
-    let missing: Vec<_> =
-        metrics.union(&events).filter(|name| !listed.contains(&format!("| `{name}` |"))).collect();
-    assert!(missing.is_empty(), "docs/monitoring.md does not list {missing:?}");
+    for (page, names) in [("docs/reference/metrics.md", metrics), ("docs/reference/log-events.md", events)] {
+        let listed = std::fs::read_to_string(root().join(page)).unwrap();
+        let missing: Vec<_> =
+            names.iter().filter(|name| !listed.contains(&format!("| `{name}` |"))).collect();
+        assert!(missing.is_empty(), "{page} does not list {missing:?}");
+    }
 }

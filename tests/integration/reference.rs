@@ -296,3 +296,19 @@ fn a_key_that_is_not_shown_is_told() {
     assert_eq!(found.missing(&apart), ["Tcp: min_validity", "Tcp: server_name"]);
     assert_eq!(found.missing(&shape(&["address", "connect", "novel"], false)), ["Tcp: novel"]);
 }
+
+#[test]
+fn every_alert_links_to_its_runbook() {
+    const PAGE: &str = "docs/operations/runbooks.md";
+    let (rules, runbooks) = (text("config/prometheus/alerts.yml"), text(PAGE));
+    let mut alerts = BTreeSet::new();
+    for rule in rules.split("- alert: ").skip(1) {
+        let name = rule.lines().next().unwrap();
+        let url = format!("runbook_url: \"file:///usr/share/doc/pointsman/{PAGE}#{}\"", name.to_lowercase());
+        assert!(rule.contains(&url), "{name} lacks {url}");
+        alerts.insert(name);
+    }
+    assert!(alerts.len() > 30, "only {} alerts found", alerts.len());
+    let sections: BTreeSet<&str> = runbooks.lines().filter_map(|line| line.strip_prefix("### ")).collect();
+    assert_eq!(alerts, sections, "the alerts and the sections of {PAGE} differ");
+}

@@ -15,8 +15,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, region: eu-west, state: no_quorum}
             exp_annotations:
-              summary: "Region eu-west is no_quorum"
-              description: "`pointsman status` shows the first broken layer and what was seen."
+              summary: "Region eu-west cannot serve clients: it is no_quorum"
+              description: "Run `pointsman status` to see the failing layer and where clients are sent."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionnothealthy"
       - {eval_time: 75s, alertname: PointsmanRegionNotHealthy, exp_alerts: []}
 
   - name: a region that stays degraded warns
@@ -29,7 +30,10 @@ tests:
         alertname: PointsmanRegionDegraded
         exp_alerts:
           - exp_labels: {severity: warning, region: eu-west}
-            exp_annotations: {summary: "Region eu-west is degraded: one more loss and it is gone"}
+            exp_annotations:
+              summary: "Region eu-west is degraded, and still serves clients"
+              description: "A cluster has lost redundancy, or replication is behind. Run `pointsman status`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregiondegraded"
 
   - name: parts of a sharded system that stay lost warn, those that are critical or unknown do not
     interval: 15s
@@ -46,8 +50,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: events/eu-west}
             exp_annotations:
-              summary: "3 part(s) of events/eu-west are lost"
-              description: "Queues, partitions or ranges without a quorum of their own: what lies in them cannot be written. Beyond `parts_lost_max` the cluster counts as lost; `pointsman status` names them."
+              summary: "3 shard(s) of events/eu-west cannot accept writes"
+              description: "Above `parts_lost_max`, the whole cluster counts as lost. Run `pointsman status`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpartslost"
       - {eval_time: 105s, alertname: PointsmanPartsLost, exp_alerts: []}
 
   - name: a quorum margin that is gone for a minute warns, one that dips does not
@@ -62,8 +67,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: sessions/eu-west}
             exp_annotations:
-              summary: "sessions/eu-west cannot afford to lose another voter (margin 0)"
-              description: "0: the next loss stops writes. Below 0: writes have stopped."
+              summary: "sessions/eu-west has no spare voter (margin 0)"
+              description: "At 0, the next failure stops writes. Below 0, writes have stopped."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanquorummargingone"
 
   - name: split brain pages
     interval: 15s
@@ -75,8 +81,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, group: petstore-db}
             exp_annotations:
-              summary: "Two sides of petstore-db accept writes, or think they do"
-              description: "No role is changed automatically in this state. Fence one side by hand."
+              summary: "Writes to petstore-db can be lost: it has two leaders or writers"
+              description: "Pointsman changes no database role automatically in this state. Fence one side manually."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmansplitbrain"
 
   - name: sides that do not hear each other warn after a minute
     interval: 15s
@@ -89,8 +96,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: baskets}
             exp_annotations:
-              summary: "baskets has fallen into 2 sides that do not hear each other"
-              description: "A side that has its consistency level goes on and takes writes: what it writes the others miss until they hear each other again. Nothing fails over for that."
+              summary: "baskets is partitioned into 2 sides, whose data can diverge"
+              description: "Each side that meets its consistency level keeps accepting writes. No failover starts."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanclusterparted"
       - {eval_time: 105s, alertname: PointsmanClusterParted, exp_alerts: []}
 
   - name: unknown for more than ten intervals warns
@@ -104,8 +112,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, check: eu-west/quorum/sessions}
             exp_annotations:
-              summary: "eu-west/quorum/sessions has not been measurable for ten intervals"
-              description: "Unknown changes nothing, so a loss behind it would go unnoticed. A rotated credential is the usual cause."
+              summary: "Check eu-west/quorum/sessions has had no usable result for ten intervals"
+              description: "A failure of its target would go unnoticed. A rotated credential is the usual cause."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanunknowntoolong"
 
   - name: a held region warns after a quarter of an hour
     interval: 1m
@@ -118,8 +127,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, region: eu-west}
             exp_annotations:
-              summary: "Region eu-west is healthy again and held back"
-              description: "`pointsman region release eu-west` lets it serve; `pointsman status` says what holds it."
+              summary: "Region eu-west is healthy again, but gets no traffic until it is released"
+              description: "To fail back, run `pointsman region release eu-west --reason REASON`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionheld"
 
   - name: open obligations page after a minute
     interval: 15s
@@ -133,8 +143,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, region: eu-west}
             exp_annotations:
-              summary: "Region eu-west has 1 open obligation(s), such as an old writer that is not fenced"
-              description: "`pointsman workflow list` names them. They are retried automatically. The region is quarantined meanwhile, unless it has the new writer."
+              summary: "Region eu-west has 1 open obligation(s), such as an unfenced old writer"
+              description: "Pointsman keeps retrying. The region is quarantined unless it has the new writer. Run `pointsman workflow list`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanobligationsopen"
 
   - name: a paused workflow pages at once, a running one does not
     interval: 15s
@@ -148,8 +159,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, workflow: petstore-failover}
             exp_annotations:
-              summary: "Workflow petstore-failover waits for an operator"
-              description: "`pointsman workflow show` says why, and what can be done."
+              summary: "Workflow petstore-failover is paused and needs an operator"
+              description: "Run `pointsman workflow show petstore-failover` for the reason and the possible commands."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanworkflowpaused"
 
   - name: a workflow that should start and must not pages
     interval: 15s
@@ -162,8 +174,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, workflow: petstore-failover}
             exp_annotations:
-              summary: "Workflow petstore-failover should start and must not"
-              description: "`pointsman status` says what stands against it."
+              summary: "Workflow petstore-failover is due, but is blocked from starting"
+              description: "Run `pointsman status` for the reason."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanworkflowblocked"
 
   - name: a store that cannot be written pages at once
     interval: 15s
@@ -176,8 +189,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: fra1}
             exp_annotations:
-              summary: "fra1 cannot write its journal: workflows are paused, DNS goes on"
-              description: "Usually a full disk, or an etcd that is lost or full; `pointsman status` gives the cause. What is owed to the journal is written as soon as there is room."
+              summary: "Workflows are paused at fra1: the journal cannot be written"
+              description: "DNS continues. The usual cause is a full disk, or an etcd that is down or full. Run `pointsman status`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstorefailing"
 
   - name: a state directory that remembers less than the databases
     interval: 1m
@@ -190,8 +204,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: fra1}
             exp_annotations:
-              summary: "fra1 moves no database: its state directory was lost or restored"
-              description: "`pointsman status` says what the databases remember, `pointsman store adopt` takes it over."
+              summary: "No database can fail over at fra1: its state was lost or restored"
+              description: "Run `pointsman status` to see what the databases have recorded, then `pointsman store adopt`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanrolesdisarmed"
 
   - name: automation off for an hour, a failed reload, a daemon that is gone
     interval: 1m
@@ -209,19 +224,26 @@ tests:
         alertname: PointsmanAutomationOff
         exp_alerts:
           - exp_labels: {severity: warning, instance: fra1}
-            exp_annotations: {summary: "Automation is switched off on fra1"}
+            exp_annotations:
+              summary: "No failover workflow can start at fra1: automation is off"
+              description: "Run `pointsman automation on --reason REASON` when the maintenance is over."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanautomationoff"
       - eval_time: 1m
         alertname: PointsmanReloadFailed
         exp_alerts:
           - exp_labels: {severity: warning, instance: fra1}
             exp_annotations:
-              summary: "fra1 runs an older configuration than the one on disk"
-              description: "`pointsman check` shows what is wrong with it."
+              summary: "fra1 rejected a reload, and still runs its previous configuration"
+              description: "Run `pointsman check` to see the errors."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanreloadfailed"
       - eval_time: 2m
         alertname: PointsmanDown
         exp_alerts:
           - exp_labels: {severity: critical, job: pointsman, instance: fra1}
-            exp_annotations: {summary: "Pointsman on fra1 cannot be scraped"}
+            exp_annotations:
+              summary: "Pointsman on fra1 cannot be scraped, and may not be serving DNS"
+              description: "Run `systemctl status pointsman` on the host."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandown"
 
   - name: a zone whose file is broken is told at once, and no other
     interval: 1m
@@ -241,24 +263,27 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: fra1, zone: b.test.}
             exp_annotations:
-              summary: "fra1 does not serve some dynamic updates of b.test. as they are stored"
-              description: "They conflict with the zone file or the configuration. `pointsman status` names them."
+              summary: "fra1 does not serve some dynamic updates of b.test. as stored"
+              description: "They conflict with the zone file or the configuration. Run `pointsman status` to list them."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanupdatesinconflict"
       - {eval_time: 0m, alertname: PointsmanZoneNotServed, exp_alerts: []}
       - eval_time: 1m
         alertname: PointsmanZoneNotServed
         exp_alerts:
           - exp_labels: {severity: critical, instance: fra1, zone: c.test.}
             exp_annotations:
-              summary: "fra1 cannot load c.test.: whoever asks gets SERVFAIL"
-              description: "`pointsman status` says what is wrong with its file or its keys; `pointsman reload` brings it in once that is mended."
+              summary: "Clients get SERVFAIL for c.test. from fra1: the zone cannot be loaded"
+              description: "Run `pointsman status` for the problem with the zone file or keys. Fix it, and run `pointsman reload`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzonenotserved"
       - {eval_time: 0m, alertname: PointsmanZoneRefused, exp_alerts: []}
       - eval_time: 1m
         alertname: PointsmanZoneRefused
         exp_alerts:
           - exp_labels: {severity: warning, instance: fra1, zone: a.test.}
             exp_annotations:
-              summary: "fra1 serves a.test. as it was before: its file has mistakes"
-              description: "`pointsman check` shows them; `pointsman reload` takes the file over once it is sound."
+              summary: "fra1 serves an older version of a.test.: the zone file has errors"
+              description: "Run `pointsman check`, fix the file, and run `pointsman reload`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzonerefused"
 
   - name: a certificate that nobody renews is told a week before its end
     interval: 1m
@@ -273,8 +298,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: fra1}
             exp_annotations:
-              summary: "The certificate that fra1 shows expires in 6d 22h 56m 40s"
-              description: "A renewed one is taken into use within seconds of its files being there; if they are, the log says why not (`certificate.refused`)."
+              summary: "The TLS certificate of fra1 expires in 6d 22h 56m 40s"
+              description: "Renew it. If the files are already new, the log event `certificate.refused` gives the reason."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancertificateexpires"
 
   - name: a blind site pages at once, and once for each instance
     interval: 15s
@@ -288,8 +314,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: fra1}
             exp_annotations:
-              summary: "fra1 takes itself for blind: unrelated targets fell silent together"
-              description: "It holds its answers, withdraws nobody and starts no workflow until enough answers again. Look at its uplink and its resolver; `pointsman status` says what fell silent."
+              summary: "Failover is suspended at fra1: the site assumes that its own network has failed"
+              description: "The site keeps its DNS answers and starts no workflow. Check its uplink and resolver, and run `pointsman status`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanblind"
       - {eval_time: 30s, alertname: PointsmanBlind, exp_alerts: []}
 
   - name: a service whose own checks fail pages, one that cannot be measured does not
@@ -304,8 +331,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, service: shop, region: eu-west, state: unreachable}
             exp_annotations:
-              summary: "shop in eu-west is unreachable by its own checks"
-              description: "A service that health switches has left the region; one that a workflow switches is moved by nobody."
+              summary: "Service shop is unreachable in eu-west according to its own checks"
+              description: "A service switched by health leaves the region. A service switched by a workflow stays there until you move it."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicenothealthy"
 
   - name: what only monitors warns, and a check that decides is told of elsewhere
     interval: 1m
@@ -320,7 +348,10 @@ tests:
         alertname: PointsmanMonitorFails
         exp_alerts:
           - exp_labels: {severity: warning, check: eu-west/replication/prometheus}
-            exp_annotations: {summary: "eu-west/replication/prometheus fails; it only monitors, so that nothing moves"}
+            exp_annotations:
+              summary: "Check eu-west/replication/prometheus fails; it is monitoring-only, so no traffic moves"
+              description: "Run `pointsman probe eu-west/replication/prometheus`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanmonitorfails"
 
   - name: probes that wait for each other all the time warn, those that did once do not
     interval: 1m
@@ -334,8 +365,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: fra1}
             exp_annotations:
-              summary: "fra1 has as many probes under way as it may: what fails is found late"
-              description: "`pointsman check` says how many there can be; `site: {probes_max: …}` lets more of them run at once."
+              summary: "fra1 detects failures late: it has reached its limit of concurrent probes"
+              description: "Raise `site.probes_max`, or shorten the timeouts."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanprobeswait"
 
   - name: a workflow that could not be carried out warns once that has lasted, whichever site says so
     interval: 1m
@@ -350,8 +382,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, workflow: failover}
             exp_annotations:
-              summary: "Workflow failover could not be carried out if it had to start now"
-              description: "`pointsman workflow ready failover` says what would stop it, and has the statements that mend it."
+              summary: "Workflow failover would fail if it had to start now"
+              description: "Run `pointsman workflow ready failover` for the problems and their fixes."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanworkflownotready"
       - {eval_time: 12m, alertname: PointsmanWorkflowNotReady, exp_alerts: []}
 
   - name: an alias target without an address pages, one that cannot be looked up warns after a while
@@ -368,8 +401,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, target: lb-1.test., state: gone}
             exp_annotations:
-              summary: "The alias target lb-1.test. has no address: it is gone"
-              description: "Services answer with other regions. Without any, and for ALIAS records, the last known addresses go on being answered, or SERVFAIL if there are none. `pointsman status` says what the resolver answers."
+              summary: "Alias target lb-1.test. has no address: it is gone"
+              description: "Services use another region if they can. Otherwise clients get the last known addresses, or SERVFAIL. Run `pointsman status`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanaliaswithoutaddress"
       - {eval_time: 2m, alertname: PointsmanAliasWithoutAddress, exp_alerts: []}
       - {eval_time: 4m, alertname: PointsmanAliasStale, exp_alerts: []}
       - eval_time: 6m
@@ -377,8 +411,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: fra1, target: lb-3.test.}
             exp_annotations:
-              summary: "fra1 cannot look up lb-3.test., and answers with its last known addresses"
-              description: "If they change meanwhile, clients are sent to the old ones. Look at the resolvers under `dns: resolvers`, or in /etc/resolv.conf."
+              summary: "fra1 cannot resolve lb-3.test., and serves its last known addresses"
+              description: "If the addresses change, clients get the old ones. Check `dns.resolvers` or /etc/resolv.conf."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanaliasstale"
 
   - name: each problem of a database pages at once, and only while it lasts
     interval: 1m
@@ -394,7 +429,8 @@ tests:
           - exp_labels: {severity: critical, cluster: db}
             exp_annotations:
               summary: "Applications cannot write to db: no server accepts writes"
-              description: "`pointsman status` shows the cause and the command that fixes it."
+              description: "Run `pointsman status` for the cause and the command that fixes it."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasenowriter"
       - {eval_time: 2m, alertname: PointsmanDatabaseNoWriter, exp_alerts: []}
       - eval_time: 2m
         alertname: PointsmanDatabaseSeveralWriters
@@ -402,23 +438,26 @@ tests:
           - exp_labels: {severity: critical, cluster: db}
             exp_annotations:
               summary: "Writes to db can be lost: more than one server accepts them"
-              description: "`pointsman status` shows the cause and the command that fixes it."
+              description: "Run `pointsman status` for the cause and the command that fixes it."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseseveralwriters"
       - {eval_time: 3m, alertname: PointsmanDatabaseSeveralWriters, exp_alerts: []}
       - eval_time: 3m
         alertname: PointsmanDatabaseReplacedWriter
         exp_alerts:
           - exp_labels: {severity: critical, cluster: db}
             exp_annotations:
-              summary: "Writes to db can be lost: a server that a promotion replaced accepts them"
-              description: "`pointsman status` shows the cause and the command that fixes it."
+              summary: "Writes to db can be lost: a former writer accepts them"
+              description: "Run `pointsman status` for the cause and the command that fixes it."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasereplacedwriter"
       - {eval_time: 4m, alertname: PointsmanDatabaseReplacedWriter, exp_alerts: []}
       - eval_time: 4m
         alertname: PointsmanClientsMisdirected
         exp_alerts:
           - exp_labels: {severity: critical, cluster: db}
             exp_annotations:
-              summary: "Clients cannot write to db: DNS points to a region without its writer"
-              description: "`pointsman status` shows the cause and the command that fixes it."
+              summary: "Clients cannot write to db: DNS points to a region without the writer"
+              description: "Run `pointsman status` for the cause and the command that fixes it."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanclientsmisdirected"
       - {eval_time: 5m, alertname: PointsmanClientsMisdirected, exp_alerts: []}
 
   - name: a stalled failover pages, unless it starts within half a minute
@@ -433,7 +472,8 @@ tests:
           - exp_labels: {severity: critical, workflow: move, region: eu}
             exp_annotations:
               summary: "Clients may be sent to eu, which is lost: move has not failed over"
-              description: "`pointsman status` gives the reason and the command that overrides it."
+              description: "Run `pointsman status` for the reason and the command that overrides it."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanfailoverstalled"
 
   - name: an etcd that fills up warns, and one that has lost state pages
     interval: 1m
@@ -448,8 +488,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "Etcd has used three quarters of its quota; no failover can start once it is full"
-              description: "Compact and defragment etcd. Before etcd 3.6 the quota is assumed to be the default of 2 GiB."
+              summary: "etcd has used 75 % of its quota; no failover can start once it is full"
+              description: "Compact and defragment etcd. Before etcd 3.6, the quota is assumed to be the default of 2 GiB."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstorefillingup"
       - eval_time: 2m
         alertname: PointsmanStoreBehind
         exp_alerts:
@@ -457,6 +498,7 @@ tests:
             exp_annotations:
               summary: "No failover can start: etcd has lost shared state"
               description: "Start the missing sites, or compare the copies in `pointsman status` and run `pointsman store adopt --from SITE`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstorebehind"
 
   - name: a clock that is behind warns as well
     interval: 1m
@@ -469,5 +511,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, site: fra1}
             exp_annotations:
-              summary: "The clock of site fra1 differs from another site's"
-              description: "Expiries are corrected for it, but schedules and signatures are not. Check the time synchronisation."
+              summary: "The clock of site fra1 differs from another site's by more than 2 s"
+              description: "Order expiry is corrected for the skew, but schedules and signatures are not. Check time synchronisation."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanclockskew"
