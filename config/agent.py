@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""An agent of one's own for Pointsman: carries out the stages of a workflow beside what they change.
+"""An example of a custom Pointsman agent: runs workflow stages on the host where it is started.
 
     echo a-long-secret > token; python3 agent.py 8054 token state
     pointsman agent test http://127.0.0.1:8054 --token token
 
-Put TLS in front of it (nginx, stunnel) before it can be reached from elsewhere.
+Put TLS in front of it (nginx, stunnel) before you expose it to the network.
 """
 import hmac, json, os, subprocess, sys, threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -15,7 +15,7 @@ turns, alone = {}, threading.Lock()
 
 
 def act(call):
-    """Does what the call says. Replace this by what you need; whatever it raises means: not known."""
+    """Runs the call. Replace this with your own action. An exception makes the outcome unknown."""
     program = call["op"].get("exec")
     if not program or not all("plain" in text for text in program["env"].values()):
         return {"not_applied": {"reason": "this agent only runs programs, and reads no secrets", "retry": "never"}}
@@ -25,11 +25,11 @@ def act(call):
         return {"applied": {"detail": "done"}}
     if status in (75, 78):
         return {"not_applied": {"reason": f"exit status {status}", "retry": "backoff" if status == 75 else "never"}}
-    return {"unknown": {"reason": f"exit status {status}"}}  # It may have done a part, and must not run again.
+    return {"unknown": {"reason": f"exit status {status}"}}  # It may be partly done, so do not retry.
 
 
 def remember(path, token, outcome):
-    """Writes what became of a stage, so that it survives a crash."""
+    """Stores the outcome of a stage, so that it survives a crash."""
     with open(path + ".new", "w") as file:
         json.dump([token, outcome], file)
         file.flush()
@@ -38,7 +38,7 @@ def remember(path, token, outcome):
 
 
 def take(call):
-    """Carries out a call once, however often, late or out of order it comes."""
+    """Runs a call once, even if it arrives repeatedly, late or out of order."""
     key = f'{call["execution"]}/{call["stage"]}'
     path = os.path.join(STATE, key.replace("/", "~") + ".json")
     token = [call["token"]["epoch"], call["token"]["index"]]

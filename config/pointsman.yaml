@@ -8,7 +8,7 @@ sites: [fra1]                   # every site that shares this configuration
 listen:
   dns: ["127.0.0.1:5353", "[::1]:5353"]      # UDP and TCP
   http: "127.0.0.1:8053"                     # read-only: status, /metrics, /healthz
-  # The control socket and the state directory are made beside this file, under systemd in /run and /var/lib.
+  # The control socket and the state directory are created next to this file; under systemd, in /run and /var/lib.
 
 zones:
   - {name: gtm.example.com, file: zones/gtm.example.com.zone}
@@ -28,7 +28,7 @@ clusters:
     #   GRANT pg_monitor, pg_signal_backend TO pointsman;
     #   GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO pointsman;
     #   GRANT CREATE ON DATABASE postgres TO pointsman;   -- for its own schema, `pointsman`
-    # and from PostgreSQL 16 on, for each application role that a failover must shut out:
+    # and from PostgreSQL 16 on, for each application role that a failover must fence:
     #   GRANT app TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE;
     postgres:
       across: {eu-west: ["host=127.0.0.1 port=5441 user=pointsman"], us-east: ["host=127.0.0.1 port=5442 user=pointsman"]}

@@ -17,7 +17,7 @@ clusters:
       across:
         fra: ["host=orders.fra.example.com user=pointsman sslmode=require"]
         ams: ["host=orders.ams.example.com user=pointsman sslmode=require"]
-  ledger-db:                    # a Patroni cluster in each region, one of which follows the other
+  ledger-db:                    # a Patroni cluster in each region, of which one is a standby cluster
     postgres:
       across:
         fra: ["host=ledger1.fra.example.com user=pointsman", "host=ledger2.fra.example.com user=pointsman"]
@@ -37,7 +37,7 @@ regions:
       quorum: [orders-db, ledger-db]
 
 services:
-  catalogue:                    # only read, in both regions at once: health alone moves its clients
+  catalogue:                    # read-only and active/active: health alone moves its clients
     names: [storefront.gtm.example.com]
     policy: {weighted: {fra: 70, ams: 30}}
     answers: {fra: 192.0.2.10, ams: 198.51.100.10}
@@ -75,4 +75,4 @@ workflows:
     when: {region: fra, turns: [no_quorum, unreachable], for: 20s}
   - file: workflows/ledger-failover.yaml
     when: {region: fra, turns: [no_quorum, unreachable], for: 20s}
-  - file: workflows/shop-failback.yaml       # started by a person
+  - file: workflows/shop-failback.yaml       # started manually

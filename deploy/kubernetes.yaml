@@ -1,7 +1,7 @@
 # Pointsman in Kubernetes: kubectl apply -n dns -f deploy/kubernetes.yaml
 #
 # A site is one daemon. For a second site, apply this in a second cluster, with another `site: name`.
-# docs/containers.md says what to change.
+# docs/how-to/run-in-containers.md says what to change.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -60,7 +60,7 @@ spec:
           readinessProbe:       # DNS is answered
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
-          livenessProbe:        # the daemon works; a region that is down changes nothing here
+          livenessProbe:        # the daemon works; failed regions do not affect this probe
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 3
           startupProbe:         # large zones take minutes to load and sign, and HTTP starts after that
@@ -89,14 +89,14 @@ spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 1Gi}}
 ---
-# What the zone is delegated to.
+# Delegate the zone to this service's address.
 apiVersion: v1
 kind: Service
 metadata:
   name: pointsman
 spec:
   type: LoadBalancer
-  externalTrafficPolicy: Local  # keeps the addresses of clients, which policies, views and rate limits go by
+  externalTrafficPolicy: Local  # preserves client addresses, which policies, views and rate limits use
   selector: {app.kubernetes.io/name: pointsman}
   ports:
     - {name: dns-udp, port: 53, targetPort: dns-udp, protocol: UDP}

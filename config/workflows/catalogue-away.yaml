@@ -1,5 +1,5 @@
 # Takes the catalogue out of a region before planned work there. Afterwards, `pointsman dial catalogue --release` lets its
-# policy decide again. A drill tries the other region with a few clients.
+# policy decide again. A drill tests the other region with a small share of the clients.
 version: 1
 parameters: {service: catalogue}
 stages:

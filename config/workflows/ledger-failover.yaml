@@ -1,10 +1,10 @@
-# A database under Patroni, whose regions each have a cluster of their own.
+# Fails over a database that has a separate Patroni cluster in each region.
 version: 1
 stages:
   ledger-db:
     agent: database
     timeout: 20m
-    attempt_timeout: 3m         # Patroni looks at its own state every 10 s, and promotes only then
+    attempt_timeout: 3m         # Patroni promotes in its next loop, which runs every 10 s
     spec: {cluster: ledger-db, role: writer}
   dial:
     agent: dial

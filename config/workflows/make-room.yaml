@@ -1,6 +1,6 @@
-# Active/active: when a region fails, its clients go to the other one by themselves. This makes room for them there.
+# Active/active: when a region fails, DNS sends its clients to the other region. This workflow adds capacity there.
 version: 1
-parameters: {percent: 145}      # the region's own clients, and those that come on top
+parameters: {percent: 145}      # the region's own clients, plus those of the failed region
 stages:
   scale:
     agent: capacity

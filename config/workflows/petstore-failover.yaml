@@ -1,5 +1,5 @@
 # Moves the petstore and its database out of a region that has lost quorum.
-# `activate` and `deactivate` come from the flip, so that the same file also moves it back.
+# `activate` and `deactivate` come from the trigger or command, so the same file also fails back.
 version: 1
 name: petstore-failover
 description: Prescale the other region, make its PostgreSQL the writer, dial the traffic over.

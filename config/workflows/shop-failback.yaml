@@ -1,6 +1,6 @@
-# The way back, planned: with a fresh backup, when somebody agrees, and undone if the shop does not work there.
+# A planned failback. It needs a recent backup and an approval, and rolls back if the database cannot be moved.
 #
-#     pointsman workflow run shop-failback --from ams --reason "fra is mended"
+#     pointsman workflow run shop-failback --from ams --reason "fra is repaired"
 version: 1
 defaults: {on_failure: rollback}
 stages:
@@ -13,7 +13,7 @@ stages:
     agent: approval
     timeout: 1h
     spec: {question: "Move the shop from ${deactivate} back to ${activate}?"}
-  # Nobody pays while the database moves: the queue keeps the orders.
+  # Payments are paused while the database moves; the queue keeps the orders.
   hold-payments:
     agent: http
     spec: {url: "https://payments.example.com/hold", method: PUT}

@@ -1,5 +1,5 @@
-# A group of microservices and their database, in waves. The database moves first; the services are sent over in the
-# same moment, and only once each of them answers in the new region.
+# Fails over a group of microservices and their database, in waves. The database moves first. Once every service
+# responds in the new region, all of them are switched together.
 version: 1
 defaults: {attempt_timeout: 20s}
 stages:

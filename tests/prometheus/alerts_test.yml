@@ -245,7 +245,7 @@ tests:
               description: "Run `systemctl status pointsman` on the host."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandown"
 
-  - name: a zone whose file is broken is told at once, and no other
+  - name: a zone whose file is broken warns at once, and no other zone does
     interval: 1m
     input_series:
       - {series: 'pointsman_zone_refused{instance="fra1",zone="a.test."}', values: '0 1'}
@@ -285,7 +285,7 @@ tests:
               description: "Run `pointsman check`, fix the file, and run `pointsman reload`."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzonerefused"
 
-  - name: a certificate that nobody renews is told a week before its end
+  - name: a certificate that nobody renews warns a week before it expires
     interval: 1m
     input_series:
       # A week before its end is after an hour and 27 minutes.
@@ -335,7 +335,7 @@ tests:
               description: "A service switched by health leaves the region. A service switched by a workflow stays there until you move it."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicenothealthy"
 
-  - name: what only monitors warns, and a check that decides is told of elsewhere
+  - name: a failing monitoring-only check warns, a deciding check does not
     interval: 1m
     input_series:
       - {series: 'pointsman_check_verdict{check="eu-west/replication/prometheus",verdict="fail"}', values: '1x10'}
