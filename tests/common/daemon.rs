@@ -313,6 +313,19 @@ impl Daemon {
     }
 }
 
+impl Drop for Daemon {
+    /// A test that fails once in a hundred runs can only be diagnosed from what it prints.
+    #[allow(clippy::print_stderr, reason = "the test harness captures it")]
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = self.log();
+            let lines: Vec<&str> = log.lines().collect();
+            let last = lines[lines.len().saturating_sub(15)..].join("\n");
+            eprintln!("end of the log in {}:\n{last}", self.directory().display());
+        }
+    }
+}
+
 impl Said {
     pub fn succeeded(&self) -> bool {
         self.code == Some(0)

@@ -376,11 +376,16 @@ fn a_restart_on_a_disk_that_takes_nothing_forgets_nothing() {
         let first = daemon.event("daemon.serving")["table"].as_u64().unwrap();
         assert!(first > served, "{on_disk}: table {first} is served after table {served}");
         assert_eq!(daemon.addresses("petstore.gtm.example.com"), [US], "{on_disk}: {}", daemon.log());
+        // Writes succeed on a full disk until the free pages inside the store's file are used up.
+        until("the store to fail", PATIENCE, || {
+            let fails = daemon.metric("pointsman_store_healthy") == Some(0.0);
+            if !fails {
+                daemon.cli(&["dial", "petstore", "us-east=100", "--reason", &"x".repeat(200)]);
+            }
+            fails
+        });
         // Health still moves traffic.
         world.eu.set_well(false);
-        until("the store to be told failing", PATIENCE, || {
-            daemon.metric("pointsman_store_healthy") == Some(0.0)
-        });
         until("eu-west to be out", PATIENCE, || daemon.health("eu-west") == "unreachable");
         let blocked = "pointsman_trigger{workflow=\"petstore-failover\",state=\"blocked\"}";
         until("the workflow to be told blocked", PATIENCE, || daemon.metric(blocked) == Some(1.0));
