@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use pointsman_base::{Prefix, SecretRef, SourceSpan};
 
 /// The longest text, in octets, that a server may give as its identity: every reply has room for it.
-pub const IDENTITY_OCTETS_MAX: usize = 64;
+pub(crate) const IDENTITY_OCTETS_MAX: usize = 64;
 /// Cookie secrets in use at once: the previous, the current and the next one.
-pub const COOKIE_SECRETS_MAX: usize = 3;
+pub(crate) const COOKIE_SECRETS_MAX: usize = 3;
 /// Networks that may be exempt from the rate limit. They are searched one by one.
-pub const EXEMPT_MAX: usize = 256;
+pub(crate) const EXEMPT_MAX: usize = 256;
 
 /// DNS options that concern clients.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -1,8 +1,10 @@
-//! Text → [`Config`], or every mistake at once, each with file:line:col and a snippet.
+//! Parses and validates the configuration. The result is a [`Config`], or all errors at once, each with its file, line
+//! and column.
 //!
-//! `yaml` parses the text into a tree of values with their places, `read` fits the tree to the
-//! types in `spec`, and `bind` resolves names and checks limits, which makes the `model`. The rest
-//! of the program gets only checked, typed values.
+//! `yaml` parses the text into a tree of values with their locations, `read` deserialises the tree into the types in
+//! `spec`, and `bind` resolves names and checks limits to build the `model`. In a [`Config`] every ID resolves and
+//! every value is within its limits. The crate opens no file that the configuration names, and keeps only references
+//! to secrets.
 
 mod bind;
 mod calendar;

@@ -2,12 +2,13 @@
 
 use pointsman_base::{Diagnostics, SourceSpan, nearest};
 
+use super::error::{Read, no_counterpart, wrong};
 use super::geo::{GeoMap, Order};
 use super::groups::{self, Settings, Use};
 use super::monitors::ServiceTypes;
 use super::plan::{Place, Plan};
+use super::target::Target;
 use super::vscf::{Kind, Map, Value};
-use super::{Read, Target, no_counterpart, wrong};
 
 /// How deep resources may refer to each other. Policies may be nested 8 deep.
 const DEPTH_MAX: usize = 6;

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 
 use pointsman_base::{Diagnostics, Prefix};
 
+use super::error::{Read, wrong};
+use super::files::Files;
 use super::vscf::{self, Kind, Map, Value};
-use super::write::{list, word};
-use super::{Files, Read, wrong};
+use super::yaml::{list, word};
 
 /// Longest label of a network in Pointsman's lists.
 const LABEL_MAX: usize = 63;
@@ -283,7 +284,7 @@ impl Reader {
                 let label = match label.len() <= LABEL_MAX && label.bytes().all(fits) {
                     true => label,
                     false => {
-                        format!("{}/{number}", super::write::name(name).chars().take(48).collect::<String>())
+                        format!("{}/{number}", super::yaml::name(name).chars().take(48).collect::<String>())
                     }
                 };
                 self.areas.push(("networks", order.clone(), vec![label.clone()]));

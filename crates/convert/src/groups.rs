@@ -2,10 +2,11 @@
 
 use pointsman_base::Diagnostics;
 
+use super::error::{Read, no_counterpart, wrong};
 use super::monitors::ServiceTypes;
 use super::plan::{Checks, Place, Plan, Quorum, as_one};
+use super::target::Target;
 use super::vscf::{Kind, Map, Value};
-use super::{Read, Target, no_counterpart, wrong};
 
 /// Settings that inner hashes inherit from outer ones.
 #[derive(Clone, Copy, Default)]

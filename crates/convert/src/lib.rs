@@ -13,39 +13,28 @@
 //! error is a mistake that gdnsd would refuse as well.
 
 mod datacenters;
+mod error;
+mod files;
 mod geo;
 mod groups;
 mod monitors;
 mod options;
 mod plan;
 mod services;
+mod target;
 mod vscf;
 mod write;
+mod yaml;
 mod zones;
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText};
+
+use error::{Read, wrong};
+pub use files::Files;
 use vscf::{Map, Value};
-
-type Read<T> = Result<T, Diagnostics>;
-
-/// Where the files of a configuration come from.
-pub trait Files {
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// Why it cannot be read.
-    fn read(&self, path: &Path) -> Result<Arc<SourceText>, String>;
-    /// The files in a directory, in order, without hidden ones and directories; `None` if it is no directory.
-    fn list(&self, path: &Path) -> Option<Vec<PathBuf>>;
-    /// Whether there is such a file.
-    fn exists(&self, path: &Path) -> bool;
-}
 
 /// A converted configuration.
 #[derive(Debug)]
@@ -130,54 +119,6 @@ fn forced_states(files: &dyn Files, options: Option<&Value>) -> Read<Diagnostics
             .help(format!("before you delegate the zone, run `pointsman region {order}` for its regions"));
     }
     Ok(notes)
-}
-
-/// What a resource answers with.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Target {
-    Address(IpAddr),
-    /// A name, with its final dot.
-    Name(String),
-}
-
-impl Target {
-    fn parse(value: &Value) -> Read<Self> {
-        let text = value.text()?;
-        Ok(match text.parse() {
-            Ok(address) => Self::Address(address),
-            Err(_) if text.contains(':') || pointsman_wire::Name::parse(text).is_err() => {
-                return wrong(
-                    &value.place,
-                    format!("`{text}` is neither an address nor a name"),
-                    "correct it first",
-                );
-            }
-            Err(_) => Self::Name(format!("{}.", text.trim_end_matches('.'))),
-        })
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Address(address) => address.fmt(f),
-            Self::Name(name) => f.write_str(name),
-        }
-    }
-}
-
-/// A mistake of the configuration, with its cure.
-fn wrong<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
-    let mut diagnostics = Diagnostics::default();
-    diagnostics.error(place, words).help(help);
-    Err(diagnostics)
-}
-
-/// Something that Pointsman cannot do, and what to do instead. The names that need it are left out.
-fn no_counterpart<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
-    let mut diagnostics = Diagnostics::default();
-    diagnostics.warn(place, words).help(help);
-    Err(diagnostics)
 }
 
 #[cfg(test)]

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Diagnostics;
 
+use super::error::{Read, wrong};
+use super::target::Target;
 use super::vscf::{Map, Value};
-use super::write::{host, list, word};
-use super::{Read, Target, wrong};
+use super::yaml::{host, list, word};
 
 /// Keys that every service type may have.
 const COMMON: [&str; 6] = ["plugin", "up_thresh", "ok_thresh", "down_thresh", "interval", "timeout"];

@@ -4,9 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use pointsman_base::Diagnostics;
 
+use super::error::{Read, wrong};
 use super::vscf::{Entry, Kind, Map, Value};
-use super::write::word;
-use super::{Read, wrong};
+use super::yaml::word;
 
 /// The options that are carried over.
 const KNOWN: [&str; 13] = [

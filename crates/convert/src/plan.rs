@@ -3,7 +3,7 @@
 //! A region stands for what gdnsd decides on as one: an address, or the only addresses of a datacenter. If everything
 //! is down, gdnsd answers as if nothing were; so each policy ends with a *last resort*, the same regions without checks.
 
-use super::Target;
+use super::target::Target;
 
 /// A region, and what it answers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -6,8 +6,9 @@ use pointsman_base::{Diagnostics, SourceSpan};
 use pointsman_wire::Name;
 
 use super::datacenters::Resources;
+use super::error::Read;
 use super::plan::{AllDown, Place, Plan};
-use super::{Read, Target};
+use super::target::Target;
 
 /// The longest TTL of a service.
 const TTL_MAX: u32 = 7 * 86400;

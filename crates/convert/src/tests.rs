@@ -1,5 +1,7 @@
 //! Tests of the conversion as a whole, on files in memory.
 
+use std::sync::Arc;
+
 use super::*;
 
 /// Files by their paths.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use pointsman_base::{SourceSpan, SourceText};
 
-use super::{Files, Read, wrong};
+use super::error::{Read, wrong};
+use super::files::Files;
 
 /// How deep files may include each other, and values may lie in each other.
 const DEPTH_MAX: usize = 64;

@@ -1,22 +1,19 @@
 //! Writes `pointsman.yaml` and the lists of networks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{Display, Write as _};
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use pointsman_base::Diagnostics;
 use pointsman_wire::Name;
 
-use super::Target;
 use super::geo::GeoMap;
 use super::monitors::ServiceTypes;
 use super::options::Options;
 use super::plan::{AllDown, Place, Plan, Quorum};
 use super::services::Service;
-
-/// Longest name of a region or a service.
-const NAME_MAX: usize = 63;
+use super::target::Target;
+use super::yaml::{NAME_MAX, list, name, word};
 
 /// All that is written.
 pub struct Config<'c> {
@@ -250,33 +247,4 @@ fn comments(notes: &Diagnostics, indent: &str) -> String {
 fn plain(name: &Name) -> String {
     let text = name.to_string();
     if name.is_root() { text } else { text.trim_end_matches('.').to_owned() }
-}
-
-/// A text as the name of a region, a service or a site.
-pub fn name(text: &str) -> String {
-    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    text.chars().map(|c| if fits(c) { c } else { '-' }).take(NAME_MAX).collect()
-}
-
-/// A text as a scalar in YAML, in quotes if it could be read as anything else.
-pub fn word(text: &str) -> String {
-    const MEANINGS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
-    let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/'))
-        && !MEANINGS.contains(&text.to_ascii_lowercase().as_str());
-    match is_plain || text.parse::<Ipv4Addr>().is_ok() {
-        true => text.to_owned(),
-        false => serde_json::Value::from(text).to_string(),
-    }
-}
-
-/// A list in YAML; its items are written already.
-pub fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
-    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
-    format!("[{}]", items.join(", "))
-}
-
-/// The host part of a URL.
-pub fn host(address: &str) -> String {
-    if address.parse::<Ipv6Addr>().is_ok() { format!("[{address}]") } else { address.to_owned() }
 }

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use pointsman_base::{SourceSpan, SourceText};
 use pointsman_wire::{Name, seconds};
 
+use super::error::{Read, wrong};
+use super::files::Files;
 use super::options::Ttls;
 use super::services::Services;
-use super::{Files, Read, Target, wrong};
+use super::target::Target;
 
 /// How deep files may include each other.
 const DEPTH_MAX: usize = 8;

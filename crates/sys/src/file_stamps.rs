@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 use pointsman_base::FileStamp;
 use pointsman_config::ZoneFile;
 
-use super::load::regular;
+use super::read::regular;
 
 /// The stamp of a file now.
 pub(super) fn stamp(path: &Path) -> io::Result<FileStamp> {

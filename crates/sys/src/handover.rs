@@ -31,7 +31,7 @@ use rustix::net::{
     SendFlags, recvmsg, sendmsg,
 };
 
-use super::PassedSockets;
+use super::passed::PassedSockets;
 
 /// Environment variable that tells a process that it is a successor.
 const VARIABLE: &str = "POINTSMAN_SUCCEEDS";

@@ -1,5 +1,9 @@
-//! Interfaces to the operating system: logging, systemd, sockets passed in, files, and the handover to a new
-//! process.
+//! Interfaces to the operating system: loading the configuration with its zones and keys, logging, systemd, inherited
+//! sockets, and the handover to a new process.
+//!
+//! Loading changes nothing on disk; keys are created in a separate step ([`make_keys`]). Key files and zone copies are
+//! written atomically. A zone whose file has errors keeps its previous version, and lost DNSSEC keys are never replaced
+//! automatically.
 
 mod aliases;
 mod cuts;
@@ -12,11 +16,13 @@ mod load;
 mod log;
 mod open_files;
 mod passed;
+mod read;
 mod secrets;
 mod signing;
 mod systemd;
 mod targets;
 mod tsig;
+mod zone_files;
 mod zones;
 
 pub use descriptors::raise_descriptor_limit;

@@ -1,35 +1,33 @@
 //! Reads the configuration and all files that it names into a [`Setup`], or reports every mistake in them at
 //! once.
 
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use pointsman_base::{Diagnostics, SourceSpan, SourceText};
-use pointsman_config::{self as config, Bus, Config, Environment, SerialPolicy, ZoneFile};
+use pointsman_base::Diagnostics;
+use pointsman_config::{self as config, Bus, Config, Environment, ZoneFile};
 use pointsman_decide::Setup;
 use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
 use pointsman_region::{idle_rules, late_domains};
 use pointsman_table::{CookieSecret, DnsRuntime, Image};
 use pointsman_wire::{Name, RecordType};
 use pointsman_workflow::{self as workflow, Workflow};
-use pointsman_zone::{self as zone, Zone, ZoneView};
+use pointsman_zone::{self as zone, Zone};
 
 use super::aliases::check_aliases;
 use super::cuts::check_cuts;
 use super::geo::load_world;
 use super::keys::{check_dropped, load_keys, prepare_keys};
+use super::read::{ZONE_BYTES_MAX, named, read};
 use super::secrets::cookie_secrets;
 use super::signing::check_signing;
 use super::targets::check_targets;
 use super::tsig::load_transfer_keys;
+use super::zone_files::{parse_zone, read_zone};
 use super::zones::{Older, Refused, all_of, load_image};
 
 /// Largest configuration file that is read.
 const CONFIG_BYTES_MAX: u64 = 64 << 20;
-/// Largest zone file that is read: ten million records take half of it.
-const ZONE_BYTES_MAX: u64 = 1 << 30;
 
 /// The site that this process is, where the command line or the environment says so.
 static SITE: OnceLock<String> = OnceLock::new();
@@ -168,15 +166,6 @@ fn load_with(
     }
 }
 
-/// Checks well-formed zone files against the configuration. The names of services are checked when the image
-/// is built.
-pub(super) fn check_zones(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
-    check_signing(zones, config, diagnostics);
-    check_cuts(zones, config, diagnostics);
-    check_targets(zones, config, diagnostics);
-    check_aliases(zones, config, diagnostics);
-}
-
 /// Reads only the configuration file itself.
 ///
 /// # Errors
@@ -255,63 +244,6 @@ fn outlines(image: &Image, apex: &Name) -> Vec<Zone> {
     related.iter().filter(|zone| *zone != apex).filter_map(outline).collect()
 }
 
-/// Reads the file of a zone that the configuration names, and those of its views.
-pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), Diagnostics> {
-    let source = named(&zone.file, &zone.place)?;
-    let (mut read, mut warnings) = parse_zone(&source, &zone.file, &zone.name)?;
-    // The digest (RFC 8976) no longer matches once the serial is changed, and a secondary that verifies it
-    // would refuse the zone.
-    if zone.serial != SerialPolicy::Keep
-        && let Some(place) = read.take_out(RecordType::ZONEMD)
-    {
-        let message = "this ZONEMD record is left out: it is the digest of the zone with the serial in the file, and \
-                       the serial counts by itself";
-        warnings
-            .warn(&place, message)
-            .help("`serial: keep` hands the zone out as it stands in the file, with its digest");
-    }
-    let (mut views, mut wrong) = (Vec::new(), Diagnostics::default());
-    for view in &zone.views {
-        let parsed = named(&view.file, &view.place).and_then(|source| {
-            zone::parse_view(&source, &zone.name, &mut |include: &Path| included(&view.file, include))
-        });
-        match parsed {
-            Ok((records, more)) => {
-                warnings.extend(more);
-                views.push(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) });
-            }
-            Err(more) => wrong.extend(more),
-        }
-    }
-    if wrong.fatal() {
-        return Err(wrong);
-    }
-    Ok((read.with_views(views), warnings))
-}
-
-fn parse_zone(
-    source: &Arc<SourceText>,
-    path: &Path,
-    origin: &Name,
-) -> Result<(Zone, Diagnostics), Diagnostics> {
-    zone::parse(source, origin, &mut |include: &Path| included(path, include))
-}
-
-/// Reads a file that the master file at `path` includes.
-fn included(path: &Path, include: &Path) -> Result<Arc<SourceText>, String> {
-    // The parent of a bare file name is the empty path, which is no directory.
-    let home = path.parent().filter(|home| !home.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // The zone parser rejects absolute paths and `..`, but a symbolic link may still lead out of the directory.
-    let file = home.join(include);
-    let real = file.canonicalize().map_err(|why| why.to_string())?;
-    let real_home = home.canonicalize().map_err(|why| why.to_string())?;
-    if !real.starts_with(&real_home) {
-        return Err(format!("{} leads out of {}", file.display(), home.display()));
-    }
-    let octets = regular(&real).map_err(|why| why.to_string())?;
-    Ok(SourceText::from_octets(file.display().to_string(), octets))
-}
-
 /// Checks that the configured certificate can be shown to clients.
 fn check_certificate(config: &Config, diagnostics: &mut Diagnostics) {
     let Some(files) = &config.tls else { return };
@@ -350,49 +282,6 @@ fn load_workflows(config: &Config, diagnostics: &mut Diagnostics) -> Vec<Workflo
         }
     }
     workflows
-}
-
-/// Reads a file that the configuration names. If that fails, the mistake points to its place in the
-/// configuration.
-fn named(path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Diagnostics> {
-    regular(path).map(|octets| SourceText::from_octets(path.display().to_string(), octets)).map_err(|why| {
-        let mut diagnostics = Diagnostics::default();
-        diagnostics
-            .error(place, format!("cannot read {}: {why}", path.display()))
-            .help("a relative path starts at the directory of the configuration file");
-        diagnostics
-    })
-}
-
-/// Reads a regular file of limited size. A pipe without a writer would block a reload for ever, and a device
-/// could fill the memory.
-pub(super) fn regular(path: &Path) -> io::Result<Vec<u8>> {
-    let about = std::fs::metadata(path)?;
-    if !about.is_file() {
-        return Err(io::Error::other("it is no regular file"));
-    }
-    if about.len() > ZONE_BYTES_MAX {
-        return Err(io::Error::other(format!(
-            "it has {} bytes; at most {ZONE_BYTES_MAX} are read",
-            about.len()
-        )));
-    }
-    std::fs::read(path)
-}
-
-/// Reads a file named on the command line, which may be a pipe.
-fn read(path: &Path, bytes_max: u64) -> Result<Arc<SourceText>, Diagnostics> {
-    let name = path.display().to_string();
-    let octets = File::open(path).and_then(|file| {
-        let mut octets = Vec::new();
-        match file.take(bytes_max).read_to_end(&mut octets)? as u64 == bytes_max {
-            true => Err(io::Error::other(format!("it has more than {bytes_max} bytes"))),
-            false => Ok(octets),
-        }
-    });
-    octets
-        .map(|octets| SourceText::from_octets(&name, octets))
-        .map_err(|why| Diagnostics::unreadable(&name, why))
 }
 
 fn surroundings(path: &Path) -> Environment {

@@ -11,7 +11,7 @@ use pointsman_transfer::{Key, SECRET_OCTETS_MIN, TsigKeys};
 ///
 /// # Errors
 /// Every secret that is missing or invalid. Messages never contain its value.
-pub fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagnostics> {
+pub(super) fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagnostics> {
     let mut diagnostics = Diagnostics::default();
     let mut keys = Vec::new();
     for key in &config.keys {

@@ -26,7 +26,7 @@ use pointsman_table::Image;
 use pointsman_wire::{Name, RecordType, is_at_or_under, parent, suffixes};
 use pointsman_zone::{self as zone, Zone, ZoneView};
 
-use super::load::{check_zones, read_zone};
+use super::zone_files::{check_zones, read_zone};
 
 /// Temporary name under which a file is written. No zone has this name.
 const DRAFT: &str = ".new";

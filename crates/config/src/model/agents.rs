@@ -102,19 +102,3 @@ pub struct KafkaLogin {
     /// Where the password is kept.
     pub password: SecretRef,
 }
-
-/// URLs as texts.
-pub(super) mod urls {
-    use serde::de::{Deserialize, Deserializer, Error};
-    use serde::ser::Serializer;
-    use url::Url;
-
-    pub fn serialize<S: Serializer>(urls: &[Url], to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(urls.iter().map(Url::as_str))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Url>, D::Error> {
-        let texts = Vec::<String>::deserialize(from)?;
-        texts.iter().map(|text| text.parse().map_err(D::Error::custom)).collect()
-    }
-}

@@ -195,7 +195,7 @@ impl CheckKind {
 
     /// Whether another probe right away could give a new result. What others report, what Prometheus has
     /// scraped, and what Kubernetes has heard of its nodes would be the same.
-    pub fn answers_anew(&self) -> bool {
+    pub(crate) fn answers_anew(&self) -> bool {
         !self.is_told() && !matches!(self, Self::Prometheus(_) | Self::Kubernetes(_))
     }
 
@@ -302,7 +302,7 @@ pub struct HttpCheck {
 
 impl HttpCheck {
     /// The default of `body_bytes_max`.
-    pub const BODY_BYTES: usize = 64 * 1024;
+    pub(crate) const BODY_BYTES: usize = 64 * 1024;
 
     /// A plain `GET` that wants a status of 200 to 299.
     pub fn get(url: Url) -> Self {

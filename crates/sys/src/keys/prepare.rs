@@ -69,7 +69,7 @@ fn unlike(ring: &KeyRing, policy: &KeyPolicy) -> Option<String> {
 ///
 /// # Errors
 /// The keys of a zone that may not become vacant cannot be made or advanced.
-pub fn prepare_keys(
+pub(crate) fn prepare_keys(
     config: &Config,
     older: Older<'_>,
     now: Timestamp,
@@ -360,7 +360,7 @@ fn is_free(ring: &KeyRing, policy: &KeyPolicy, now: Timestamp) -> bool {
 /// Reads the keys of all signed zones for the signer. With a single site, a zone without keys is left out:
 /// the daemon makes them when it starts. Also returns the zones whose keys cannot be read, or are missing
 /// although there are several sites.
-pub fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>, Refused) {
+pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>, Refused) {
     let (mut loaded, mut keyless) = (Vec::new(), Refused::new());
     let many = config.sites.len() > 1;
     for (zone, dnssec) in signed_zones(config) {

@@ -1,0 +1,126 @@
+//! The root of the model.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use pointsman_base::{CheckId, ClusterId, GroupId, Named, RegionId, SecretRef, ServiceId};
+use pointsman_wire::Name;
+
+use super::{
+    Alertmanager, Alias, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo, Group, Hook,
+    LayerChecks, Listen, Region, RemoteAgent, SelfCheck, Service, Site, Store, TsigKey, WorkflowUse,
+    ZoneFile,
+};
+use crate::DnsOptions;
+
+/// The whole configuration.
+#[derive(Debug)]
+pub struct Config {
+    /// How much the daemon may do.
+    pub mode: Mode,
+    /// The site where this daemon runs.
+    pub site: Site,
+    /// Every site that shares this configuration, this one among them.
+    pub sites: Vec<String>,
+    /// The regions in which sites lie, by the site's name. A site has no say in the loss of its own region.
+    pub site_regions: BTreeMap<String, RegionId>,
+    /// How many sites must see a region lost before a workflow starts for it by itself.
+    pub evidence: usize,
+    /// Where to listen.
+    pub listen: Listen,
+    /// The certificate for DNS over TLS, HTTPS and QUIC.
+    pub tls: Option<CertificateFiles>,
+    /// Limits of the DNS server.
+    pub dns: DnsLimits,
+    /// DNS options that concern clients.
+    pub dns_options: DnsOptions,
+    /// Whom to ask for the addresses of alias targets, in this order; empty: the system's resolvers.
+    pub resolvers: Vec<SocketAddr>,
+    /// Alias targets that are no names in DNS: objects of Kubernetes, by the names that stand for them here.
+    pub exposed: BTreeMap<Name, Exposed>,
+    /// The zones, with their master files.
+    pub zones: Vec<ZoneFile>,
+    /// TSIG keys, which sign DNS messages.
+    pub keys: Vec<TsigKey>,
+    /// Files that tell where clients are.
+    pub geo: Geo,
+    /// Clusters: stateful systems that need a quorum.
+    pub clusters: Named<ClusterId, Cluster>,
+    /// The groups of voters of all clusters. A group has its cluster's name, with `/region` added if it lies inside
+    /// one region.
+    pub groups: Named<GroupId, Group>,
+    /// Regions: failure domains that serve users.
+    pub regions: Named<RegionId, Region>,
+    /// Alertmanagers that send us their alerts, by name.
+    pub alertmanagers: BTreeMap<String, Alertmanager>,
+    /// All checks: of regions, of services, and anchors. A check is named `region/layer/kind`, with `service/` before
+    /// it if it is a service's own; an anchor `self_check/kind`.
+    pub checks: Named<CheckId, Check>,
+    /// Anchors, which show whether this site itself is blind. Without them only its regions are compared.
+    pub self_check: Option<SelfCheck>,
+    /// Services: dynamic names and the regions that serve them.
+    pub services: Named<ServiceId, Service>,
+    /// Workflow files and their triggers.
+    pub workflows: Vec<WorkflowUse>,
+    /// Agents on other machines, which carry out stages of workflows.
+    pub agents: BTreeMap<String, RemoteAgent>,
+    /// Names that workflow files use for things with another name here.
+    pub aliases: BTreeMap<String, Alias>,
+    /// Where notifications go, by the channel's name.
+    pub channels: BTreeMap<String, Channel>,
+    /// Where executions go as traces when they are over.
+    pub traces: Option<Hook>,
+    /// Where the secrets are kept that any part of the configuration names.
+    pub secrets: Vec<SecretRef>,
+    /// Where state is kept.
+    pub store: Store,
+    /// Digest of the file's text, which is the same at all sites.
+    pub digest: u64,
+}
+
+/// How much the daemon may do.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mode {
+    /// Check and report only.
+    Observe,
+    /// Also answer DNS queries.
+    Answer,
+    /// Also run workflows.
+    Act,
+}
+
+impl Config {
+    /// An alias target in words: its name, or the object in Kubernetes that it stands for.
+    pub fn target_words(&self, target: &Name) -> String {
+        match self.exposed.get(target) {
+            Some(Exposed { kind, namespace, name, region }) => {
+                format!("{} {namespace}/{name} in {}", kind.word(), self.regions.name(*region))
+            }
+            None => target.to_string(),
+        }
+    }
+}
+
+impl Config {
+    /// The agent that carries out stages of this kind if they have no `runs_on`; `None`: this daemon.
+    pub fn carrier(&self, kind: &str) -> Option<&str> {
+        let carries = |agent: &RemoteAgent| agent.carries.iter().any(|carried| carried.word() == kind);
+        self.agents.iter().find(|(_, agent)| carries(agent)).map(|(name, _)| name.as_str())
+    }
+
+    /// The directory for state of this site.
+    pub fn state_directory(&self) -> &std::path::Path {
+        &self.store.path
+    }
+
+    /// The layers that decide whether a region serves a service: the region's, and the service's own there.
+    pub fn layers_of<'a>(
+        &'a self,
+        service: &'a Service,
+        region: RegionId,
+    ) -> impl Iterator<Item = &'a LayerChecks> {
+        let own = service.layers.get(&region).into_iter().flat_map(BTreeMap::values);
+        self.regions[region].layers.values().chain(own)
+    }
+}

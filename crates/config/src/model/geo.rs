@@ -1,0 +1,33 @@
+//! Geo databases and network lists.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use pointsman_base::SourceSpan;
+
+/// Files that tell where clients are.
+#[derive(Clone, Debug)]
+pub struct Geo {
+    /// Databases in MaxMind's format. Where two cover the same thing, the later one counts.
+    pub databases: Vec<GeoFile>,
+    /// Lists of networks with labels.
+    pub networks: Vec<GeoFile>,
+    /// How often the files are looked at for changes.
+    pub check_every: Duration,
+}
+
+impl Geo {
+    /// All files, each before those that override it.
+    pub fn files(&self) -> impl Iterator<Item = &GeoFile> {
+        self.databases.iter().chain(&self.networks)
+    }
+}
+
+/// A file that tells where clients are.
+#[derive(Clone, Debug)]
+pub struct GeoFile {
+    /// Its path.
+    pub path: PathBuf,
+    /// Where the configuration names it.
+    pub place: SourceSpan,
+}

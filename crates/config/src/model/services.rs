@@ -1,0 +1,170 @@
+//! Services: dynamic names, their records, and their behaviour after a failure.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Health, RegionId, SourceSpan, SourceText};
+use pointsman_wire::{Name, RecordType};
+
+use super::Layers;
+use crate::policy::{Policy, Who};
+
+/// Dynamic names and the regions that serve them.
+#[derive(Clone, Debug)]
+pub struct Service {
+    /// The names, each inside one of the zones.
+    pub names: Vec<(Name, SourceSpan)>,
+    /// Which region answers which client.
+    pub policy: Policy,
+    /// The regions of the policy, each once, in its order.
+    pub regions: Vec<RegionId>,
+    /// What the rules of its policy match clients by, and where each rule is in the file: a rule that can never match
+    /// is warned of.
+    pub rules: Vec<(Who, SourceSpan)>,
+    /// Where its policy uses `nearest`: without data on where clients are, that is warned of.
+    pub nearest: Vec<SourceSpan>,
+    /// Whether to use the client subnet that a resolver sends (RFC 7871); otherwise the resolver's own address counts.
+    pub ecs: bool,
+    /// Decides, together with its network, what a `sticky` policy binds a client to: a hash of the service's name,
+    /// which is the same after a restart and on every site.
+    pub salt: u64,
+    /// What switches its answers between regions.
+    pub switched_by: SwitchedBy,
+    /// The records of each region, without the addresses of its alias target.
+    pub answers: BTreeMap<RegionId, Records>,
+    /// The alias targets: names whose addresses regions answer with, and where the configuration names them.
+    pub aliases: BTreeMap<RegionId, (Name, SourceSpan)>,
+    /// Checks of the service's own, by region. Where they fail, only this service leaves the region.
+    pub layers: BTreeMap<RegionId, Layers>,
+    /// Bounds of the answers' TTL.
+    pub ttl: TtlBounds,
+    /// What to answer when no region is fit.
+    pub all_down: AllDown,
+    /// When a region that was out may serve again.
+    pub failback: Failback,
+    /// What the operator requires; `pointsman check` refuses a configuration that cannot meet it.
+    pub objectives: Objectives,
+    /// Where the configuration names it.
+    pub place: SourceSpan,
+}
+
+impl Service {
+    /// A service that answers one name with the addresses of another, as an ALIAS record does: it has one region, which
+    /// is always fit.
+    pub fn of_alias(name: Name, target: Name, ttl: TtlBounds) -> Self {
+        let place = SourceSpan::whole(&SourceText::new(name.to_string(), ""));
+        let region = RegionId(0);
+        Self {
+            names: vec![(name, place.clone())],
+            policy: Policy::Region(region),
+            regions: vec![region],
+            rules: Vec::new(),
+            nearest: Vec::new(),
+            ecs: false,
+            salt: 0,
+            switched_by: SwitchedBy::Health,
+            answers: BTreeMap::from([(region, Records::default())]),
+            aliases: BTreeMap::from([(region, (target, place.clone()))]),
+            layers: BTreeMap::new(),
+            ttl,
+            all_down: AllDown::ServeAll,
+            failback: Failback::Manual,
+            objectives: Objectives::default(),
+            place,
+        }
+    }
+}
+
+/// What switches a service's answers between regions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SwitchedBy {
+    /// The health of its regions.
+    #[default]
+    Health,
+    /// A dial, set by a workflow or an operator. Changes of health alone only raise an alert.
+    Workflow,
+}
+
+/// The records that a region gives for a service: sets of records, the lowest type first. No set is empty, and no
+/// record is there twice.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Records(Vec<(RecordType, Vec<Box<[u8]>>)>);
+
+impl Records {
+    /// Adds a record, its data in wire form with names uncompressed; `false` if it is there already.
+    pub fn add(&mut self, rtype: RecordType, rdata: &[u8]) -> bool {
+        let at = match self.0.binary_search_by_key(&rtype, |(rtype, _)| *rtype) {
+            Ok(at) => at,
+            Err(at) => {
+                self.0.insert(at, (rtype, Vec::new()));
+                at
+            }
+        };
+        let rdatas = &mut self.0[at].1;
+        let is_new = !rdatas.iter().any(|there| **there == *rdata);
+        if is_new {
+            rdatas.push(rdata.into());
+        }
+        is_new
+    }
+
+    /// The records of one type.
+    pub fn set(&self, rtype: RecordType) -> Option<&[Box<[u8]>]> {
+        let at = self.0.binary_search_by_key(&rtype, |(rtype, _)| *rtype).ok()?;
+        Some(&self.0[at].1)
+    }
+
+    /// All sets, the lowest type first.
+    pub fn sets(&self) -> impl ExactSizeIterator<Item = (RecordType, &[Box<[u8]>])> + Clone {
+        self.0.iter().map(|(rtype, rdatas)| (*rtype, rdatas.as_slice()))
+    }
+
+    /// Whether there are no records.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// Bounds of a TTL. Between them, the TTL is the time in which the answer cannot change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TtlBounds {
+    /// The shortest TTL.
+    pub min: Duration,
+    /// The longest TTL.
+    pub max: Duration,
+}
+
+/// What to answer when no region is fit. The first two never leave a name without records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AllDown {
+    /// All regions together: one of them may be fitter than it looks.
+    #[default]
+    ServeAll,
+    /// The first region of the policy.
+    ServeFirst,
+    /// NODATA: the name exists, but has no records.
+    Nodata,
+    /// The error SERVFAIL.
+    Servfail,
+}
+
+/// When a region that was out may serve again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Failback {
+    /// By itself, after it has been healthy for a while.
+    Auto {
+        /// How long it must have been healthy without a break.
+        after: Duration,
+    },
+    /// When an operator releases it.
+    Manual,
+}
+
+/// What the operator requires of a service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Objectives {
+    /// The longest time from the moment a region breaks until the last client that honours TTLs has moved elsewhere.
+    pub rto: Option<Duration>,
+}

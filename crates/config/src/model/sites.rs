@@ -1,0 +1,32 @@
+//! The site where this daemon runs.
+
+use pointsman_base::CheckId;
+
+/// An edge site that runs one daemon.
+#[derive(Clone, Debug, Default)]
+pub struct Site {
+    /// The site's name, the same in logs, metrics and journals.
+    pub name: String,
+    /// Where the site is.
+    pub location: Option<Location>,
+    /// Probes that may run at once from this site; more wait for their turn.
+    pub probes_max: usize,
+}
+
+/// A place on the globe, in degrees.
+#[derive(Clone, Copy, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Location {
+    /// −90 to 90, north is positive.
+    pub latitude: f64,
+    /// −180 to 180, east is positive.
+    pub longitude: f64,
+}
+
+/// Anchors: targets that have nothing to do with any region, and so show whether this site is blind.
+#[derive(Clone, Debug)]
+pub struct SelfCheck {
+    /// The checks of the anchors; there is at least one.
+    pub anchors: Vec<CheckId>,
+    /// How many of them must pass; with fewer the site may be blind.
+    pub at_least: u32,
+}

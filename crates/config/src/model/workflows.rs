@@ -1,0 +1,101 @@
+//! Workflow files and what starts them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use pointsman_base::{ClusterId, Health, RegionId, SecretRef, ServiceId, SourceSpan};
+
+use crate::Calendar;
+
+/// A workflow file and what starts it.
+#[derive(Clone, Debug)]
+pub struct WorkflowUse {
+    /// The workflow file.
+    pub file: PathBuf,
+    /// The flips that start it; if there are none, only an operator does.
+    pub when: Vec<Trigger>,
+    /// The region to move to. `None`: the one that came back, or after a loss another one that is fit.
+    pub activate: Option<RegionId>,
+    /// The region to leave. `None`: the one that was lost, or after a return the other one.
+    pub deactivate: Option<RegionId>,
+    /// Values of the workflow's parameters, where they are not its defaults.
+    pub parameters: BTreeMap<String, String>,
+    /// When it starts by the clock.
+    pub schedules: Vec<Scheduled>,
+    /// The token with which other programs start it; `None`: they may not.
+    pub token: Option<SecretRef>,
+    /// Where the configuration names it.
+    pub place: SourceSpan,
+}
+
+/// A start by the clock.
+#[derive(Clone, Debug)]
+pub struct Scheduled {
+    /// At which times.
+    pub when: Calendar,
+    /// The region to leave.
+    pub from: RegionId,
+    /// The region to move to. `None`: the workflow chooses one.
+    pub to: Option<RegionId>,
+    /// Only a drill.
+    pub drill: Option<ScheduledDrill>,
+}
+
+/// The most clients that a drill may send elsewhere, in percent: for more there is the workflow itself.
+pub const DRILL_PERCENT_MAX: u32 = 50;
+
+/// A drill by the clock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ScheduledDrill {
+    /// The share of the clients, in percent.
+    pub percent: u32,
+    /// The workflow itself runs instead, and runs back at the end.
+    pub whole: bool,
+    /// For how long.
+    pub lasts: Duration,
+}
+
+/// A flip that starts a workflow.
+#[derive(Clone, Debug)]
+pub struct Trigger {
+    /// The region that flips.
+    pub region: RegionId,
+    /// The states that it has to flip to: any one of them.
+    pub turns: Vec<Health>,
+    /// How long it must stay in such a state before the workflow starts.
+    pub hold: Duration,
+    /// If the workflow would move to a region that was left less than this ago, an operator is asked first.
+    pub cooldown: Duration,
+    /// The region to move to. `None`: as in [`WorkflowUse`].
+    pub activate: Option<RegionId>,
+    /// The region to leave. `None`: as in [`WorkflowUse`].
+    pub deactivate: Option<RegionId>,
+    /// Where the configuration names it.
+    pub place: SourceSpan,
+}
+
+impl Trigger {
+    /// Whether the workflow leaves the region that flips; otherwise it moves there. A trigger with `healthy` waits
+    /// for a region to come back; one with `degraded` and without `healthy` waits for a region to get worse.
+    pub fn leaves(&self) -> bool {
+        !self.turns.contains(&Health::Healthy)
+    }
+
+    /// The states that the region has to flip to, in words.
+    pub fn turns_words(&self) -> String {
+        let turns: Vec<_> = self.turns.iter().map(|health| health.word()).collect();
+        turns.join(" or ")
+    }
+}
+
+/// What a name in a workflow file stands for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Alias {
+    /// A cluster.
+    pub cluster: Option<ClusterId>,
+    /// A region, either by itself or to say which of the cluster's regions is meant.
+    pub region: Option<RegionId>,
+    /// A service.
+    pub service: Option<ServiceId>,
+}

@@ -1,0 +1,52 @@
+//! `channels`.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::SecretRef;
+use serde::Deserialize;
+
+use crate::model::MailTls;
+use crate::read::Placed;
+use crate::yaml::Node;
+
+#[derive(Deserialize, Debug)]
+#[serde(rename_all = "snake_case")]
+pub enum Channel {
+    Mail(Mail),
+    Pagerduty(Pagerduty),
+    Slack(Slack),
+    Webhook(Webhook),
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Mail {
+    pub server: Placed<String>,
+    #[serde(default)]
+    pub tls: MailTls,
+    pub username: Option<Placed<String>>,
+    pub password: Option<SecretRef>,
+    pub from: Placed<String>,
+    pub to: Placed<Vec<Placed<String>>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Pagerduty {
+    pub key: Node,
+    pub url: Option<Placed<String>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Slack {
+    pub url: Node,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Webhook {
+    pub url: Node,
+    #[serde(default)]
+    pub headers: BTreeMap<String, Node>,
+}

@@ -1,0 +1,65 @@
+//! The top level of the configuration file.
+
+use serde::Deserialize;
+
+use super::values::not_empty;
+use super::{
+    Alertmanager, Alias, Certificate, Channel, Cluster, Dns, Evidence, Geo, Listen, Region, RemoteAgent,
+    Schedule, SelfCheck, Service, Site, Store, TsigKey, Webhook, WorkflowUse, Zone,
+};
+use crate::model::Mode;
+use crate::read::{Entries, Placed};
+use crate::yaml::Node;
+
+/// The whole file.
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct File {
+    // `version`, `mode`, `site` and `listen` are required. They are optional here so that a mistake in one of
+    // them does not hide the mistakes in all the rest.
+    pub version: Option<Placed<u32>>,
+    pub mode: Option<Mode>,
+    pub site: Option<Site>,
+    /// A list of names, or a mapping with what differs at each site. See `bind::sites`.
+    pub sites: Option<Node>,
+    pub evidence: Option<Evidence>,
+    pub listen: Option<Listen>,
+    pub tls: Option<Placed<Certificate>>,
+    #[serde(default)]
+    pub dns: Dns,
+    #[serde(default)]
+    pub zones: Vec<Zone>,
+    #[serde(default)]
+    pub keys: Entries<TsigKey>,
+    #[serde(default)]
+    pub geo: Geo,
+    #[serde(default)]
+    pub defaults: Defaults,
+    #[serde(default)]
+    pub clusters: Entries<Placed<Cluster>>,
+    #[serde(default)]
+    pub alertmanagers: Entries<Alertmanager>,
+    #[serde(default)]
+    pub regions: Entries<Region>,
+    #[serde(default, deserialize_with = "not_empty")]
+    pub self_check: Option<Placed<SelfCheck>>,
+    #[serde(default)]
+    pub services: Entries<Service>,
+    #[serde(default)]
+    pub workflows: Vec<WorkflowUse>,
+    #[serde(default)]
+    pub agents: Entries<RemoteAgent>,
+    #[serde(default)]
+    pub aliases: Entries<Alias>,
+    #[serde(default)]
+    pub channels: Entries<Channel>,
+    pub traces: Option<Webhook>,
+    pub store: Option<Store>,
+}
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub struct Defaults {
+    #[serde(default)]
+    pub check: Placed<Schedule>,
+}

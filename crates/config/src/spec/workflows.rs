@@ -1,0 +1,85 @@
+//! `workflows` and `aliases`.
+
+use std::path::PathBuf;
+
+use pointsman_base::{Health, SecretRef};
+use serde::Deserialize;
+
+use super::Span;
+use crate::read::{Entries, Placed};
+use crate::yaml::Node;
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct WorkflowUse {
+    pub file: Placed<PathBuf>,
+    /// One [`Trigger`], or a list.
+    pub when: Option<Node>,
+    pub activate: Option<Placed<String>>,
+    pub deactivate: Option<Placed<String>>,
+    #[serde(default)]
+    pub parameters: Entries<Node>,
+    #[serde(default)]
+    pub schedule: Vec<Scheduled>,
+    pub webhook: Option<StartWebhook>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct StartWebhook {
+    pub token: SecretRef,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Scheduled {
+    pub from: Placed<String>,
+    pub to: Option<Placed<String>>,
+    pub at: Vec<Placed<String>>,
+    #[serde(default)]
+    pub weekdays: Vec<Weekday>,
+    #[serde(default)]
+    pub days: Vec<Placed<String>>,
+    #[serde(default)]
+    pub except: Vec<Placed<String>>,
+    pub zone: Option<Placed<String>>,
+    pub drill: Option<ScheduledDrill>,
+}
+
+#[derive(Deserialize, Debug, Clone, Copy)]
+#[serde(rename_all = "snake_case")]
+pub enum Weekday {
+    Mon,
+    Tue,
+    Wed,
+    Thu,
+    Fri,
+    Sat,
+    Sun,
+}
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, default)]
+pub struct ScheduledDrill {
+    pub percent: Option<Placed<u32>>,
+    pub whole: bool,
+    pub lasts: Option<Span>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Trigger {
+    pub region: Placed<String>,
+    pub turns: Vec<Placed<Health>>,
+    #[serde(rename = "for")]
+    pub hold: Span,
+    pub cooldown: Option<Placed<Span>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Alias {
+    pub cluster: Option<Placed<String>>,
+    pub region: Option<Placed<String>>,
+    pub service: Option<Placed<String>>,
+}
