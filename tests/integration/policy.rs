@@ -800,11 +800,19 @@ fn mistakes_have_a_place_and_a_cure() {
     let of = |policy: &str| service(policy, "").err().unwrap_or_default();
     let deep = (0..9).fold("eu".to_owned(), |inner, _| format!("{{failover: [{inner}]}}"));
     for (policy, says, cure) in [
-        (deep.as_str(), "policies lie more than 8 deep in each other", "one list"),
-        ("{all: [eu, {weighted: {us: 1, ap: 2}}]}", "`all` cannot hold `weighted`", "the other way round"),
-        ("{several: {count: 2, of: {all: [eu, us]}}}", "`several` cannot hold `all`", "takes regions from"),
-        ("{several: {count: 1, of: {nearest: [eu, us]}}}", "2 regions at least, not 1", "its policy alone"),
-        ("{several: {count: 3, of: {nearest: [eu, us]}}}", "3 regions of 2", "lower `count`"),
+        (deep.as_str(), "policies are nested more than 8 levels deep", "one list"),
+        ("{all: [eu, {weighted: {us: 1, ap: 2}}]}", "`all` cannot contain `weighted`", "swap the nesting"),
+        ("{several: {count: 2, of: {all: [eu, us]}}}", "`several` cannot contain `all`", "`several` accepts"),
+        (
+            "{several: {count: 1, of: {nearest: [eu, us]}}}",
+            "`count` of at least 2, not 1",
+            "its policy alone",
+        ),
+        (
+            "{several: {count: 3, of: {nearest: [eu, us]}}}",
+            "`count` is 3, but the policy has only 2 regions",
+            "lower `count`",
+        ),
         ("{geo: {rules: [{countries: [DE], to: eu}]}}", "`default` is missing", ""),
         ("{geo: {rules: [], default: eu}}", "no rules", "add a rule"),
         ("{geo: {rules: [{countries: [de], to: eu}], default: us}}", "`de` is not a country", "DE or US-CA"),
@@ -820,8 +828,8 @@ fn mistakes_have_a_place_and_a_cure() {
         ),
         (
             "{geo: {rules: [{countries: [DE], asns: [1], to: eu}], default: us}}",
-            "a rule goes by one of",
-            "a rule for each",
+            "a rule must have exactly one of",
+            "a separate rule for each",
         ),
         ("{nearest: [eu, nowhere]}", "region `nowhere` has no location", "`location: {latitude"),
         ("{sticky: {among: [eu, us], prefix: {ipv4: 33}}}", "/33 is not between /1 and /32", ""),
@@ -846,9 +854,12 @@ fn mistakes_have_a_place_and_a_cure() {
         read(&format!("{HEAD}{services}")).err().unwrap_or_default()
     };
     for (given, says) in [
-        ("{eu: {cname: a.b., a: [192.0.2.1]}, us: {cname: c.d.}}", "a name with a CNAME has nothing else"),
+        (
+            "{eu: {cname: a.b., a: [192.0.2.1]}, us: {cname: c.d.}}",
+            "a CNAME cannot be combined with other records",
+        ),
         ("{eu: {cname: a.b.}, us: {a: [192.0.2.1]}}", "region `us` gives no CNAME, and another one does"),
-        ("{eu: {cname: s.example.com.}, us: {cname: c.d.}}", "leads to the service itself"),
+        ("{eu: {cname: s.example.com.}, us: {cname: c.d.}}", "points to the service itself"),
         ("{eu: {cname: near}, us: {cname: c.d.}}", "a name in `near` is relative"),
         ("{eu: {srv: [1 2 host.]}, us: {a: [192.0.2.1]}}", "`host.` is not a number"),
         ("{eu: {a: [192.0.2.1, 192.0.2.1]}, us: {a: [192.0.2.1]}}", "192.0.2.1 is listed twice"),

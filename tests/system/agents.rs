@@ -435,7 +435,7 @@ class Handler(Debugging):
     is_not_applied(&apply(op(MailTls::Never, "left@example.com")).await, Retry::Never, "no such user");
     // A server without TLS gets no message from whoever wants it.
     is_not_applied(&apply(op(MailTls::Starttls, "on-call@example.com")).await, Retry::Backoff, "STARTTLS");
-    is_not_applied(&apply(op(MailTls::Never, "nobody")).await, Retry::Never, "is no mail address");
+    is_not_applied(&apply(op(MailTls::Never, "nobody")).await, Retry::Never, "is not a mail address");
     drop(server);
     is_not_applied(&apply(op(MailTls::Never, "on-call@example.com")).await, Retry::Backoff, "`mail`");
 }

@@ -16,9 +16,9 @@ use pointsman_wire::{AskEdns, Message, Name, RecordType, ask_by_edns};
 use crate::common::daemon::{Daemon, Said, binary, pointsman};
 use crate::common::{Program, Scratch, find, now, ports, until};
 
-/// gdnsd looks every 2 s; the rest is for slow machines.
+/// gdnsd probes every 2 s; the rest is for slow machines.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Answers that are drawn by lot are asked for so often, to see all of them.
+/// Queries per name with weighted random answers, enough to see every answer.
 const DRAWS: usize = 24;
 /// The option code of the client subnet.
 const SUBNET: u16 = 8;
@@ -268,7 +268,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
         ([true, true, true], "127.0.0.21"),
     ] {
         webs.iter().zip(works).for_each(|(web, works)| web.works.store(works, Ordering::Relaxed));
-        // Both have looked at every server since.
+        // Wait until both have probed every server again.
         std::thread::sleep(Duration::from_secs(3));
         let start = now();
         loop {
@@ -286,7 +286,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
 }
 
 #[test]
-fn clients_are_led_by_place_as_gdnsd_leads_them() {
+fn clients_are_routed_by_location_as_in_gdnsd() {
     let scratch = Scratch::new("gdnsd-world");
     // Nothing is monitored, so that nothing is probed either.
     let config =
@@ -330,11 +330,11 @@ fn clients_are_led_by_place_as_gdnsd_leads_them() {
             seen.insert(theirs);
         }
     }
-    assert!(seen.len() > 6, "clients are led to different places: {seen:?}");
+    assert!(seen.len() > 6, "clients are sent to different places: {seen:?}");
     pair.daemon.stop();
 }
 
-/// Options without a counterpart, a file of states, and thresholds of several kinds.
+/// Options without a counterpart, a state file, and thresholds of several kinds.
 const UNUSUAL: &str = r#"
 options => {
   listen => { 127.0.0.1 => { tcp_timeout => 15 }, 127.0.0.1:5335 => { tcp_proxy => true } }
@@ -457,7 +457,7 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
                 ("zones/example.com", WORLD_ZONE),
             ],
             &[
-                ("`Dallas` is no country or widest part of one", "pointsman.yaml"),
+                ("`Dallas` is not a country or a top-level subdivision", "pointsman.yaml"),
                 ("gdnsd gives these clients no address", "pointsman.yaml"),
                 ("`nearest` chooses among single regions", "zones/example.com"),
             ],
@@ -481,8 +481,8 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
 }
 
 #[test]
-fn mistakes_are_told_with_their_place_and_a_cure() {
-    for (config, place, cure) in [
+fn errors_have_a_location_and_a_hint() {
+    for (config, place, hint) in [
         ("options => {\n  listen => any", "config:1:12", "add the missing `}`"),
         ("$include{nothing}", "config:1:1", "put the file there, or correct its path"),
         ("options => {}\nplugins => { simplefoo => {} }", "config:2:14", "did you mean `simplefo`?"),
@@ -505,7 +505,7 @@ fn mistakes_are_told_with_their_place_and_a_cure() {
         );
         let said = convert(&home, &new);
         assert_eq!(said.code, Some(1), "{said}");
-        assert!(said.err.contains(place) && said.err.contains(cure), "{config}: {said}");
+        assert!(said.err.contains(place) && said.err.contains(hint), "{config}: {said}");
         assert!(!new.exists(), "nothing is written");
     }
 }

@@ -222,9 +222,9 @@ services:
     for words in [
         "nothing tells which clients are lib",
         "did you mean `lab`?",
-        "`UK` is no code of a country in ISO 3166",
+        "`UK` is not an ISO 3166 country code",
         "did you mean `GB`?",
-        "`QQ` is no code",
+        "`QQ` is not an ISO 3166 country code",
     ] {
         assert!(said.contains(words), "{words}: {said}");
     }

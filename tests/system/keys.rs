@@ -164,10 +164,10 @@ fn keys_that_others_may_read_are_refused() {
 #[test]
 fn settings_that_cannot_be_are_told() {
     for (dnssec, words) in [
-        ("{keys: csk, lifetime: {zsk: 90d}}", "there is no zsk"),
+        ("{keys: csk, lifetime: {zsk: 90d}}", "has no zsk"),
         ("{lifetime: {ksk: 1h}}", "shorter than one rollover takes"),
-        ("{signature: {validity: 1d, refresh: 2d}}", "made anew 48h before their end"),
-        ("{signature: {validity: 1d, refresh: 23h}}", "made anew 23h before their end"),
+        ("{signature: {validity: 1d, refresh: 2d}}", "`refresh` of 48h is out of range"),
+        ("{signature: {validity: 1d, refresh: 23h}}", "`refresh` of 23h is out of range"),
         ("{signature: {validity: 1d, refresh: 0s}}", "1h12m to 18h of 24h"),
         ("{max_ttl: 0s}", "is not between 1s and 720h"),
         ("{algorithm: rsasha256}", "unknown kind `rsasha256`"),
@@ -323,7 +323,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     let (directory, away) = (keys.join(ZONE), daemon.directory().join("away"));
     std::fs::rename(&directory, &away).unwrap();
     let unsigned = config.replace(&format!(", dnssec: {settings}"), "");
-    let forged = "validators take its answers for forged";
+    let forged = "validators reject its answers as bogus";
     for (text, words) in [(&unsigned, forged), (&config, "put that directory back")] {
         daemon.write("pointsman.yaml", text);
         let said = daemon.cli(&["upgrade"]);

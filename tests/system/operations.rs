@@ -875,7 +875,7 @@ const BROKEN: [Broken; 20] = [
         from: "failback: manual",
         to: "failback: {auto: {after: 1m}}",
         at: "63:3",
-        says: "cannot fail back by itself",
+        says: "cannot fail back automatically",
         cure: "write `failback: manual`",
     },
     Broken {
@@ -883,7 +883,7 @@ const BROKEN: [Broken; 20] = [
         from: "[storefront.gtm.example.com]",
         to: "[storefront.example.org]",
         at: "55:13",
-        says: "lies in none of the zones",
+        says: "is in none of the zones",
         cure: "add its zone under `zones:`",
     },
     Broken {
@@ -899,7 +899,7 @@ const BROKEN: [Broken; 20] = [
         from: "turns: [no_quorum, unreachable]",
         to: "turns: [unknown]",
         at: "74:78",
-        says: "unknown changes nothing",
+        says: "cannot start on `unknown`",
         cure: "name the health that was found",
     },
     Broken {
@@ -1025,7 +1025,7 @@ fn what_never_ends_is_not_read() {
             std::os::unix::fs::symlink(endless, &path).unwrap();
             let said = pointsman(&config, &["check"]);
             assert_eq!(said.code, Some(1), "{said}");
-            assert!(said.err.contains("it is no regular file") && said.err.contains(at), "{said}");
+            assert!(said.err.contains("it is not a regular file") && said.err.contains(at), "{said}");
         }
         std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, text).unwrap();

@@ -489,7 +489,7 @@ fn a_successor_that_does_not_come_to_serve_changes_nothing() {
     refused("ended before it was prepared (exit status: 7)");
     // The successor sends an unexpected message.
     install_script(&world.daemon, "echo hello >&0; sleep 60");
-    refused("it said `hello`");
+    refused("unexpected message `hello`");
     // The successor dies after it was allowed to open the store.
     install_script(&world.daemon, "echo prepared >&0; read go; exit 3");
     refused("ended before it was serving (exit status: 3)");

@@ -322,7 +322,7 @@ fn a_reload_takes_over_all_that_is_sound() {
     daemon.write("a.zone", &zone("192.0.2.5", ""));
     daemon.write("pointsman.yaml", &CONFIG.replace("[www.b.test]", "[www.c.test]"));
     let said = daemon.cli(&["reload"]);
-    assert!(said.err.contains("lies in none of the zones") && said.err.contains("goes on"), "{said}");
+    assert!(said.err.contains("is in none of the zones") && said.err.contains("goes on"), "{said}");
     assert_eq!(answers(&daemon), ["192.0.2.3", "192.0.2.2", "192.0.2.20"]);
 
     daemon.write("pointsman.yaml", CONFIG);

@@ -1,4 +1,4 @@
-//! Times at which something is to happen, as people agree on them: by the clock of a place, on certain days.
+//! Recurring times in a time zone, restricted to certain days.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use jiff::civil::{Date, Time, Weekday};
 use jiff::tz::TimeZone;
 use pointsman_base::Timestamp;
 
-/// How many days ahead the next time is looked for: longer than from one 29th of February to the next.
+/// How many days ahead to search: more than the longest gap between two leap days.
 const DAYS_AHEAD_MAX: usize = 9 * 366;
 
-/// A calendar. Every rule must hold for a day; a list that is empty holds for all.
+/// A recurring schedule. A day must match every rule; an empty list matches all days.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Calendar {
     /// Times of the day.
@@ -20,7 +20,7 @@ pub struct Calendar {
     pub days: Vec<(i8, i8)>,
     /// Dates on which nothing happens, as ranges from the first to the last.
     pub except: Vec<(Date, Date)>,
-    /// Whose clock counts.
+    /// The time zone of all times and dates.
     pub zone: TimeZone,
 }
 
@@ -31,7 +31,7 @@ impl Calendar {
         let dates = std::iter::successors(Some(first), |date| date.tomorrow().ok()).take(DAYS_AHEAD_MAX);
         for date in dates.filter(|date| self.has(*date)) {
             let moments = self.at.iter().filter_map(|time| {
-                // A time that the clocks skip in spring is taken an hour later, and one that comes twice the first time.
+                // At daylight saving changes, a skipped time runs an hour later, and a repeated time runs only once.
                 Some(date.to_datetime(*time).to_zoned(self.zone.clone()).ok()?.timestamp())
             });
             if let Some(next) = moments.filter(|moment| *moment > after).min() {

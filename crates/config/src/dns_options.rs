@@ -1,5 +1,4 @@
-//! DNS options that concern clients: what they are told beside answers, cookies, and limits on what
-//! they get. All of them may change while the daemon runs.
+//! Client-facing DNS options: server identity, cookies and rate limits. A reload can change all of them.
 
 use std::path::PathBuf;
 
@@ -15,7 +14,7 @@ pub(crate) const EXEMPT_MAX: usize = 256;
 /// DNS options that concern clients.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DnsOptions {
-    /// The server's identity for queries that ask for it with the NSID option (RFC 5001). Not told by default.
+    /// The server's identity for queries that ask for it with the NSID option (RFC 5001). Not sent by default.
     pub nsid: Option<String>,
     /// The server's identity for queries in the class CHAOS.
     pub chaos: Chaos,
@@ -30,7 +29,7 @@ pub struct DnsOptions {
     /// Signatures that each thread may make in a second for names that do not exist or that wildcards
     /// stand for. Queries beyond that are sent to TCP. `None`: the online signer's default.
     pub signatures_per_second: Option<u32>,
-    /// Who gets copies of answers.
+    /// The dnstap receiver.
     pub dnstap: Option<Dnstap>,
 }
 
@@ -39,7 +38,7 @@ pub struct DnsOptions {
 pub struct Dnstap {
     /// The socket that it listens on.
     pub socket: PathBuf,
-    /// One answer in so many is copied.
+    /// One in this many answers is copied.
     pub one_in: u32,
     /// The server's name in the copies.
     pub identity: String,
@@ -89,7 +88,7 @@ pub struct RateLimit {
     /// One in this many withheld answers, drawn at random, is replaced by a truncated one, which
     /// makes a real client retry over TCP; 0: none.
     pub slip: u32,
-    /// Seconds for which a network stays limited at most, once it no longer asks too much.
+    /// The maximum number of seconds for which a network stays limited after its query rate drops.
     pub window: u32,
     /// IPv4 clients that share this many leading bits count as one network.
     pub ipv4_prefix: u8,

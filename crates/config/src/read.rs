@@ -1,9 +1,8 @@
-//! Reads a tree of YAML into a type, or reports every mistake at once.
+//! Reads a tree of YAML into a type, or reports every error at once.
 //!
-//! Types say their shape with serde's derive. Serde stops at the first value that does not
-//! fit, so reading goes in rounds: the value is noted as a mistake and cut out of the tree,
-//! and the rest is read again, until what is left fits. A key that is missing only because
-//! it was cut out is not a mistake of its own.
+//! The types derive `Deserialize`. Serde stops at the first invalid value, so the reader works in rounds: it records
+//! the error, removes the value from the tree, and reads the rest again, until what is left is valid. A key that is
+//! missing only because it was removed is not reported again.
 
 mod fault;
 mod guesses;
@@ -16,11 +15,11 @@ use std::fmt;
 use pointsman_base::{Diagnostics, SourceSpan};
 use serde::de::{self, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use self::fault::Step;
+use self::fault::PathSegment;
 use self::tree::{At, BESIDE, HANDED, NODE, PLACED};
 use super::yaml::{Node, Value};
 
-/// Rounds before the reader gives up: a file with more mistakes is probably not a configuration file.
+/// Rounds before the reader gives up: a file with more errors is probably not a configuration file.
 const ROUNDS_MAX: usize = 60;
 
 /// Reads a type from a tree. `None` if nothing usable is left of it.
@@ -34,9 +33,9 @@ pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> 
         };
         let place = fault.place.clone().unwrap_or_else(|| tree.place.clone());
         // Missing because it was cut out in an earlier round, and so already reported.
-        let told = fault.missing && cut.contains(&place);
+        let reported = fault.missing && cut.contains(&place);
         fault.path.reverse();
-        if !told {
+        if !reported {
             let (keys, found) = follow(&tree, &fault.path);
             let help = guesses::help(&keys, found).map(str::to_owned).or(fault.help);
             if guesses::is_secret(&keys, found) {
@@ -50,19 +49,21 @@ pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> 
         let parent = cut_out(&mut tree, &fault.path)?;
         cut.push(parent);
     }
-    diagnostics.error(&node.place, "too many mistakes; the rest of this part was not read");
+    diagnostics.error(&node.place, "too many errors; the rest of this part was not read");
     None
 }
 
 /// The keys on a path through the tree, and the value at its end.
-fn follow<'a>(mut at: &'a Node, path: &[Step]) -> (Vec<&'a str>, &'a Value) {
+fn follow<'a>(mut at: &'a Node, path: &[PathSegment]) -> (Vec<&'a str>, &'a Value) {
     let mut keys = Vec::new();
-    for step in path {
-        let next = match (step, &at.value) {
-            (Step::Key(position), Value::Map(entries)) => {
+    for segment in path {
+        let next = match (segment, &at.value) {
+            (PathSegment::Key(position), Value::Map(entries)) => {
                 entries.get(*position).map(|(key, node)| (Some(key.text.as_str()), node))
             }
-            (Step::Item(position), Value::List(items)) => items.get(*position).map(|node| (None, node)),
+            (PathSegment::Item(position), Value::List(items)) => {
+                items.get(*position).map(|node| (None, node))
+            }
             _ => None,
         };
         let Some((key, node)) = next else { break };
@@ -73,22 +74,22 @@ fn follow<'a>(mut at: &'a Node, path: &[Step]) -> (Vec<&'a str>, &'a Value) {
 }
 
 /// Cuts a value out of the tree and returns the place of the mapping or list that held it. `None` if it is the root.
-fn cut_out(tree: &mut Node, path: &[Step]) -> Option<SourceSpan> {
+fn cut_out(tree: &mut Node, path: &[PathSegment]) -> Option<SourceSpan> {
     let (last, way) = path.split_last()?;
     let mut at = tree;
-    for step in way {
-        at = match (step, &mut at.value) {
-            (Step::Key(position), Value::Map(entries)) => &mut entries.get_mut(*position)?.1,
-            (Step::Item(position), Value::List(items)) => items.get_mut(*position)?,
+    for segment in way {
+        at = match (segment, &mut at.value) {
+            (PathSegment::Key(position), Value::Map(entries)) => &mut entries.get_mut(*position)?.1,
+            (PathSegment::Item(position), Value::List(items)) => items.get_mut(*position)?,
             _ => return None,
         };
     }
     let place = at.place.clone();
     match (last, &mut at.value) {
-        (Step::Key(position), Value::Map(entries)) if *position < entries.len() => {
+        (PathSegment::Key(position), Value::Map(entries)) if *position < entries.len() => {
             drop(entries.remove(*position))
         }
-        (Step::Item(position), Value::List(items)) if *position < items.len() => {
+        (PathSegment::Item(position), Value::List(items)) if *position < items.len() => {
             drop(items.remove(*position))
         }
         _ => return None,
@@ -96,7 +97,7 @@ fn cut_out(tree: &mut Node, path: &[Step]) -> Option<SourceSpan> {
     Some(place)
 }
 
-/// A value together with its place, for mistakes that only show when several values are compared. In the
+/// A value together with its place, for errors that only show when several values are compared. In the
 /// file it is written like the value alone.
 #[derive(Clone, Debug)]
 pub struct Placed<T> {
@@ -136,7 +137,7 @@ impl<T> Entries<T> {
 }
 
 /// Two types that are read from one mapping: the keys that all things of a kind share, and those of this
-/// one's own. Each type takes the keys that it knows; a key that neither knows is a mistake.
+/// one's own. Each type takes the keys that it knows; a key that neither knows is an error.
 #[derive(Clone, Debug)]
 pub struct Beside<S, T> {
     /// What all things of the kind have.
@@ -144,8 +145,6 @@ pub struct Beside<S, T> {
     /// What this one has besides.
     pub own: T,
 }
-
-// ── faults ──
 
 impl<'de, T: de::Deserialize<'de>> de::Deserialize<'de> for Placed<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

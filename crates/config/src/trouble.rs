@@ -1,18 +1,18 @@
-//! Finds where a mistake in YAML began: the parser often notices it lines later, where nothing fits any more.
+//! Finds the origin of a YAML syntax error. The parser often notices the error several lines later.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
 /// What is wrong, and where.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Trouble {
+pub(super) struct SyntaxError {
     pub at: Range<usize>,
     pub message: String,
     pub help: &'static str,
 }
 
-/// Looks for the beginning of a mistake that was noticed at `noticed`.
-pub(super) fn begins(text: &str, noticed: usize) -> Option<Trouble> {
+/// Searches for the origin of an error that the parser noticed at offset `noticed`.
+pub(super) fn begins(text: &str, noticed: usize) -> Option<SyntaxError> {
     fence(text)
         .or_else(|| wildcard(text, noticed))
         .or_else(|| tab(text, noticed))
@@ -21,35 +21,35 @@ pub(super) fn begins(text: &str, noticed: usize) -> Option<Trouble> {
 }
 
 /// The fence of a code block in Markdown that was copied together with the YAML.
-fn fence(text: &str) -> Option<Trouble> {
+fn fence(text: &str) -> Option<SyntaxError> {
     let at = text.len() - text.trim_start().len();
     let line = text[at..].lines().next().filter(|line| line.starts_with("```"))?;
-    Some(Trouble {
+    Some(SyntaxError {
         at: at..at + line.len(),
-        message: "this line belongs to the page that the text was copied from".to_owned(),
-        help: "take out the lines that begin with ```",
+        message: "this line is a Markdown code fence, copied from a page".to_owned(),
+        help: "remove the lines that begin with ```",
     })
 }
 
 /// A wildcard name without quotes, which YAML takes for a reference to an anchor.
-fn wildcard(text: &str, noticed: usize) -> Option<Trouble> {
-    text.get(noticed..)?.starts_with("*.").then(|| Trouble {
+fn wildcard(text: &str, noticed: usize) -> Option<SyntaxError> {
+    text.get(noticed..)?.starts_with("*.").then(|| SyntaxError {
         at: noticed..noticed + 1,
         message: "YAML reads a value that begins with `*` as a reference to an anchor".to_owned(),
         help: "put the name in quotes: \"*.example.com\"",
     })
 }
 
-/// A tab before a key, up to the line where the parser noticed the mistake.
-fn tab(text: &str, noticed: usize) -> Option<Trouble> {
+/// A tab before a key, up to the line where the parser noticed the error.
+fn tab(text: &str, noticed: usize) -> Option<SyntaxError> {
     let mut at = 0;
     for line in text.split_inclusive('\n') {
         let blanks = line.len() - line.trim_start().len();
         if let Some(tab) = line[..blanks].find('\t').filter(|_| key(line.trim_end()).is_some()) {
-            return Some(Trouble {
+            return Some(SyntaxError {
                 at: at + tab..at + tab + 1,
-                message: "a tab stands before this key".to_owned(),
-                help: "YAML wants blanks there: as many as before the keys beside it",
+                message: "this key is indented with a tab".to_owned(),
+                help: "indent with spaces, as many as the neighbouring keys have",
             });
         }
         at += line.len();
@@ -80,9 +80,9 @@ pub(super) fn with_blanks(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// A quote that its line does not close, although the next line that is no comment is blank or begins with a
-/// key: a quoted text does not go on there.
-fn open_quote(text: &str, noticed: usize) -> Option<Trouble> {
+/// Finds a quote that is not closed on its line, although the next non-comment line is blank or begins with a key, and
+/// so cannot continue the quoted text.
+fn open_quote(text: &str, noticed: usize) -> Option<SyntaxError> {
     let mut at = 0;
     for line in text.split_inclusive('\n') {
         if at > noticed {
@@ -91,7 +91,7 @@ fn open_quote(text: &str, noticed: usize) -> Option<Trouble> {
         let mut after = text[at + line.len()..].lines();
         let next = after.find(|line| !line.trim_start().starts_with('#')).unwrap_or_default();
         if let Some(quote) = unclosed(line).filter(|_| key(next).is_some() || next.trim().is_empty()) {
-            return Some(Trouble {
+            return Some(SyntaxError {
                 at: at + quote..at + line.trim_end().len(),
                 message: "this quote is not closed".to_owned(),
                 help: "close it on its line",
@@ -140,7 +140,7 @@ fn key(line: &str) -> Option<&str> {
 }
 
 /// A key whose indentation does not fit: it is neither below the key before it, nor in line with an earlier one.
-fn odd_indent(text: &str, noticed: usize) -> Option<Trouble> {
+fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
     let mut columns: Vec<usize> = Vec::new();
     let (mut at, mut depth, mut opens, mut is_last) = (0, 0_i32, true, false);
     for line in text.split_inclusive('\n') {
@@ -168,12 +168,12 @@ fn odd_indent(text: &str, noticed: usize) -> Option<Trouble> {
         let fits = columns.last().is_none_or(|last| *last == column || opens);
         if !fits || (columns.is_empty() && column > 0) {
             let start = from + column;
-            return Some(Trouble {
+            return Some(SyntaxError {
                 at: start..start + key.len(),
                 message: format!(
-                    "`{key}` is indented by {column} blanks, which fits none of the keys above it"
+                    "`{key}` is indented by {column} spaces, which matches none of the keys above it"
                 ),
-                help: "line it up with the keys beside it",
+                help: "align it with the other keys of its mapping",
             });
         }
         if columns.last() != Some(&column) {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_is_open_from_where_it_stands() {
+    fn an_unclosed_quote_is_reported_where_it_opens() {
         let (line, message) = found("a: 1\nb: \"x\nc: 2\n").unwrap();
         assert!(line == 2 && message.contains("not closed"), "{line} {message}");
         let (line, message) = found("a: 1\nb: \"x  # a text\n      # of two lines\nc: \"2\"\n").unwrap();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_slipped_is_told_of_itself() {
+    fn a_misindented_key_is_reported_at_the_key() {
         for (text, slipped) in [
             ("a:\n  b:\n    c: 1\n   d: 2\n", "`d`"),
             ("a:\n  b: 1\n   c: 2\n", "`c`"),

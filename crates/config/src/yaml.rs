@@ -1,7 +1,7 @@
 //! YAML text → a tree in which every value knows its place.
 //!
-//! Reading a file in two steps (tree, then types) is what lets [`super::read`] report every
-//! mistake at once: a value that does not fit is cut out of the tree and reading goes on.
+//! Reading a file in two steps (tree, then types) lets [`super::read`] report every error at once: an invalid value is
+//! removed from the tree, and reading continues.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_yaml::{Location, Spanned};
 
-use super::trouble::{Trouble, begins, with_blanks};
+use super::trouble::{SyntaxError, begins, with_blanks};
 
 /// A value and its place in the file.
 #[derive(Clone, PartialEq, Debug)]
@@ -112,7 +112,7 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
         let mut diagnostics = Diagnostics::default();
         diagnostics
             .error(&SourceSpan::new(source, at..at + 1), "this is not UTF-8, which YAML has to be")
-            .help("save the file as UTF-8; `iconv -f latin1 -t utf-8` makes it of Latin-1");
+            .help("save the file as UTF-8; `iconv -f latin1 -t utf-8` converts from Latin-1");
         return Err(diagnostics);
     }
     let options = serde_yaml::options! {
@@ -134,7 +134,7 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
                 begins(source.text(), noticed.span().start).filter(|_| !message.starts_with("duplicate"));
             let mut diagnostics = Diagnostics::default();
             match began {
-                Some(Trouble { at, message, help }) => {
+                Some(SyntaxError { at, message, help }) => {
                     diagnostics.error(&SourceSpan::new(source, at), message).help(help)
                 }
                 None => diagnostics.error(&noticed, message),
@@ -197,7 +197,7 @@ fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostic
                 let key = build(source, key)?;
                 let text = match key.value {
                     Value::List(_) | Value::Map(_) => {
-                        return Err(only(key.place, "a key must be a word".to_owned()));
+                        return Err(only(key.place, "a key must be a scalar".to_owned()));
                     }
                     Value::Text(text) => text,
                     _ => key.place.text().to_owned(),
@@ -325,10 +325,10 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_not_utf8_where_it_stands() {
-        let told =
+    fn rejects_invalid_utf8_at_its_location() {
+        let reported =
             parse(&SourceText::from_octets("f", b"a: 1\n# f\xfcr\n".to_vec())).unwrap_err().to_string();
-        assert!(told.starts_with("f:2:4: this is not UTF-8"), "{told}");
+        assert!(reported.starts_with("f:2:4: this is not UTF-8"), "{reported}");
     }
 
     #[test]

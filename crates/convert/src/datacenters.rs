@@ -1,8 +1,8 @@
-//! Resources that choose among datacenters: `metafo` and `geoip`. A datacenter is made of another plugin's resource.
+//! Resources that choose among datacenters: `metafo` and `geoip`. Each datacenter is a resource of another plugin.
 
 use pointsman_base::{Diagnostics, SourceSpan, nearest};
 
-use super::error::{Read, no_counterpart, wrong};
+use super::error::{Read, invalid, no_counterpart};
 use super::geo::{GeoMap, Order};
 use super::groups::{self, Settings, Use};
 use super::monitors::ServiceTypes;
@@ -40,7 +40,7 @@ pub struct Resources<'c> {
 /// What a DYNA or DYNC record refers to.
 pub struct Answer {
     pub plan: Plan,
-    /// Whether the client subnet of a query counts.
+    /// Whether the query's client subnet (ECS) is used.
     pub ecs: bool,
 }
 
@@ -54,7 +54,7 @@ struct Choice<'c> {
 }
 
 impl<'c> Resources<'c> {
-    /// The plan of `PLUGIN!RESOURCE`. `place`: where that is written.
+    /// Returns the plan of `PLUGIN!RESOURCE`. `place` is the location of that reference.
     pub fn answer(
         &self,
         plugin: &str,
@@ -65,7 +65,7 @@ impl<'c> Resources<'c> {
         self.resolve(plugin, name, place, None, 0, notes)
     }
 
-    /// `datacenter`: the datacenter that refers to the resource, and whose it is.
+    /// `datacenter` is the datacenter that refers to the resource, if there is one.
     fn resolve(
         &self,
         plugin: &str,
@@ -76,15 +76,15 @@ impl<'c> Resources<'c> {
         notes: &mut Diagnostics,
     ) -> Read<Answer> {
         if depth > DEPTH_MAX {
-            return wrong(
+            return invalid(
                 place,
-                "resources refer to each other too deep",
-                "check whether one refers to itself",
+                "resources are nested too deeply",
+                "check whether a resource refers to itself",
             );
         }
         let Some(config) = self.plugins.get(plugin) else {
-            let words = format!("the plugin `{plugin}` is not configured");
-            return wrong(place, words, format!("add it under `plugins`, with its resource `{name}`"));
+            let message = format!("the plugin `{plugin}` is not configured");
+            return invalid(place, message, format!("add it under `plugins`, with its resource `{name}`"));
         };
         let config = config.map()?;
         if GROUPS.contains(&plugin) {
@@ -98,22 +98,22 @@ impl<'c> Resources<'c> {
             return no_counterpart(
                 place,
                 format!("`{plugin}` has no counterpart"),
-                "`pointsman explain NAME --client ADDRESS` shows who is led where",
+                "`pointsman explain NAME --client ADDRESS` shows which region a client gets",
             );
         }
         let Some(resources) = config.get("resources") else {
-            return wrong(
+            return invalid(
                 place,
                 format!("`{plugin}` has no `resources`"),
                 format!("add them, with `{name}`"),
             );
         };
-        // `RESOURCE/DATACENTER` stands for one datacenter, whatever the state of the others.
+        // `RESOURCE/DATACENTER` selects one datacenter, regardless of the state of the others.
         let (name, only) = name.split_once('/').map_or((name, None), |(name, only)| (name, Some(only)));
         let value = find(resources.map()?, name, plugin, place)?;
         let map = value.map()?;
         let Some(dcmap) = map.get("dcmap") else {
-            return wrong(
+            return invalid(
                 &value.place,
                 "this resource has no `dcmap`",
                 "add the addresses of its datacenters",
@@ -135,20 +135,20 @@ impl<'c> Resources<'c> {
         match plugin {
             "metafo" => {
                 let Some(list) = map.get("datacenters").or(config.get("datacenters")) else {
-                    return wrong(
+                    return invalid(
                         &value.place,
                         "this resource has no `datacenters`",
                         "list them in their order",
                     );
                 };
-                let plan = self.in_order(&choice, &list.words()?, skips, None, depth, notes)?;
+                let plan = self.in_order(&choice, &list.strings()?, skips, None, depth, notes)?;
                 Ok(Answer { plan, ecs: true })
             }
             _ => self.by_place(&choice, skips, config.flag("undefined_datacenters_ok", false)?, depth, notes),
         }
     }
 
-    /// The first of these datacenters that is up.
+    /// Plans a failover to the first of these datacenters that is up.
     fn in_order(
         &self,
         choice: &Choice<'c>,
@@ -173,7 +173,7 @@ impl<'c> Resources<'c> {
             Some(plan) if map.is_none() || !matches!(plan, Plan::Geo(..)) => Ok(plan),
             _ => no_counterpart(
                 &choice.value.place,
-                "this resource goes by where clients are more than once",
+                "this resource selects by client location more than once",
                 "write the service by hand, with a single `geo` policy",
             ),
         }
@@ -188,11 +188,11 @@ impl<'c> Resources<'c> {
         notes: &mut Diagnostics,
     ) -> Read<Answer> {
         let Some(name) = choice.value.map()?.get("map") else {
-            return wrong(&choice.value.place, "this resource names no `map`", "add `map => NAME`");
+            return invalid(&choice.value.place, "this resource names no `map`", "add `map => NAME`");
         };
         let Some(map) = self.maps.iter().find(|map| Ok(map.name.as_str()) == name.text().map_err(drop))
         else {
-            return wrong(&name.place, "there is no such map", "add it under `maps` of `geoip`");
+            return invalid(&name.place, "there is no such map", "add it under `maps` of `geoip`");
         };
         let mut plan = |order: &Order| -> Read<Plan> {
             let (Order::List(names) | Order::Nearest(names)) = order;
@@ -200,11 +200,11 @@ impl<'c> Resources<'c> {
             let defined: Vec<_> =
                 defined.filter(|name| !undefined_ok || choice.dcmap.get(name).is_some()).collect();
             if defined.is_empty() {
-                let words = "some clients are led to datacenters that this resource does not define";
+                let message = "some clients are sent to datacenters that this resource does not define";
                 return no_counterpart(
                     &choice.value.place,
-                    words,
-                    "a policy of Pointsman has regions for everybody: write the service by hand",
+                    message,
+                    "a Pointsman policy must have a region for every client: write the service by hand",
                 );
             }
             let is_nearest = matches!(order, Order::Nearest(_));
@@ -223,8 +223,8 @@ impl<'c> Resources<'c> {
 
     fn nearest(&self, parts: Vec<Plan>, skips: bool, value: &Value) -> Read<Plan> {
         if skips {
-            let words = "`skip_first` leaves out the nearest datacenter, which `nearest` cannot";
-            return no_counterpart(&value.place, words, "write the service by hand, with a `geo` policy");
+            let message = "`skip_first` skips the nearest datacenter, which the `nearest` policy cannot do";
+            return no_counterpart(&value.place, message, "write the service by hand, with a `geo` policy");
         }
         let places = parts.into_iter().map(|part| match part {
             Plan::Place(place) => Some(place),
@@ -234,8 +234,8 @@ impl<'c> Resources<'c> {
             Some(places) => Ok(Plan::Nearest(places)),
             None => no_counterpart(
                 &value.place,
-                "`nearest` chooses among single regions, and a datacenter here has several addresses that are monitored apart",
-                "write the service by hand: a region for each datacenter, which gives all its addresses and has checks for them",
+                "`nearest` chooses among single regions, and a datacenter here has several addresses that are monitored separately",
+                "write the service by hand, with one region per datacenter that returns and checks all its addresses",
             ),
         }
     }
@@ -261,7 +261,7 @@ impl<'c> Resources<'c> {
                 if !GROUPS.contains(&plugin) {
                     let near =
                         nearest(plugin, GROUPS).map_or(String::new(), |near| format!(", such as `{near}`"));
-                    return wrong(
+                    return invalid(
                         &value.place,
                         format!("`{plugin}` cannot be configured here"),
                         format!("name a plugin with addresses{near}"),
@@ -299,10 +299,10 @@ fn find<'m>(map: &'m Map, name: &str, whose: &str, place: &SourceSpan) -> Read<&
     let near = nearest(name, map.entries.iter().map(|entry| entry.key.as_str()));
     let help = near
         .map_or("add it, or remove what refers to it".to_owned(), |near| format!("did you mean `{near}`?"));
-    wrong(place, format!("`{whose}` has no `{name}`"), help)
+    invalid(place, format!("`{whose}` has no `{name}`"), help)
 }
 
-/// Refuses plugins that gdnsd does not bring. Returns notes on settings that have no counterpart.
+/// Rejects plugins that are not part of gdnsd. Returns warnings about settings that have no counterpart.
 pub fn check_plugins(plugins: &Map) -> Read<Diagnostics> {
     let mut notes = Diagnostics::default();
     for entry in &plugins.entries {
@@ -311,9 +311,10 @@ pub fn check_plugins(plugins: &Map) -> Read<Diagnostics> {
             let near =
                 nearest(key, PLUGINS).map_or(String::new(), |near| format!("; did you mean `{near}`?"));
             let help = format!(
-                "take it out of a copy of the configuration, convert that, and write its services by hand{near}"
+                "remove the plugin from a copy of the configuration, convert the copy, and write the plugin's \
+                 services by hand{near}"
             );
-            return wrong(&entry.place, format!("`{key}` is not a plugin of gdnsd"), help);
+            return invalid(&entry.place, format!("`{key}` is not a plugin of gdnsd"), help);
         }
         if let ("extmon", Kind::Map(map)) = (key, &entry.value.kind)
             && let Some(value) = map.get("helper_failure_action")

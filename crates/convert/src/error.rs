@@ -4,16 +4,16 @@ use pointsman_base::{Diagnostics, SourceSpan};
 
 pub type Read<T> = Result<T, Diagnostics>;
 
-/// A mistake of the configuration, with its cure.
-pub fn wrong<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
+/// Fails with an error in the configuration and a hint.
+pub fn invalid<T>(place: &SourceSpan, message: impl Into<String>, help: impl Into<String>) -> Read<T> {
     let mut diagnostics = Diagnostics::default();
-    diagnostics.error(place, words).help(help);
+    diagnostics.error(place, message).help(help);
     Err(diagnostics)
 }
 
-/// Something that Pointsman cannot do, and what to do instead. The names that need it are left out.
-pub fn no_counterpart<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
+/// Fails with a warning about a feature that Pointsman lacks. The names that need the feature are left out.
+pub fn no_counterpart<T>(place: &SourceSpan, message: impl Into<String>, help: impl Into<String>) -> Read<T> {
     let mut diagnostics = Diagnostics::default();
-    diagnostics.warn(place, words).help(help);
+    diagnostics.warn(place, message).help(help);
     Err(diagnostics)
 }

@@ -1,4 +1,4 @@
-//! The maps of `geoip`: which datacenters clients are led to, by where they are.
+//! The maps of `geoip`, which assign datacenters to clients by location.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use pointsman_base::{Diagnostics, Prefix};
 
-use super::error::{Read, wrong};
+use super::error::{Read, invalid};
 use super::files::Files;
 use super::vscf::{self, Kind, Map, Value};
-use super::yaml::{list, word};
+use super::yaml::{list, scalar};
 
 /// Longest label of a network in Pointsman's lists.
 const LABEL_MAX: usize = 63;
@@ -18,7 +18,7 @@ fn code(key: &str) -> String {
     if key.len() <= 3 { key.to_ascii_uppercase() } else { key.to_owned() }
 }
 
-/// Countries whose parts have no parts in MaxMind's databases. Pointsman knows the widest part that a client is in.
+/// Countries with only one level of subdivisions in MaxMind's databases. Pointsman uses only the top level.
 const FLAT: [&str; 8] = ["US", "CA", "AU", "BR", "MX", "DE", "CH", "JP"];
 /// How many datacenters `auto` tries by default.
 const AUTO_LIMIT: u32 = 3;
@@ -28,7 +28,7 @@ const KEYS: [&str; 7] =
 /// A map, as rules of a `geo` policy.
 pub struct GeoMap {
     pub name: String,
-    /// Conditions in YAML, and what holds for the clients that they fit.
+    /// Each rule's condition in YAML, with the datacenters for the clients that match it.
     pub rules: Vec<(String, Order)>,
     pub default: Order,
     /// Latitude and longitude of datacenters.
@@ -40,7 +40,7 @@ pub struct GeoMap {
     pub notes: Diagnostics,
 }
 
-/// The datacenters that a client may be led to.
+/// The datacenters that a client may be sent to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Order {
     /// The first that is up.
@@ -49,7 +49,7 @@ pub enum Order {
     Nearest(Vec<String>),
 }
 
-/// Reads all maps. `home`: the directory that their files lie in.
+/// Reads all maps. `home` is the directory of their files.
 pub fn maps(files: &dyn Files, home: &Path, plugins: &Map) -> Read<Vec<GeoMap>> {
     let Some(geoip) = plugins.get("geoip") else { return Ok(Vec::new()) };
     let maps = geoip.map()?.get("maps").map(Value::map).transpose()?;
@@ -59,9 +59,9 @@ pub fn maps(files: &dyn Files, home: &Path, plugins: &Map) -> Read<Vec<GeoMap>> 
 
 struct Reader {
     datacenters: Vec<String>,
-    /// Those with coordinates, if the map goes by distance.
+    /// The datacenters with coordinates, if the map selects by distance.
     located: Option<Vec<String>>,
-    /// What clients are matched by, with the values, by kind of condition and order.
+    /// The rules so far: the kind of condition, the datacenters, and the values that match.
     areas: Vec<(&'static str, Order, Vec<String>)>,
     notes: Diagnostics,
 }
@@ -71,17 +71,17 @@ impl Reader {
         let map = value.map()?;
         map.only(&KEYS, "this map")?;
         let Some(datacenters) = map.get("datacenters") else {
-            return wrong(&value.place, "this map has no `datacenters`", "list them");
+            return invalid(&value.place, "this map has no `datacenters`", "list them");
         };
-        let datacenters: Vec<String> = datacenters.words()?.into_iter().map(str::to_owned).collect();
+        let datacenters: Vec<String> = datacenters.strings()?.into_iter().map(str::to_owned).collect();
         let mut coordinates = BTreeMap::new();
         for entry in
             map.get("auto_dc_coords").map(Value::map).transpose()?.into_iter().flat_map(|map| &map.entries)
         {
-            let [latitude, longitude] = entry.value.words()?[..] else {
-                return wrong(
+            let [latitude, longitude] = entry.value.strings()?[..] else {
+                return invalid(
                     &entry.value.place,
-                    "a latitude and a longitude are due here",
+                    "expected a latitude and a longitude",
                     "write `[ 50.1, 8.7 ]`",
                 );
             };
@@ -94,18 +94,18 @@ impl Reader {
             Some(file) => {
                 let path = home.join(file.text()?);
                 if !files.exists(&path) {
-                    let words = format!("there is no {}", path.display());
-                    return wrong(&file.place, words, "put the database there, or correct its path");
+                    let message = format!("there is no {}", path.display());
+                    return invalid(&file.place, message, "put the database there, or correct its path");
                 }
                 Some(path)
             }
         };
         for key in ["map", "auto_dc_coords"] {
             if let (Some(value), None) = (map.get(key), &database) {
-                return wrong(
+                return invalid(
                     &value.place,
                     format!("`{key}` needs a `geoip2_db`"),
-                    "name a database of MaxMind",
+                    "set `geoip2_db` to a MaxMind database",
                 );
             }
         }
@@ -114,14 +114,14 @@ impl Reader {
         if let Some(located) =
             reader.located.as_ref().filter(|located| limit > 0 && located.len() > limit as usize)
         {
-            let words = format!(
+            let message = format!(
                 "`auto_dc_limit`: gdnsd tries the nearest {limit} datacenters, Pointsman all {}",
                 located.len()
             );
             reader
                 .notes
-                .warn(&value.place, words)
-                .help("nothing is to be done, unless clients must not be led that far");
+                .warn(&value.place, message)
+                .help("no action is needed, unless clients must not be sent to the more distant datacenters");
         }
         let mut default = match &reader.located {
             Some(located) => Order::Nearest(located.clone()),
@@ -138,7 +138,7 @@ impl Reader {
         }
         let networks = reader.networks(files, home, name, map.get("nets"))?;
         let rules = reader.areas.into_iter().map(|(kind, order, areas)| {
-            (format!("{kind}: {}", list(areas.iter().map(|area| word(area)))), order)
+            (format!("{kind}: {}", list(areas.iter().map(|area| scalar(area)))), order)
         });
         Ok(GeoMap {
             name: name.to_owned(),
@@ -154,7 +154,7 @@ impl Reader {
 
     /// A list of datacenters, or `auto`. `None`, with a note, if it is empty.
     fn order(&mut self, value: &Value) -> Read<Option<Order>> {
-        let names = value.words()?;
+        let names = value.strings()?;
         if let (["auto"], Some(located)) = (&names[..], &self.located) {
             return Ok(Some(Order::Nearest(located.clone())));
         }
@@ -163,21 +163,21 @@ impl Reader {
             let near = pointsman_base::nearest(unknown, self.datacenters.iter().map(String::as_str));
             let help =
                 near.map_or("add it to `datacenters`".to_owned(), |near| format!("did you mean `{near}`?"));
-            return wrong(&value.place, format!("this map has no datacenter `{unknown}`"), help);
+            return invalid(&value.place, format!("this map has no datacenter `{unknown}`"), help);
         }
         if names.is_empty() {
             self.notes
                 .warn(
                     &value.place,
-                    "gdnsd gives these clients no address; here they get what the wider area gets",
+                    "gdnsd gives these clients no address; Pointsman gives them the answer of the enclosing area",
                 )
-                .help("a policy of Pointsman has an answer for everybody");
+                .help("a Pointsman policy has an answer for every client");
             return Ok(None);
         }
         Ok(Some(Order::List(names.into_iter().map(str::to_owned).collect())))
     }
 
-    /// Adds an area to the rule with the same order, or makes one.
+    /// Adds an area to the rule with the same datacenters, or creates that rule.
     fn area(&mut self, kind: &'static str, code: &str, value: &Value) -> Read<()> {
         let Some(order) = self.order(value)? else { return Ok(()) };
         match self.areas.iter_mut().find(|(other, same, _)| *other == kind && *same == order) {
@@ -198,7 +198,7 @@ impl Reader {
         Ok(())
     }
 
-    /// The parts of a country: their codes of ISO 3166-2, or names of cities, which Pointsman does not know.
+    /// Reads the subdivisions of a country: ISO 3166-2 codes, or city names, which Pointsman does not support.
     fn parts(&mut self, country: &str, parts: &Map) -> Read<()> {
         for entry in &parts.entries {
             let key = &*code(&entry.key);
@@ -208,23 +208,23 @@ impl Reader {
                 _ if key == "default" => (country.to_owned(), Some(&entry.value)),
                 Kind::Map(deeper) if is_code => {
                     for inner in deeper.entries.iter().filter(|inner| inner.key != "default") {
-                        self.no_part(&inner.key, &inner.place);
+                        self.warn_of_unsupported_area(&inner.key, &inner.place);
                     }
                     (format!("{country}-{key}"), deeper.get("default"))
                 }
                 _ if is_code => (format!("{country}-{key}"), Some(&entry.value)),
                 _ => {
-                    self.no_part(key, &entry.place);
+                    self.warn_of_unsupported_area(key, &entry.place);
                     continue;
                 }
             };
             if key != "default" && is_code && !FLAT.contains(&country) {
-                let words = format!(
-                    "`{code}` counts only if it is the widest part of `{country}` that the database has"
+                let message = format!(
+                    "`{code}` matches only if the database has it as a top-level subdivision of `{country}`"
                 );
                 self.notes
-                    .warn(&entry.place, words)
-                    .help("`pointsman geo ADDRESS` shows the part that a client is in");
+                    .warn(&entry.place, message)
+                    .help("`pointsman geo ADDRESS` shows a client's subdivision");
             }
             if let Some(value) = value {
                 self.area("countries", &code, value)?;
@@ -233,12 +233,12 @@ impl Reader {
         Ok(())
     }
 
-    fn no_part(&mut self, name: &str, place: &pointsman_base::SourceSpan) {
-        let words = format!(
-            "`{name}` is no country or widest part of one: clients there get what the wider area gets"
+    fn warn_of_unsupported_area(&mut self, name: &str, place: &pointsman_base::SourceSpan) {
+        let message = format!(
+            "`{name}` is not a country or a top-level subdivision: its clients get the answer of the enclosing area"
         );
         self.notes
-            .warn(place, words)
+            .warn(place, message)
             .help("list its networks under `geo: networks`, and add a rule for their label");
     }
 
@@ -250,15 +250,15 @@ impl Reader {
             Kind::Text(file) => {
                 let path = home.join(file);
                 if !files.exists(&path) {
-                    let words = format!("there is no {}", path.display());
-                    return wrong(&nets.place, words, "put the file there, or correct its path");
+                    let message = format!("there is no {}", path.display());
+                    return invalid(&nets.place, message, "put the file there, or correct its path");
                 }
                 self.notes
                     .warn(
                         &nets.place,
-                        "the networks of this file were copied: changes to it are not followed",
+                        "the networks of this file were copied: later changes to the file have no effect",
                     )
-                    .help("have what writes it write lines `NETWORK LABEL` to the copy, which is followed");
+                    .help("make the program that generates the file write `NETWORK LABEL` lines to the copy, which Pointsman watches");
                 from_file = vscf::read(files, &path)?;
                 &from_file
             }
@@ -268,12 +268,8 @@ impl Reader {
         let mut networks: BTreeMap<Prefix, String> = BTreeMap::new();
         for entry in &map.entries {
             let Some(prefix) = network(&entry.key) else {
-                let words = format!("`{}` is not a network", entry.key);
-                return wrong(
-                    &entry.place,
-                    words,
-                    "write it like 192.0.2.0/24, without bits behind the length",
-                );
+                let message = format!("`{}` is not a network", entry.key);
+                return invalid(&entry.place, message, "write it like 192.0.2.0/24, with all host bits zero");
             };
             let Some(order) = self.order(&entry.value)? else { continue };
             let number = labels.len() + 1;

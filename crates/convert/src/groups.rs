@@ -2,7 +2,7 @@
 
 use pointsman_base::Diagnostics;
 
-use super::error::{Read, no_counterpart, wrong};
+use super::error::{Read, invalid, no_counterpart};
 use super::monitors::ServiceTypes;
 use super::plan::{Checks, Place, Plan, Quorum, as_one};
 use super::target::Target;
@@ -30,14 +30,14 @@ const WEIGHT_MAX: u64 = 1_000_000;
 enum Pick {
     First,
     All,
-    Lot,
+    Weighted,
 }
 
-/// The addresses of one family, or names. gdnsd decides on each family by itself.
+/// The addresses of one family, or a set of names. gdnsd decides on each family separately.
 struct Family {
     pick: Pick,
     members: Vec<Member>,
-    /// What the weights of members that are up must add up to. Otherwise all of them are answered.
+    /// The minimum total weight of the members that are up. Below it, gdnsd answers as if all members were up.
     needed: u64,
     ignore_health: bool,
 }
@@ -49,7 +49,7 @@ struct Member {
     checks: Vec<String>,
 }
 
-/// Where a resource is used, which decides on the names of its places.
+/// Where a resource is used, which determines the names of its regions.
 #[derive(Clone, Copy)]
 pub struct Use<'n> {
     /// The datacenter, or else the resource.
@@ -60,7 +60,7 @@ pub struct Use<'n> {
 }
 
 impl<'c> Settings<'c> {
-    /// These settings, with what a hash says itself.
+    /// Returns these settings, overridden by those in a hash.
     pub fn within(self, map: &'c Map) -> Read<Self> {
         Ok(Self {
             service_types: map.get("service_types").or(self.service_types),
@@ -77,9 +77,9 @@ impl<'c> Settings<'c> {
             Some(value) => match value.text()?.parse::<f64>() {
                 Ok(share) if share > 0.0 && share <= 1.0 => share,
                 _ => {
-                    return wrong(
+                    return invalid(
                         &value.place,
-                        "`up_thresh` is above 0.0 and at most 1.0",
+                        "`up_thresh` must be above 0.0 and at most 1.0",
                         "correct it first",
                     );
                 }
@@ -112,11 +112,11 @@ pub fn plan<'c>(
         _ => vec![one(value, settings)?],
     };
     if families.len() > 1
-        && families.iter().any(|family| family.pick == Pick::Lot && family.members.len() > 1)
+        && families.iter().any(|family| family.pick == Pick::Weighted && family.members.len() > 1)
     {
         return no_counterpart(
             &value.place,
-            "gdnsd draws lots for IPv4 and IPv6 apart, and Pointsman draws a region for both",
+            "gdnsd makes separate weighted choices for IPv4 and IPv6, but Pointsman chooses one region for both",
             "write the service by hand: `weighted` over regions, each with `a` and `aaaa`",
         );
     }
@@ -141,14 +141,14 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
                 Ok(weight) if (WEIGHT_MAX..1 << 20).contains(&weight) => {
                     return no_counterpart(
                         &pair[1].place,
-                        format!("a weight is at most {WEIGHT_MAX} here"),
+                        format!("the maximum weight in Pointsman is {WEIGHT_MAX}"),
                         "divide all weights of this resource by two, and convert again",
                     );
                 }
                 _ => {
-                    return wrong(
+                    return invalid(
                         &pair[1].place,
-                        "a weight is a whole number from 1 to 1048575",
+                        "a weight must be a whole number from 1 to 1048575",
                         "correct it first",
                     );
                 }
@@ -161,7 +161,7 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
                 );
             }
             ("weighted", _) => {
-                return wrong(&value.place, "a weight is missing", "write `label => [ address, weight ]`");
+                return invalid(&value.place, "a weight is missing", "write `label => [ address, weight ]`");
             }
             _ => (value, 1),
         };
@@ -174,7 +174,7 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
     }
     let total = members.iter().map(|member| member.weight).sum();
     let Some(first) = members.first() else {
-        return wrong(&value.place, "this resource lists no addresses", "add some, or remove it");
+        return invalid(&value.place, "this resource lists no addresses", "add some, or remove it");
     };
     let even = members.iter().all(|member| member.weight == first.weight);
     let is_name = matches!(first.target, Target::Name(_));
@@ -184,7 +184,7 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
                 .iter()
                 .all(|label| members.iter().any(|member| member.label == *label))
             {
-                return wrong(
+                return invalid(
                     &value.place,
                     "`simplefo` takes a `primary` and a `secondary`",
                     "add what is missing",
@@ -193,7 +193,7 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
             members.sort_by(|one, other| one.label.cmp(&other.label));
             (Pick::First, 1)
         }
-        "weighted" if !settings.multi || is_name => (Pick::Lot, settings.needed(total)?),
+        "weighted" if !settings.multi || is_name => (Pick::Weighted, settings.needed(total)?),
         "weighted" if !even => {
             return no_counterpart(
                 &value.place,
@@ -206,7 +206,7 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
     Ok(Family { pick, members, needed, ignore_health: settings.ignore_health })
 }
 
-/// Puts the families of a resource together.
+/// Combines the families of a resource into one plan.
 fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagnostics) -> Plan {
     let is_datacenter = used.resource.is_some();
     let place = |group: &str, name: String, checks: Checks, answers: Vec<Target>| {
@@ -234,7 +234,7 @@ fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagn
             let own = if family.ignore_health { Vec::new() } else { member.checks.clone() };
             let shared = quorums.iter().enumerate().filter_map(|(other, quorum)| {
                 let quorum = quorum.as_ref()?;
-                // A member that is up and heavy enough makes up the quorum of its family by itself.
+                // A member whose weight alone reaches the threshold needs no quorum check.
                 let is_implied = other == n && !family.ignore_health && member.weight >= quorum.needed;
                 let counts = if is_datacenter {
                     !is_implied
@@ -249,10 +249,10 @@ fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagn
             )
         });
         match family.pick {
-            // `all` can hold no lottery, not even one with a single outcome.
-            Pick::Lot if family.members.len() > 1 => Plan::Lot(members.collect()),
+            // `all` cannot contain `weighted`, not even with a single part.
+            Pick::Weighted if family.members.len() > 1 => Plan::Weighted(members.collect()),
             Pick::First => Plan::First(members.map(|(_, plan)| plan).collect()),
-            Pick::All | Pick::Lot => as_one(members.map(|(_, plan)| plan).collect()),
+            Pick::All | Pick::Weighted => as_one(members.map(|(_, plan)| plan).collect()),
         }
     });
     let mut plans: Vec<Plan> = plans.collect();
@@ -264,7 +264,8 @@ fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagn
 }
 
 impl Family {
-    /// What it takes for the family to count as up; `None` if it always does. `matters`: the other family depends on it.
+    /// The condition under which the family is up; `None` if it always is. `matters` says whether the other family
+    /// depends on it.
     fn quorum(&self, matters: bool, value: &Value, notes: &mut Diagnostics) -> Option<Quorum> {
         let always: u64 =
             self.members.iter().filter(|member| member.checks.is_empty()).map(|member| member.weight).sum();
@@ -274,10 +275,10 @@ impl Family {
         }
         let implied = self.members.iter().all(|member| member.weight >= needed);
         if self.members.iter().any(|member| member.checks.len() > 1) && (matters || !implied) {
-            let words = "`up_thresh` counts addresses by the first of their service types alone";
+            let message = "`up_thresh` counts addresses by the first of their service types alone";
             notes
-                .warn(&value.place, words)
-                .help("name the one first whose failure shows best that an address is down");
+                .warn(&value.place, message)
+                .help("list first the service type that best shows that an address is down");
         }
         // A vote over checks cannot tell which of them belong to one address.
         let checks =

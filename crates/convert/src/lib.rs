@@ -1,4 +1,4 @@
-//! Puts the configuration of another server in Pointsman's words: that of gdnsd 3.
+//! Converts a gdnsd 3 configuration to a Pointsman configuration.
 //!
 //! ```text
 //! config ─ vscf ─► options ─────────────────────────────────────┐
@@ -8,9 +8,9 @@
 //!              └──► all other records ────────────────────────────────────► zones/
 //! ```
 //!
-//! gdnsd monitors addresses, Pointsman regions. `plan` says how one becomes the other. What has no counterpart is never
-//! guessed at: a note says so on standard error and in the new files. Such a note is a warning among [`Diagnostics`]; an
-//! error is a mistake that gdnsd would refuse as well.
+//! gdnsd monitors addresses, and Pointsman monitors regions; `plan` maps one to the other. Every difference in
+//! behaviour is reported as a warning among the [`Diagnostics`] and as a comment in the new files. An error means that
+//! the input is invalid. The crate reads only through [`Files`], and writes nothing.
 
 mod datacenters;
 mod error;
@@ -32,7 +32,7 @@ use std::path::{Path, PathBuf};
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 
-use error::{Read, wrong};
+use error::{Read, invalid};
 pub use files::Files;
 use vscf::{Map, Value};
 
@@ -41,19 +41,19 @@ use vscf::{Map, Value};
 pub struct Converted {
     /// The new files by their relative paths; `pointsman.yaml` is one of them.
     pub files: BTreeMap<PathBuf, Vec<u8>>,
-    /// What behaves otherwise than before, and names that are not answered any more.
+    /// Warnings about differences in behaviour, and about names that are no longer answered.
     pub notes: Diagnostics,
-    /// How many services and zones there are, and names that are left out.
+    /// The numbers of services, of zones, and of names that are left out.
     pub counts: [usize; 3],
 }
 
-/// Converts gdnsd's configuration in a directory. `site`: what the new site is called.
+/// Converts gdnsd's configuration in a directory. `site` is the name of the new site.
 ///
 /// # Errors
-/// The first mistake in the configuration.
+/// The first error in the configuration.
 pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Diagnostics> {
     let path = home.join("config");
-    // gdnsd does without this file as well.
+    // The file is optional in gdnsd too.
     let config = if files.exists(&path) { vscf::read(files, &path)? } else { Map::default() };
     config.only(&["options", "service_types", "plugins"], "gdnsd")?;
     let options = options::Options::read(config.get("options"))?;
@@ -72,7 +72,11 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
     }
     if apexes.is_empty() {
         let place = SourceSpan::whole(&SourceText::new(zones_home.display().to_string(), ""));
-        return wrong(&place, "there are no zone files", "name the directory that has `config` and `zones/`");
+        return invalid(
+            &place,
+            "there are no zone files",
+            "name the directory that has `config` and `zones/`",
+        );
     }
     let texts = zones.texts;
     let counts = [services.all.len(), apexes.len(), services.left_out.iter().len()];

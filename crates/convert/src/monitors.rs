@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Diagnostics;
 
-use super::error::{Read, wrong};
+use super::error::{Read, invalid};
 use super::target::Target;
 use super::vscf::{Map, Value};
-use super::yaml::{host, list, word};
+use super::yaml::{host, list, scalar};
 
 /// Keys that every service type may have.
 const COMMON: [&str; 6] = ["plugin", "up_thresh", "ok_thresh", "down_thresh", "interval", "timeout"];
 /// Looks a state up in a file of `extfile`, whose lines are `192.0.2.1 => UP/300`, and exits with 0 if it is UP.
-const LOOK_UP: &str = r#"{ sub(/[#;].*/, ""); gsub(/[",]/, " "); sub(/=>?/, " ") }
+const EXTFILE_SCRIPT: &str = r#"{ sub(/[#;].*/, ""); gsub(/[",]/, " "); sub(/=>?/, " ") }
 $1 == item { state = toupper($2) } END { exit (state !~ /^UP/) }"#;
-/// A relative `file` of `extfile` lies here.
+/// The base directory of a relative `file` of `extfile`.
 const EXTFILE_HOME: &str = "/var/lib/gdnsd/extfile/";
 
 /// All service types of a configuration.
 pub struct ServiceTypes {
     types: BTreeMap<String, ServiceType>,
-    /// What behaves otherwise than in gdnsd.
+    /// Warnings about differences from gdnsd's behaviour.
     pub notes: Diagnostics,
 }
 
@@ -48,7 +48,7 @@ impl ServiceTypes {
         }
         for entry in types.map(Value::map).transpose()?.into_iter().flat_map(|types| &types.entries) {
             if all.types.contains_key(&entry.key) {
-                return wrong(&entry.place, format!("`{}` is built in", entry.key), "give it another name");
+                return invalid(&entry.place, format!("`{}` is built in", entry.key), "give it another name");
             }
             let read = all.one(&entry.value)?;
             all.types.insert(entry.key.clone(), read);
@@ -59,7 +59,7 @@ impl ServiceTypes {
     fn one(&mut self, value: &Value) -> Read<ServiceType> {
         let map = value.map()?;
         let Some(plugin) = map.get("plugin") else {
-            return wrong(
+            return invalid(
                 &value.place,
                 "this service type has no `plugin`",
                 "name one, such as `http_status`",
@@ -81,7 +81,7 @@ impl ServiceTypes {
             "tcp_connect" => {
                 known(&["port"])?;
                 if map.get("port").is_none() {
-                    return wrong(&value.place, "`tcp_connect` needs a `port`", "add it");
+                    return invalid(&value.place, "`tcp_connect` needs a `port`", "add it");
                 }
                 Monitor::Tcp { port: map.number("port", 1..=65535, 0)? }
             }
@@ -103,10 +103,10 @@ impl ServiceTypes {
             }
             "null" => Monitor::Down,
             other => {
-                let words = format!("gdnsd has no plugin `{other}` that monitors");
-                return wrong(
+                let message = format!("gdnsd has no plugin `{other}` that monitors");
+                return invalid(
                     &plugin.place,
-                    words,
+                    message,
                     "convert a copy with `plugin => static`, and write a check such as `exec` in its place afterwards",
                 );
             }
@@ -117,27 +117,27 @@ impl ServiceTypes {
     fn program(&mut self, map: &Map, value: &Value) -> Read<Monitor> {
         map.only(&[&COMMON[..], &["cmd", "direct", "max_proc"]].concat(), "this service type")?;
         let Some(command) = map.get("cmd") else {
-            return wrong(&value.place, "`extmon` needs a `cmd`", "add the program that it runs");
+            return invalid(&value.place, "`extmon` needs a `cmd`", "add the program that it runs");
         };
         if let Some(limit) = map.get("max_proc") {
             self.notes
                 .warn(&limit.place, "`max_proc` has no counterpart")
-                .help("32 programs run at once; the others wait");
+                .help("Pointsman runs at most 32 programs at once and queues the others");
         }
-        Ok(Monitor::Program(command.words()?.into_iter().map(str::to_owned).collect()))
+        Ok(Monitor::Program(command.strings()?.into_iter().map(str::to_owned).collect()))
     }
 
     fn file(&mut self, map: &Map, value: &Value) -> Read<Monitor> {
         map.only(&[&COMMON[..], &["file", "direct", "def_down", "def_ttl"]].concat(), "this service type")?;
         let Some(file) = map.get("file") else {
-            return wrong(&value.place, "`extfile` needs a `file`", "add the file that has the states");
+            return invalid(&value.place, "`extfile` needs a `file`", "add the file that has the states");
         };
         self.notes
             .warn(
                 &file.place,
-                "the file is read at each `interval`, one `item => STATE` in a line; TTLs in it are ignored",
+                "the file is read at each `interval` and must have one `item => STATE` per line; its TTLs are ignored",
             )
-            .help("a `push` check is told at once: see docs/checks.md");
+            .help("a `push` check reacts immediately: see docs/reference/checks.md");
         let path = std::path::Path::new(EXTFILE_HOME).join(file.text()?).display().to_string();
         Ok(Monitor::File { path, missing: if map.flag("def_down", false)? { "DOWN" } else { "UP" } })
     }
@@ -151,34 +151,35 @@ impl ServiceTypes {
         if map.flag("direct", false)? {
             (rise, fall) = (1, 1);
         } else if ok > 1 && fall > 1 && !matches!(monitor, Monitor::Up | Monitor::Down) {
-            let words = format!(
-                "here {fall} failures in a row make a target fail; gdnsd also adds up single ones, until {ok} successes in a row (`ok_thresh`)"
+            let message = format!(
+                "Pointsman marks a target as failed after {fall} consecutive failures; gdnsd also counts \
+                 isolated failures, until {ok} consecutive successes (`ok_thresh`)"
             );
             self.notes
-                .warn(&value.place, words)
-                .help("lower `fall` if a target that fails now and then must be left");
+                .warn(&value.place, message)
+                .help("lower `fall` if a target that fails intermittently must be taken out of service");
         }
         Ok(format!("interval: {interval}s, timeout: {timeout}s, rise: {rise}, fall: {fall}"))
     }
 
-    /// The checks, as they are written in YAML, by which all service types that a resource names monitor an address or a
-    /// name. Without any it is always up.
+    /// Returns the checks, in YAML, with which the named service types monitor a target. A target without checks is
+    /// always up.
     pub fn checks(&self, names: &Value, target: &Target) -> Read<Vec<String>> {
         let mut checks = Vec::new();
         for name in names.list() {
             let Some(service_type) = self.types.get(name.text()?) else {
-                let words = format!("there is no service type `{}`", name.text()?);
+                let message = format!("there is no service type `{}`", name.text()?);
                 let near = pointsman_base::nearest(name.text()?, self.types.keys().map(String::as_str));
                 let help = near.map_or("add it under `service_types`".to_owned(), |near| {
                     format!("did you mean `{near}`?")
                 });
-                return wrong(&name.place, words, help);
+                return invalid(&name.place, message, help);
             };
             let ServiceType { monitor, schedule } = service_type;
             let by_address = matches!(monitor, Monitor::Http { .. } | Monitor::Tcp { .. });
             if by_address && matches!(target, Target::Name(_)) {
-                let words = format!("`{}` monitors addresses, and {target} is a name", name.text()?);
-                return wrong(&name.place, words, "use `extmon` for names, as gdnsd demands too");
+                let message = format!("`{}` monitors addresses, and {target} is a name", name.text()?);
+                return invalid(&name.place, message, "use `extmon` for names, as gdnsd requires too");
             }
             let check = monitor.check(target).map(|check| format!("{{{check}, {schedule}}}}}"));
             checks.extend(check.filter(|check| !checks.contains(check)));
@@ -190,35 +191,35 @@ impl ServiceTypes {
 fn status(code: &Value) -> Read<u32> {
     match code.text()?.parse() {
         Ok(status) if (100..600).contains(&status) => Ok(status),
-        _ => wrong(&code.place, "this is not a status of HTTP", "write codes such as 200"),
+        _ => invalid(&code.place, "invalid HTTP status code", "write codes such as 200"),
     }
 }
 
 impl Monitor {
-    /// The check, up to where its schedule follows; `None` if there is nothing to probe.
+    /// The check in YAML, without its schedule and closing braces; `None` if there is nothing to probe.
     fn check(&self, target: &Target) -> Option<String> {
         let item = target.to_string();
         Some(match self {
             Self::Up => return None,
             Self::Down => "exec: {argv: [/bin/false]".to_owned(),
             Self::Http { port, path, vhost, codes } => {
-                let url = word(&format!("http://{}:{port}{path}", host(&item)));
+                let url = scalar(&format!("http://{}:{port}{path}", host(&item)));
                 let vhost = vhost
                     .as_ref()
-                    .map_or(String::new(), |vhost| format!(", headers: {{host: {}}}", word(vhost)));
+                    .map_or(String::new(), |vhost| format!(", headers: {{host: {}}}", scalar(vhost)));
                 format!("http: {{url: {url}{vhost}, status: {}", list(codes))
             }
-            Self::Tcp { port } => format!("tcp: {{address: {}", word(&format!("{}:{port}", host(&item)))),
-            // Any exit code but 0 is a failure to gdnsd, and only 1 is to Pointsman.
+            Self::Tcp { port } => format!("tcp: {{address: {}", scalar(&format!("{}:{port}", host(&item)))),
+            // gdnsd treats every non-zero exit code as a failure; Pointsman only 1.
             Self::Program(command) => {
                 let run = ["/bin/sh", "-c", "\"$@\" || exit 1", "sh"].map(str::to_owned).into_iter();
                 let command = command.iter().map(|argument| argument.replace("%%ITEM%%", &item));
-                format!("exec: {{argv: {}", list(run.chain(command).map(|argument| word(&argument))))
+                format!("exec: {{argv: {}", list(run.chain(command).map(|argument| scalar(&argument))))
             }
             Self::File { path, missing } => {
                 let (item, state) = (format!("item={item}"), format!("state={missing}"));
-                let argv = ["/usr/bin/awk", "-v", &item, "-v", &state, LOOK_UP, path];
-                format!("exec: {{argv: {}", list(argv.map(word)))
+                let argv = ["/usr/bin/awk", "-v", &item, "-v", &state, EXTFILE_SCRIPT, path];
+                format!("exec: {{argv: {}", list(argv.map(scalar)))
             }
         })
     }

@@ -4,9 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use pointsman_base::Diagnostics;
 
-use super::error::{Read, wrong};
+use super::error::{Read, invalid};
 use super::vscf::{Entry, Kind, Map, Value};
-use super::yaml::word;
+use super::yaml::scalar;
 
 /// The options that are carried over.
 const KNOWN: [&str; 13] = [
@@ -24,36 +24,33 @@ const KNOWN: [&str; 13] = [
     "disable_cookies",
     "max_nocookie_response",
 ];
-/// The others, and what to know instead.
+/// Options without a counterpart, each with a hint.
 const NO_COUNTERPART: [(&str, &str); 23] = [
-    ("udp_threads", "a thread for each processor answers UDP, unless `dns: udp_threads` says otherwise"),
+    ("udp_threads", "one thread per processor answers UDP, unless `dns: udp_threads` is set"),
     ("tcp_threads", "all processors serve TCP"),
     ("tcp_clients_per_thread", "`dns: tcp_connections_max` limits connections"),
-    ("tcp_backlog", "the system's limit holds: net.core.somaxconn"),
+    ("tcp_backlog", "the system's limit applies: net.core.somaxconn"),
     ("tcp_fastopen", "TCP Fast Open is not offered"),
-    ("tcp_pad", "answers over TLS, HTTPS and QUIC are padded by themselves"),
+    ("tcp_pad", "answers over TLS, HTTPS and QUIC are padded automatically"),
     ("tcp_proxy", "write the address under `listen: proxy`, with the balancers that may connect"),
-    ("tcp_control", "`listen: http` gives status and metrics; orders are taken at the control socket alone"),
-    ("disable_tcp_dso", "there are no DNS Stateful Operations here"),
-    ("udp_rcvbuf", "the system's default holds: net.core.rmem_default"),
-    ("udp_sndbuf", "the system's default holds: net.core.wmem_default"),
-    ("zones_strict_data", "`pointsman check` tells every mistake, and refuses those that matter"),
+    ("tcp_control", "`listen: http` serves status and metrics; only the control socket accepts orders"),
+    ("disable_tcp_dso", "Pointsman does not support DNS Stateful Operations"),
+    ("udp_rcvbuf", "the system's default applies: net.core.rmem_default"),
+    ("udp_sndbuf", "the system's default applies: net.core.wmem_default"),
+    ("zones_strict_data", "`pointsman check` reports all errors and warnings"),
     ("zones_rfc1035_threads", "zones are read one after the other"),
     ("lock_mem", "systemd's `MemorySwapMax=0` keeps memory from being swapped out"),
     ("disable_text_autosplit", "long texts are always split"),
     ("max_edns_response", "answers over UDP have at most 1232 octets"),
     ("max_edns_response_v6", "answers over UDP have at most 1232 octets"),
-    ("acme_challenge_ttl", "challenges come as dynamic updates: see `updates` of a zone"),
-    ("acme_challenge_dns_ttl", "challenges come as dynamic updates: see `updates` of a zone"),
-    ("cookie_key_file", "the secret has another form: see `dns: cookies: secrets`"),
-    ("run_dir", "the control socket is made beside the configuration, or where systemd says"),
-    (
-        "state_dir",
-        "state is kept beside the configuration; what `admin_state` forces is ordered by `pointsman region`",
-    ),
+    ("acme_challenge_ttl", "send challenges as dynamic updates: see `updates` of a zone"),
+    ("acme_challenge_dns_ttl", "send challenges as dynamic updates: see `updates` of a zone"),
+    ("cookie_key_file", "the secret has a different format: see `dns: cookies: secrets`"),
+    ("run_dir", "the control socket is created next to the configuration, or in systemd's runtime directory"),
+    ("state_dir", "state is kept next to the configuration; `pointsman region` replaces `admin_state`"),
     (
         "experimental_no_chain",
-        "an answer with a CNAME brings the records of its target along, if that is in the zone",
+        "an answer with a CNAME includes the target's records if the target is in the zone",
     ),
 ];
 /// Options of gdnsd 2, which gdnsd 3 ignores with a warning.
@@ -82,14 +79,14 @@ const RETIRED: [&str; 20] = [
 /// Limits of `dns: unverified_udp_max`.
 const UNVERIFIED: std::ops::RangeInclusive<u32> = 512..=1232;
 
-/// What is left of the options.
+/// The converted options.
 pub struct Options {
     /// Addresses to serve DNS at, in YAML.
     pub listen: Vec<String>,
     /// Keys of `dns`, in YAML.
     pub dns: Vec<String>,
     pub ttls: Ttls,
-    /// Whether the client subnet of queries counts.
+    /// Whether the query's client subnet (ECS) is used.
     pub ecs: bool,
     pub notes: Diagnostics,
 }
@@ -142,14 +139,14 @@ fn note(Entry { key, place, .. }: &Entry, notes: &mut Diagnostics) {
 }
 
 fn any(port: u16) -> Vec<String> {
-    [format!("0.0.0.0:{port}"), format!("[::]:{port}")].map(|address| word(&address)).into()
+    [format!("0.0.0.0:{port}"), format!("[::]:{port}")].map(|address| scalar(&address)).into()
 }
 
 fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>> {
     let address = |text: &str, value: &Value| match (text.parse::<SocketAddr>(), text.parse::<IpAddr>()) {
-        (Ok(address), _) => Ok(word(&address.to_string())),
-        (_, Ok(address)) => Ok(word(&SocketAddr::new(address, port).to_string())),
-        _ => wrong(
+        (Ok(address), _) => Ok(scalar(&address.to_string())),
+        (_, Ok(address)) => Ok(scalar(&SocketAddr::new(address, port).to_string())),
+        _ => invalid(
             &value.place,
             format!("`{text}` is not an address"),
             "write 192.0.2.1, or \"[2001:db8::1]:53\" with a port",
@@ -164,7 +161,7 @@ fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>
                 settings.entries.iter().for_each(|entry| note(entry, notes));
                 if let Some(timeout) = settings.get("tcp_timeout") {
                     notes
-                        .warn(&timeout.place, "`tcp_timeout` holds for all addresses")
+                        .warn(&timeout.place, "`tcp_timeout` applies to all addresses")
                         .help("write `dns: tcp_idle`");
                 }
                 if !settings.flag("tcp_proxy", false)? {
@@ -179,7 +176,7 @@ fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>
         }
     }
     match all.is_empty() {
-        true => wrong(&value.place, "no address is left to serve DNS at", "add one to `listen`"),
+        true => invalid(&value.place, "no address is left to serve DNS at", "add one to `listen`"),
         false => Ok(all),
     }
 }
@@ -187,15 +184,15 @@ fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>
 fn dns(map: &Map, notes: &mut Diagnostics) -> Read<Vec<String>> {
     let mut dns = Vec::new();
     if map.get("tcp_timeout").is_some() {
-        // gdnsd waits for twice the time that it tells clients.
+        // gdnsd waits twice as long as the timeout that it advertises to clients.
         dns.push(format!("tcp_idle: {}s", 2 * map.number("tcp_timeout", 5..=1800, 37)?));
     }
     if let Some(text) = map.get("chaos_response") {
-        let text = word(text.text()?);
+        let text = scalar(text.text()?);
         dns.push(format!("chaos: {{id: {text}, version: {text}}}"));
     }
     if let Some(text) = map.get("nsid_ascii") {
-        dns.push(format!("nsid: {}", word(text.text()?)));
+        dns.push(format!("nsid: {}", scalar(text.text()?)));
     }
     if let Some(hex) = map.get("nsid") {
         let digits = hex.text()?.as_bytes().chunks(2);
@@ -204,8 +201,10 @@ fn dns(map: &Map, notes: &mut Diagnostics) -> Read<Vec<String>> {
             .collect::<Option<Vec<u8>>>()
             .filter(|octets| octets.iter().all(|octet| (b' '..=b'~').contains(octet)))
         {
-            Some(octets) => dns.push(format!("nsid: {}", word(&String::from_utf8_lossy(&octets)))),
-            None => drop(notes.warn(&hex.place, "`nsid` is no text").help("write a text as `dns: nsid`")),
+            Some(octets) => dns.push(format!("nsid: {}", scalar(&String::from_utf8_lossy(&octets)))),
+            None => drop(
+                notes.warn(&hex.place, "`nsid` is not printable text").help("write a text as `dns: nsid`"),
+            ),
         }
     }
     if map.flag("disable_cookies", false)? {
@@ -219,7 +218,7 @@ fn dns(map: &Map, notes: &mut Diagnostics) -> Read<Vec<String>> {
         if (1..*UNVERIFIED.start()).contains(&octets) {
             notes
                 .warn(&value.place, "answers without a cookie have up to 512 octets")
-                .help("512 is the least here");
+                .help("512 is the minimum in Pointsman");
         }
     }
     Ok(dns)

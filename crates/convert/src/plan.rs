@@ -1,26 +1,27 @@
 //! What a resource of gdnsd answers, as a policy over regions.
 //!
-//! A region stands for what gdnsd decides on as one: an address, or the only addresses of a datacenter. If everything
-//! is down, gdnsd answers as if nothing were; so each policy ends with a *last resort*, the same regions without checks.
+//! A region represents one unit of gdnsd's decisions: an address, or a datacenter with one address per family. If
+//! everything is down, gdnsd answers as if everything were up. Each policy therefore ends with a *last resort*: the
+//! same regions without checks.
 
 use super::target::Target;
 
 /// A region, and what it answers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Place {
-    /// What it is to be called.
+    /// The preferred name of the region.
     pub name: String,
-    /// What to call this place and those beside it, if they are answered as one.
+    /// The name of the merged region, if this place is merged with others (see [`as_one`]).
     pub group: String,
-    /// Put before the name, if other resources have a place of that name with other checks.
+    /// A prefix for the name, used if another resource has a different place of the same name.
     pub resource: String,
     pub checks: Checks,
-    /// Latitude and longitude, for policies that go by distance.
+    /// Latitude and longitude, for policies that select by distance.
     pub location: Option<(String, String)>,
     pub answers: Vec<Target>,
 }
 
-/// What decides on a region.
+/// The checks that determine a region's health.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Checks {
     /// All of these must pass.
@@ -29,7 +30,7 @@ pub struct Checks {
     pub shared: Vec<Quorum>,
 }
 
-/// Checks of several addresses, and what the weights of those that pass must add up to.
+/// Weighted checks of several addresses, and the minimum total weight that must pass.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Quorum {
     pub checks: Vec<(u64, String)>,
@@ -43,11 +44,11 @@ pub enum Plan {
     First(Vec<Plan>),
     /// All that are up.
     All(Vec<Plan>),
-    /// One by lot.
-    Lot(Vec<(u64, Plan)>),
+    /// One part, by weighted random choice.
+    Weighted(Vec<(u64, Plan)>),
     /// The nearest that is up.
     Nearest(Vec<Place>),
-    /// By where the client is: rules, each with its condition in YAML, and what holds for all others.
+    /// By client location: rules, each with its condition in YAML, and the default.
     Geo(Vec<(String, Plan)>, Box<Plan>),
 }
 
@@ -72,7 +73,7 @@ impl Place {
     }
 }
 
-/// Places without checks that are answered together are one.
+/// Merges places without checks that are always answered together into one place.
 pub fn as_one(plans: Vec<Plan>) -> Plan {
     let places = plans.iter().map(|plan| match plan {
         Plan::Place(place) if place.checks == Checks::default() => Some(place),
@@ -94,9 +95,9 @@ pub fn as_one(plans: Vec<Plan>) -> Plan {
 }
 
 impl Plan {
-    /// The first of these that is up. Rules on where clients are come to stand outside: within the list, a client whose
-    /// rule has nothing that is up would be led on to other rules instead of the next part. `None` if several parts have
-    /// rules.
+    /// A failover to the first part that is up. Geo rules are moved outside the failover: inside it, a client whose
+    /// rule has no healthy region would fall through to other rules instead of the next part. `None` if several parts
+    /// have rules.
     pub fn first(mut parts: Vec<Self>) -> Option<Self> {
         if parts.len() == 1 {
             return parts.pop();
@@ -120,7 +121,7 @@ impl Plan {
         match self {
             Self::Place(place) => vec![place],
             Self::First(parts) | Self::All(parts) => parts.iter().flat_map(Self::places).collect(),
-            Self::Lot(parts) => parts.iter().flat_map(|(_, part)| part.places()).collect(),
+            Self::Weighted(parts) => parts.iter().flat_map(|(_, part)| part.places()).collect(),
             Self::Nearest(places) => places.iter().collect(),
             Self::Geo(rules, default) => {
                 rules.iter().map(|(_, plan)| plan).chain([&**default]).flat_map(Self::places).collect()
@@ -128,12 +129,12 @@ impl Plan {
         }
     }
 
-    /// Whether it has an answer whatever fails.
+    /// Whether the plan has an answer even if all checks fail.
     fn always_answers(&self) -> bool {
         match self {
             Self::Place(place) => place.checks == Checks::default(),
             Self::First(parts) | Self::All(parts) => parts.iter().any(Self::always_answers),
-            Self::Lot(parts) => parts.iter().any(|(_, part)| part.always_answers()),
+            Self::Weighted(parts) => parts.iter().any(|(_, part)| part.always_answers()),
             Self::Nearest(places) => places.iter().any(|place| place.checks == Checks::default()),
             Self::Geo(rules, default) => {
                 default.always_answers() && rules.iter().all(|(_, plan)| plan.always_answers())
@@ -147,8 +148,8 @@ impl Plan {
             Self::Place(place) => Self::Place(place.unchecked()),
             Self::First(parts) => parts.first().map_or_else(|| self.clone(), Self::last_resort),
             Self::All(parts) => as_one(parts.iter().map(Self::last_resort).collect()),
-            Self::Lot(parts) => {
-                Self::Lot(parts.iter().map(|(weight, part)| (*weight, part.last_resort())).collect())
+            Self::Weighted(parts) => {
+                Self::Weighted(parts.iter().map(|(weight, part)| (*weight, part.last_resort())).collect())
             }
             Self::Nearest(places) => Self::Nearest(places.iter().map(Place::unchecked).collect()),
             Self::Geo(rules, default) => {
@@ -180,8 +181,7 @@ impl Plan {
         }
     }
 
-    /// The policy, and what is answered if nothing is up. Where `all_down` can say the same as a last resort, the policy
-    /// needs none.
+    /// Returns the final policy and its `all_down`. The policy needs no last resort if `all_down` has the same effect.
     pub fn finished(self) -> (Self, AllDown) {
         match self {
             Self::All(ref parts) if parts.iter().all(|part| matches!(part, Self::Place(_))) => {
@@ -197,8 +197,8 @@ impl Plan {
         match self {
             Self::Place(_) | Self::Nearest(_) => true,
             Self::First(parts) => matches!(parts.first(), Some(Self::Place(_))),
-            // A client that finds nothing up by one rule is led on to the next ones. That changes nothing only if they
-            // have no other places.
+            // A client whose rule has no healthy region falls through to the next rules. That is harmless only if all
+            // rules have the same places.
             Self::Geo(rules, default) => {
                 let set = |plan: &Self| {
                     let mut names: Vec<_> = plan.places().iter().map(|place| place.name.clone()).collect();
@@ -210,7 +210,7 @@ impl Plan {
                 default.serves_first()
                     && rules.iter().all(|(_, plan)| plan.serves_first() && set(plan) == all)
             }
-            Self::All(_) | Self::Lot(_) => false,
+            Self::All(_) | Self::Weighted(_) => false,
         }
     }
 }

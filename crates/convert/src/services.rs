@@ -1,4 +1,4 @@
-//! Dynamic records of zone files, put together to services: one for each resource and TTL.
+//! Groups the dynamic records of zone files into services: one for each resource and TTL.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const TTL_MAX: u32 = 7 * 86400;
 pub struct Services<'c> {
     pub resources: &'c Resources<'c>,
     pub all: Vec<Service>,
-    /// Names that nothing answers any more, with the reasons.
+    /// Names that are no longer answered, with the reasons.
     pub left_out: Diagnostics,
     known: BTreeMap<(String, u32, u32), Result<usize, String>>,
 }
@@ -31,7 +31,7 @@ pub struct Service {
     /// The lowest and the highest TTL in seconds.
     pub ttl: (u32, u32),
     pub ecs: bool,
-    /// Names are answered by their addresses, because other regions give addresses.
+    /// Whether CNAME targets become aliases, because other regions of the service return addresses.
     pub by_alias: bool,
     pub notes: Diagnostics,
 }
@@ -41,7 +41,7 @@ impl<'c> Services<'c> {
         Self { resources, all: Vec::new(), left_out: Diagnostics::default(), known: BTreeMap::new() }
     }
 
-    /// Adds a name to the service of a resource. The inner error says why nothing can answer it.
+    /// Adds a name to the service of a resource. The inner error says why the name is left out.
     pub fn add(
         &mut self,
         owner: &Name,
@@ -81,17 +81,17 @@ impl<'c> Services<'c> {
         let mut notes = Diagnostics::default();
         let answer = self.resources.answer(plugin, resource, place, &mut notes)?;
         let (policy, all_down) = answer.plan.finished();
-        let leads = |place: &&Place| place.answers.iter().any(|target| matches!(target, Target::Name(_)));
+        let is_cname = |place: &&Place| place.answers.iter().any(|target| matches!(target, Target::Name(_)));
         let places = policy.places();
-        let by_alias = places.iter().any(leads) && !places.iter().all(leads);
+        let by_alias = places.iter().any(is_cname) && !places.iter().all(is_cname);
         if by_alias {
             notes
-                .warn(place, "where gdnsd answers with a CNAME, the addresses of that name are answered")
+                .warn(place, "where gdnsd answers with a CNAME, Pointsman answers with the addresses of the CNAME's target")
                 .help("a service gives CNAMEs in all regions or in none");
         }
         let limited = (ttl.0.clamp(1, TTL_MAX), ttl.1.clamp(1, TTL_MAX));
         if limited != ttl {
-            notes.warn(place, "the TTL of a service is between 1 s and 7 days").help("nothing is to be done");
+            notes.warn(place, "the TTL of a service is between 1 s and 7 days").help("no action is needed");
         }
         Ok(Service {
             resource: format!("{plugin}!{resource}"),

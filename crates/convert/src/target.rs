@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use super::error::{Read, wrong};
+use super::error::{Read, invalid};
 use super::vscf::Value;
 
 /// What a resource answers with.
@@ -20,7 +20,7 @@ impl Target {
         Ok(match text.parse() {
             Ok(address) => Self::Address(address),
             Err(_) if text.contains(':') || pointsman_wire::Name::parse(text).is_err() => {
-                return wrong(
+                return invalid(
                     &value.place,
                     format!("`{text}` is neither an address nor a name"),
                     "correct it first",

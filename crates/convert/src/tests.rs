@@ -29,7 +29,7 @@ impl Files for Texts<'_> {
 
 const ZONE: &str = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 192.0.2.1\n";
 
-/// A new file of a configuration with these plugins and further lines in its zone.
+/// Converts these plugins and extra zone records, and returns one of the new files.
 fn converted(plugins: &str, records: &str, file: &str) -> String {
     let config = format!(
         "service_types => {{ web => {{ plugin => http_status, ok_thresh => 1 }} }}\nplugins => {{ {plugins} }}"
@@ -73,7 +73,7 @@ fn policies_end_with_what_gdnsd_answers_if_all_is_down() {
 }
 
 #[test]
-fn an_address_depends_on_the_others_where_it_is_not_enough_by_itself() {
+fn an_address_below_the_threshold_depends_on_the_others() {
     let weights = "service_types => web, a => [ 192.0.2.1, 10 ], b => [ 192.0.2.2, 30 ]";
     let text = converted(
         &format!("weighted => {{ x => {{ {weights} }} }}"),

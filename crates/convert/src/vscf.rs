@@ -1,4 +1,4 @@
-//! vscf, the language of gdnsd's configuration: strings, arrays and hashes in each other, and includes.
+//! A parser for vscf, gdnsd's configuration language: strings, nested arrays and hashes, and includes.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use pointsman_base::{SourceSpan, SourceText};
 
-use super::error::{Read, wrong};
+use super::error::{Read, invalid};
 use super::files::Files;
 
-/// How deep files may include each other, and values may lie in each other.
+/// The maximum depth of includes and nested values.
 const DEPTH_MAX: usize = 64;
 
 /// A value and where it is written.
@@ -44,7 +44,7 @@ pub fn read(files: &dyn Files, path: &Path) -> Read<Map> {
     let value = Parser::open(files, path, None, 0)?.file()?;
     match value.kind {
         Kind::Map(map) => Ok(map),
-        _ => wrong(
+        _ => invalid(
             &value.place,
             "this file must hold keys and values",
             "write `key => value`, without brackets",
@@ -67,8 +67,8 @@ impl<'f> Parser<'f> {
             Ok(source) => Ok(Self { files, source, path: path.to_owned(), at: 0, depth }),
             Err(why) => {
                 let nowhere = SourceSpan::whole(&SourceText::new(path.display().to_string(), ""));
-                let words = format!("cannot read {}: {why}", path.display());
-                wrong(from.unwrap_or(&nowhere), words, "put the file there, or correct its path")
+                let message = format!("cannot read {}: {why}", path.display());
+                invalid(from.unwrap_or(&nowhere), message, "put the file there, or correct its path")
             }
         }
     }
@@ -110,7 +110,7 @@ impl<'f> Parser<'f> {
         };
         match self.peek() {
             None => Ok(Value { place, kind }),
-            Some(_) => wrong(&self.here(), "nothing may follow here", "remove what is left over"),
+            Some(_) => invalid(&self.here(), "unexpected text after the end of the data", "remove the text"),
         }
     }
 
@@ -120,11 +120,7 @@ impl<'f> Parser<'f> {
         let place = self.here();
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return wrong(
-                &place,
-                "values lie too deep in each other",
-                "check whether a file includes itself",
-            );
+            return invalid(&place, "values are nested too deeply", "check whether a file includes itself");
         }
         let kind = match octet {
             Some(b'[') => {
@@ -151,7 +147,7 @@ impl<'f> Parser<'f> {
         let mut values = Vec::new();
         while !self.takes(b']') {
             if self.peek().is_none() {
-                return wrong(open, "this array is never closed", "add the missing `]`");
+                return invalid(open, "this array is never closed", "add the missing `]`");
             }
             values.push(self.value()?);
             self.takes(b',');
@@ -165,7 +161,9 @@ impl<'f> Parser<'f> {
         loop {
             match (self.peek(), open) {
                 (None, None) => return Ok(map),
-                (None, Some(open)) => return wrong(open, "this hash is never closed", "add the missing `}`"),
+                (None, Some(open)) => {
+                    return invalid(open, "this hash is never closed", "add the missing `}`");
+                }
                 (Some(b'}'), Some(_)) => {
                     self.at += 1;
                     return Ok(map);
@@ -176,8 +174,8 @@ impl<'f> Parser<'f> {
                     let key = self.text()?;
                     let place = self.span(start..self.at);
                     if !self.takes(b'=') {
-                        let words = format!("`{key}` has no value");
-                        return wrong(&place, words, "write `key => value`");
+                        let message = format!("`{key}` has no value");
+                        return invalid(&place, message, "write `key => value`");
                     }
                     self.at += usize::from(self.source.octets().get(self.at) == Some(&b'>'));
                     let value = self.value()?;
@@ -188,7 +186,7 @@ impl<'f> Parser<'f> {
         }
     }
 
-    /// Adds the keys of all files that an `$include` in the place of a key names.
+    /// Adds the keys of all files named by an `$include` in key position.
     fn merge(&mut self, map: &mut Map) -> Read<()> {
         let (path, place) = self.include()?;
         let paths = match self.files.list(&path) {
@@ -198,13 +196,17 @@ impl<'f> Parser<'f> {
         };
         for path in paths {
             if self.depth >= DEPTH_MAX {
-                return wrong(&place, "files include files too deep", "check whether a file includes itself");
+                return invalid(
+                    &place,
+                    "includes are nested too deeply",
+                    "check whether a file includes itself",
+                );
             }
             let file = Self::open(self.files, &path, Some(&place), self.depth + 1)?.file()?;
             let Kind::Map(more) = file.kind else {
-                return wrong(
+                return invalid(
                     &place,
-                    "the included file holds an array, and keys are due here",
+                    "the included file contains an array, but keys are expected here",
                     "include it as a value",
                 );
             };
@@ -217,8 +219,8 @@ impl<'f> Parser<'f> {
         let (directory, name) = (pattern.parent().unwrap_or(Path::new("")), pattern.file_name());
         let name = name.unwrap_or_default().to_string_lossy();
         if has_wildcard(directory) || name.contains('[') {
-            let words = "only `*` and `?` in the name of a file are understood here";
-            return wrong(place, words, "write an `$include` for each directory");
+            let message = "only `*` and `?` are supported, and only in the file name";
+            return invalid(place, message, "write an `$include` for each directory");
         }
         let all = self.files.list(directory).unwrap_or_default();
         let fits = |path: &PathBuf| {
@@ -227,29 +229,29 @@ impl<'f> Parser<'f> {
         };
         let found: Vec<_> = all.into_iter().filter(fits).collect();
         if found.is_empty() {
-            let words = format!("no file fits {}", pattern.display());
-            return wrong(place, words, "put the files there, or remove the `$include`");
+            let message = format!("no file matches {}", pattern.display());
+            return invalid(place, message, "put the files there, or remove the `$include`");
         }
         Ok(found)
     }
 
     /// Reads `$include{path}`.
     fn include(&mut self) -> Read<(PathBuf, SourceSpan)> {
-        const WORD: &str = "$include{";
+        const KEYWORD: &str = "$include{";
         let start = self.at;
-        if !self.source.octets()[start..].starts_with(WORD.as_bytes()) {
-            return wrong(
+        if !self.source.octets()[start..].starts_with(KEYWORD.as_bytes()) {
+            return invalid(
                 &self.here(),
                 "a `$` begins an `$include{…}` here",
                 "put the text in double quotes",
             );
         }
-        self.at += WORD.len();
+        self.at += KEYWORD.len();
         self.peek();
         let path = self.text()?;
         let place = self.span(start..self.at);
         if !self.takes(b'}') {
-            return wrong(&place, "this `$include` is never closed", "write `$include{path}`");
+            return invalid(&place, "this `$include` is never closed", "write `$include{path}`");
         }
         Ok((self.path.parent().unwrap_or(Path::new("")).join(path), place))
     }
@@ -270,7 +272,7 @@ impl<'f> Parser<'f> {
                 }
                 None if quoted => {
                     let place = self.span(start..start + 1);
-                    return wrong(&place, "this quote is never closed", "add the missing `\"`");
+                    return invalid(&place, "this quote is never closed", "add the missing `\"`");
                 }
                 Some(b'\\') => octets.push(self.escaped()?),
                 Some(octet) if quoted || !(octet.is_ascii_whitespace() || b"][}{;#,\"=".contains(&octet)) => {
@@ -283,9 +285,9 @@ impl<'f> Parser<'f> {
         if self.at == start {
             let found =
                 text.get(start).map_or("the end".to_owned(), |octet| format!("`{}`", octet.escape_ascii()));
-            return wrong(
+            return invalid(
                 &self.here(),
-                format!("a word is missing before {found}"),
+                format!("expected a string before {found}"),
                 "put special characters in double quotes",
             );
         }
@@ -307,9 +309,9 @@ impl<'f> Parser<'f> {
                 self.at += 1 + length;
                 Ok(octet)
             }
-            None => wrong(
+            None => invalid(
                 &self.here(),
-                "this escape is none",
+                "invalid escape sequence",
                 "write `\\` and a character, or three digits up to 255",
             ),
         }
@@ -320,7 +322,7 @@ fn has_wildcard(path: &Path) -> bool {
     path.to_string_lossy().contains(['*', '?', '['])
 }
 
-/// Whether a name fits a pattern with `*` and `?`.
+/// Whether a name matches a pattern with `*` and `?`.
 fn matches(pattern: &[u8], name: &[u8]) -> bool {
     match (pattern, name) {
         ([], []) => true,
@@ -334,8 +336,8 @@ fn matches(pattern: &[u8], name: &[u8]) -> bool {
 impl Map {
     fn add(&mut self, entry: Entry) -> Read<()> {
         if let Some(first) = self.entries.iter().find(|other| other.key == entry.key) {
-            let words = format!("`{}` stands at {} already", entry.key, first.place);
-            return wrong(&entry.place, words, "remove one of the two");
+            let message = format!("`{}` is already defined at {}", entry.key, first.place);
+            return invalid(&entry.place, message, "remove one of the two");
         }
         self.entries.push(entry);
         Ok(())
@@ -351,8 +353,9 @@ impl Map {
         match value.text()?.parse() {
             Ok(number) if within.contains(&number) => Ok(number),
             _ => {
-                let words = format!("`{key}` is a whole number from {} to {}", within.start(), within.end());
-                wrong(&value.place, words, "gdnsd refuses this configuration as well: correct it first")
+                let message =
+                    format!("`{key}` must be a whole number from {} to {}", within.start(), within.end());
+                invalid(&value.place, message, "gdnsd refuses this configuration as well: correct it first")
             }
         }
     }
@@ -363,7 +366,7 @@ impl Map {
         match value.text()?.to_ascii_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
-            _ => wrong(&value.place, format!("`{key}` is `true` or `false`"), "write one of the two"),
+            _ => invalid(&value.place, format!("`{key}` must be `true` or `false`"), "write one of the two"),
         }
     }
 
@@ -374,7 +377,7 @@ impl Map {
         let near = pointsman_base::nearest(key, known.iter().copied());
         let help = near
             .map_or("remove it, or correct its name".to_owned(), |near| format!("did you mean `{near}`?"));
-        wrong(place, format!("{what} has no `{key}`"), help)
+        invalid(place, format!("{what} has no `{key}`"), help)
     }
 }
 
@@ -382,14 +385,14 @@ impl Value {
     pub fn text(&self) -> Read<&str> {
         match &self.kind {
             Kind::Text(text) => Ok(text),
-            _ => wrong(&self.place, "a single word is due here", "write it without brackets"),
+            _ => invalid(&self.place, "expected a single string", "write it without brackets"),
         }
     }
 
     pub fn map(&self) -> Read<&Map> {
         match &self.kind {
             Kind::Map(map) => Ok(map),
-            _ => wrong(&self.place, "a hash is due here", "write `{ key => value }`"),
+            _ => invalid(&self.place, "expected a hash", "write `{ key => value }`"),
         }
     }
 
@@ -401,8 +404,8 @@ impl Value {
         }
     }
 
-    /// The same as words.
-    pub fn words(&self) -> Read<Vec<&str>> {
+    /// Like [`Self::list`], for values that must be strings.
+    pub fn strings(&self) -> Read<Vec<&str>> {
         self.list().iter().map(Value::text).collect()
     }
 }
@@ -459,23 +462,26 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_their_place_and_a_cure() {
-        for (text, said) in [
+    fn errors_have_a_location_and_a_hint() {
+        for (text, expected) in [
             ("a => {\n b => 1", "config:1:6: this hash is never closed (add the missing `}`)"),
-            ("a => 1\na => 2", "config:2:1: `a` stands at config:1:1 already (remove one of the two)"),
+            ("a => 1\na => 2", "config:2:1: `a` is already defined at config:1:1 (remove one of the two)"),
             ("a\nb => 1", "config:1:1: `a` has no value (write `key => value`)"),
             ("a => \"x", "config:1:6: this quote is never closed (add the missing `\"`)"),
             (
                 "a => $include{b}",
                 "config:1:6: cannot read b: there is none (put the file there, or correct its path)",
             ),
-            ("$include{x/*}", "config:1:1: no file fits x/* (put the files there, or remove the `$include`)"),
+            (
+                "$include{x/*}",
+                "config:1:1: no file matches x/* (put the files there, or remove the `$include`)",
+            ),
             (
                 "$include{config}",
-                "config:1:1: files include files too deep (check whether a file includes itself)",
+                "config:1:1: includes are nested too deeply (check whether a file includes itself)",
             ),
         ] {
-            assert_eq!(parsed(&[("config", text)]).unwrap_err(), said, "{text}");
+            assert_eq!(parsed(&[("config", text)]).unwrap_err(), expected, "{text}");
         }
     }
 }

@@ -13,9 +13,9 @@ use super::options::Options;
 use super::plan::{AllDown, Place, Plan, Quorum};
 use super::services::Service;
 use super::target::Target;
-use super::yaml::{NAME_MAX, list, name, word};
+use super::yaml::{NAME_MAX, list, name, scalar};
 
-/// All that is written.
+/// The input of the writer.
 pub struct Config<'c> {
     pub home: &'c Path,
     pub site: &'c str,
@@ -40,7 +40,7 @@ impl Config<'_> {
         for map in self.maps.iter().filter(|map| !map.networks.is_empty()) {
             let path = format!("networks/{}.txt", name(&map.name));
             files.insert(PathBuf::from(&path), map.networks.clone().into_bytes());
-            lists.push(word(&path));
+            lists.push(scalar(&path));
         }
         files.insert(PathBuf::from("pointsman.yaml"), self.yaml(&lists).into_bytes());
         files
@@ -49,11 +49,11 @@ impl Config<'_> {
     fn yaml(&self, lists: &[String]) -> String {
         let Options { listen, dns, notes, .. } = self.options;
         let mut out = format!(
-            "# Converted from gdnsd's configuration in {}. docs/migrating.md explains the regions.\n\
+            "# Converted from gdnsd's configuration in {}. docs/how-to/migrate-from-gdnsd.md explains the regions.\n\
              version: 1\nmode: answer\nsite: {{name: {}}}\n{}listen:\n  dns: {}\n  \
              # http: \"127.0.0.1:8053\"      # status, metrics and health of the daemon\n",
             self.home.display(),
-            word(&name(self.site)),
+            scalar(&name(self.site)),
             comments(notes, ""),
             list(listen),
         );
@@ -63,7 +63,7 @@ impl Config<'_> {
         out.push_str("zones:\n");
         for (apex, path) in self.zones {
             let file = format!("zones/{}", path.file_name().unwrap_or_default().to_string_lossy());
-            let _ = writeln!(out, "  - {{name: {}, file: {}}}", word(&plain(apex)), word(&file));
+            let _ = writeln!(out, "  - {{name: {}, file: {}}}", scalar(&plain(apex)), scalar(&file));
         }
         self.geo(lists, &mut out);
         let regions = regions(self.services);
@@ -85,7 +85,7 @@ impl Config<'_> {
 
     fn geo(&self, lists: &[String], out: &mut String) {
         let databases: BTreeSet<_> = self.maps.iter().filter_map(|map| map.database.as_ref()).collect();
-        let databases: Vec<_> = databases.iter().map(|path| word(&path.display().to_string())).collect();
+        let databases: Vec<_> = databases.iter().map(|path| scalar(&path.display().to_string())).collect();
         if databases.is_empty() && lists.is_empty() {
             return;
         }
@@ -94,21 +94,21 @@ impl Config<'_> {
     }
 
     fn service(&self, name: &str, service: &Service, regions: &Regions<'_>, out: &mut String) {
-        let names = service.names.iter().map(|name| word(&plain(name)));
+        let names = service.names.iter().map(|name| scalar(&plain(name)));
         let Service { resource, policy, ttl: (min, max), by_alias, .. } = service;
         let _ = write!(
             out,
             "  {}:  # {resource}\n{}    names: {}\n    policy:{}\n    answers:\n",
-            word(name),
+            scalar(name),
             comments(&service.notes, "    "),
             list(names),
             self::policy(policy, regions),
         );
-        let mut told = BTreeSet::new();
+        let mut written = BTreeSet::new();
         for place in policy.places() {
             let region = &regions[place];
-            if told.insert(region) {
-                let _ = writeln!(out, "      {}: {{{}}}", word(region), answers(&place.answers, *by_alias));
+            if written.insert(region) {
+                let _ = writeln!(out, "      {}: {{{}}}", scalar(region), answers(&place.answers, *by_alias));
             }
         }
         let all_down = match service.all_down {
@@ -116,7 +116,7 @@ impl Config<'_> {
             AllDown::ServeAll => "serve_all",
         };
         let _ = writeln!(out, "    ttl: {{min: {min}s, max: {max}s}}\n    all_down: {all_down}");
-        // gdnsd leads clients back as soon as an address is up.
+        // gdnsd sends clients back as soon as an address is up.
         out.push_str("    failback: {auto: {after: 0s}}\n");
         if !(service.ecs && self.options.ecs) {
             out.push_str("    ecs: false\n");
@@ -143,17 +143,17 @@ fn regions(services: &[Service]) -> Regions<'_> {
 fn free(wanted: &str, taken: &mut BTreeSet<String>) -> String {
     let numbered = (2..).map(|number| format!("{}-{number}", &wanted[..wanted.len().min(NAME_MAX - 6)]));
     let free = std::iter::once(wanted.to_owned()).chain(numbered).find(|name| !taken.contains(name));
-    let free = free.expect("there are numbers enough");
+    let free = free.expect("the numbers are unlimited");
     taken.insert(free.clone());
     free
 }
 
 fn region(name: &str, place: &Place, out: &mut String) {
     if place.location.is_none() && place.checks.own.is_empty() && place.checks.shared.is_empty() {
-        let _ = writeln!(out, "  {}: {{}}", word(name));
+        let _ = writeln!(out, "  {}: {{}}", scalar(name));
         return;
     }
-    let _ = writeln!(out, "  {}:", word(name));
+    let _ = writeln!(out, "  {}:", scalar(name));
     if let Some((latitude, longitude)) = &place.location {
         let _ = writeln!(out, "    location: {{latitude: {latitude}, longitude: {longitude}}}");
     }
@@ -190,7 +190,7 @@ fn in_yaml(plan: &Plan, regions: &Regions<'_>) -> String {
         list(parts.into_iter().filter(|part| seen.insert(part.clone())))
     };
     match plan {
-        Plan::Place(place) => word(&regions[place]),
+        Plan::Place(place) => scalar(&regions[place]),
         Plan::First(all) => {
             let all = all.iter().flat_map(|part| {
                 if let Plan::First(inner) = part { inner } else { std::slice::from_ref(part) }
@@ -203,14 +203,14 @@ fn in_yaml(plan: &Plan, regions: &Regions<'_>) -> String {
             });
             format!("{{all: {}}}", parts(all.map(|part| in_yaml(part, regions)).collect()))
         }
-        Plan::Lot(all) => {
+        Plan::Weighted(all) => {
             let all = all
                 .iter()
                 .map(|(weight, part)| format!("{{weight: {weight}, to: {}}}", in_yaml(part, regions)));
             format!("{{weighted: {}}}", list(all))
         }
         Plan::Nearest(places) => {
-            format!("{{nearest: {}}}", list(places.iter().map(|place| word(&regions[place]))))
+            format!("{{nearest: {}}}", list(places.iter().map(|place| scalar(&regions[place]))))
         }
         Plan::Geo(rules, default) => {
             let rules = rules.iter().map(|(who, plan)| format!("{{{who}, to: {}}}", in_yaml(plan, regions)));
@@ -219,18 +219,18 @@ fn in_yaml(plan: &Plan, regions: &Regions<'_>) -> String {
     }
 }
 
-/// `by_alias`: a name stands for its addresses.
+/// With `by_alias`, a name is written as `alias` instead of `cname`.
 fn answers(targets: &[Target], by_alias: bool) -> String {
     let mut sets: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for target in targets {
         match target {
             Target::Address(address) => {
                 let rtype = if address.is_ipv4() { "a" } else { "aaaa" };
-                sets.entry(rtype).or_default().push(word(&address.to_string()));
+                sets.entry(rtype).or_default().push(scalar(&address.to_string()));
             }
             Target::Name(name) => {
                 let key = if by_alias { "alias" } else { "cname" };
-                return format!("{key}: {}", word(name));
+                return format!("{key}: {}", scalar(name));
             }
         }
     }
@@ -238,7 +238,7 @@ fn answers(targets: &[Target], by_alias: bool) -> String {
     sets.join(", ")
 }
 
-/// Notes as comments, one in a line.
+/// Formats warnings as comments, one per line.
 fn comments(notes: &Diagnostics, indent: &str) -> String {
     notes.iter().map(|note| format!("{indent}# {note}\n")).collect()
 }

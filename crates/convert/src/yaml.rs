@@ -6,14 +6,14 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 /// Longest name of a region or a service.
 pub const NAME_MAX: usize = 63;
 
-/// A text as the name of a region, a service or a site.
+/// Converts a text to a valid name of a region, a service or a site.
 pub fn name(text: &str) -> String {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     text.chars().map(|c| if fits(c) { c } else { '-' }).take(NAME_MAX).collect()
 }
 
 /// A text as a scalar in YAML, in quotes if it could be read as anything else.
-pub fn word(text: &str) -> String {
+pub fn scalar(text: &str) -> String {
     const MEANINGS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
     let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/'))
@@ -24,7 +24,7 @@ pub fn word(text: &str) -> String {
     }
 }
 
-/// A list in YAML; its items are written already.
+/// Formats already formatted items as a YAML list.
 pub fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
     format!("[{}]", items.join(", "))

@@ -1,5 +1,5 @@
-//! Zone files: what only gdnsd understands is put in other words, and dynamic records become services. All other lines
-//! stay as they are.
+//! Rewrites zone files: gdnsd's extensions become standard syntax, and dynamic records become services. All other lines
+//! are unchanged.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use pointsman_base::{SourceSpan, SourceText};
 use pointsman_wire::{Name, seconds};
 
-use super::error::{Read, wrong};
+use super::error::{Read, invalid};
 use super::files::Files;
 use super::options::Ttls;
 use super::services::Services;
@@ -36,7 +36,7 @@ struct Entry {
     range: Range<usize>,
     /// Whether it begins with a blank, and so has the owner of the record before.
     is_indented: bool,
-    words: Vec<Range<usize>>,
+    tokens: Vec<Range<usize>>,
 }
 
 /// State of one file while it is read.
@@ -48,10 +48,10 @@ struct Scope {
     first_origin: Name,
     origin: Name,
     owner: Option<Name>,
-    /// The line that named the owner was taken out, so that the next record must name it.
+    /// The line that named the owner was removed, so the next record must name the owner.
     owner_is_gone: bool,
     ttl: u32,
-    /// The first thing that says a TTL for all records.
+    /// Whether the file has a `$TTL` directive.
     states_ttl: bool,
     edits: Vec<(Range<usize>, String)>,
 }
@@ -65,8 +65,8 @@ impl Zones<'_> {
         let apex = match Name::parse(&name) {
             Ok(apex) => apex,
             Err(why) => {
-                let words = format!("the file's name is not that of a zone: {why}");
-                return wrong(&SourceSpan::whole(&source), words, "name the file like its zone");
+                let message = format!("the file name is not a valid zone name: {why}");
+                return invalid(&SourceSpan::whole(&source), message, "name the file like its zone");
             }
         };
         let (mut text, _) = self.file(source, path, &apex, apex.clone(), self.ttls.default, 0, services)?;
@@ -79,14 +79,14 @@ impl Zones<'_> {
     fn read(&self, path: &Path, from: Option<&SourceSpan>) -> Read<Arc<SourceText>> {
         self.files.read(path).or_else(|why| {
             let nowhere = SourceSpan::whole(&SourceText::new(path.display().to_string(), ""));
-            let words = format!("cannot read {}: {why}", path.display());
-            wrong(from.unwrap_or(&nowhere), words, "put the file there, or correct its path")
+            let message = format!("cannot read {}: {why}", path.display());
+            invalid(from.unwrap_or(&nowhere), message, "put the file there, or correct its path")
         })
     }
 
-    /// Returns the new text, and whether it has a `$TTL`, which holds beyond the end of the file to Pointsman and not to
-    /// gdnsd.
-    #[allow(clippy::too_many_arguments, reason = "a file is read with all that the one before it has set")]
+    /// Returns the new text, and whether it has a `$TTL`. In Pointsman, unlike gdnsd, a `$TTL` stays in effect after
+    /// the end of an included file.
+    #[allow(clippy::too_many_arguments, reason = "an included file inherits the state of its parent")]
     fn file(
         &mut self,
         source: Arc<SourceText>,
@@ -110,7 +110,7 @@ impl Zones<'_> {
             source: Arc::clone(&source),
         };
         for entry in entries(source.octets()) {
-            let first = scope.word(&entry, 0).to_ascii_uppercase();
+            let first = scope.token(&entry, 0).to_ascii_uppercase();
             match first.as_str() {
                 "$TTL" if !entry.is_indented => scope.default_ttl(&entry, self.ttls)?,
                 "$ORIGIN" if !entry.is_indented => {
@@ -141,16 +141,16 @@ impl Zones<'_> {
     ) -> Read<()> {
         let place = scope.place(entry, 1);
         if depth == DEPTH_MAX {
-            return wrong(&place, "files include files too deep", "check whether a file includes itself");
+            return invalid(&place, "includes are nested too deeply", "check whether a file includes itself");
         }
-        let path = scope.path.parent().unwrap_or(Path::new("")).join(scope.word(entry, 1).trim_matches('"'));
+        let path = scope.path.parent().unwrap_or(Path::new("")).join(scope.token(entry, 1).trim_matches('"'));
         let source = self.read(&path, Some(&place))?;
-        let origin = if entry.words.len() > 2 { scope.name(entry, 2)? } else { scope.origin.clone() };
+        let origin = if entry.tokens.len() > 2 { scope.name(entry, 2)? } else { scope.origin.clone() };
         let (text, states_ttl) =
             self.file(source, &path, &scope.apex.clone(), origin, scope.ttl, depth + 1, services)?;
         let new = self.keep(&path, text);
-        scope.edit(entry.words[1].clone(), format!("\"{}\"", new.display()));
-        if entry.words.len() > 2 {
+        scope.edit(entry.tokens[1].clone(), format!("\"{}\"", new.display()));
+        if entry.tokens.len() > 2 {
             scope.restate(entry, 2);
         }
         if states_ttl {
@@ -159,8 +159,8 @@ impl Zones<'_> {
         Ok(())
     }
 
-    /// Keeps an included file under its own path, or beside a file of that path with another text: what `@Z` stands for
-    /// differs between zones.
+    /// Stores an included file under its own path, with a numeric suffix if that path already has different text. The
+    /// text can differ because `@Z` expands differently in each zone.
     fn keep(&mut self, path: &Path, text: Vec<u8>) -> PathBuf {
         let inside = path.strip_prefix(self.home).ok().filter(|path| !path.to_string_lossy().contains(".."));
         let own = inside
@@ -180,63 +180,63 @@ impl Zones<'_> {
 }
 
 impl Scope {
-    fn place(&self, entry: &Entry, word: usize) -> SourceSpan {
-        SourceSpan::new(&self.source, entry.words.get(word).unwrap_or(&entry.range).clone())
+    fn place(&self, entry: &Entry, token: usize) -> SourceSpan {
+        SourceSpan::new(&self.source, entry.tokens.get(token).unwrap_or(&entry.range).clone())
     }
 
-    /// A word of an entry, or an empty one.
-    fn word(&self, entry: &Entry, word: usize) -> String {
-        entry.words.get(word).map_or(String::new(), |range| self.source.text()[range.clone()].to_owned())
+    /// A token of an entry, or an empty one.
+    fn token(&self, entry: &Entry, token: usize) -> String {
+        entry.tokens.get(token).map_or(String::new(), |range| self.source.text()[range.clone()].to_owned())
     }
 
     fn edit(&mut self, range: Range<usize>, new: String) {
         self.edits.push((range, new));
     }
 
-    /// The absolute name that a word stands for.
-    fn absolute(&self, word: &str) -> String {
-        let below = |word: &str, origin: &Name| match origin.is_root() {
-            true => format!("{word}."),
-            false => format!("{word}.{origin}"),
+    /// The absolute name that a token stands for.
+    fn absolute(&self, token: &str) -> String {
+        let below = |token: &str, origin: &Name| match origin.is_root() {
+            true => format!("{token}."),
+            false => format!("{token}.{origin}"),
         };
-        let special = |word: &str, end: &str, origin: &Name| match word.strip_suffix(end)? {
+        let special = |token: &str, end: &str, origin: &Name| match token.strip_suffix(end)? {
             "" => Some(origin.to_string()),
             before => Some(below(before.strip_suffix('.')?, origin)),
         };
-        match word {
+        match token {
             "@" => self.origin.to_string(),
-            _ if word.ends_with('.') && !word.ends_with("\\.") => word.to_owned(),
-            _ => special(word, "@Z", &self.apex)
-                .or_else(|| special(word, "@F", &self.first_origin))
-                .unwrap_or_else(|| below(word, &self.origin)),
+            _ if token.ends_with('.') && !token.ends_with("\\.") => token.to_owned(),
+            _ => special(token, "@Z", &self.apex)
+                .or_else(|| special(token, "@F", &self.first_origin))
+                .unwrap_or_else(|| below(token, &self.origin)),
         }
     }
 
-    fn name(&self, entry: &Entry, word: usize) -> Read<Name> {
-        let text = self.word(entry, word);
+    fn name(&self, entry: &Entry, token: usize) -> Read<Name> {
+        let text = self.token(entry, token);
         Name::parse(&self.absolute(&text)).or_else(|why| {
-            wrong(&self.place(entry, word), format!("`{text}` is not a name: {why}"), "correct it first")
+            invalid(&self.place(entry, token), format!("`{text}` is not a name: {why}"), "correct it first")
         })
     }
 
     /// Writes a name with `@Z` or `@F` in full.
-    fn restate(&mut self, entry: &Entry, word: usize) {
-        let text = self.word(entry, word);
+    fn restate(&mut self, entry: &Entry, token: usize) {
+        let text = self.token(entry, token);
         let is_special = |end: &str| text == end || text.ends_with(&format!(".{end}"));
         if is_special("@Z") || is_special("@F") {
-            self.edit(entry.words[word].clone(), self.absolute(&text));
+            self.edit(entry.tokens[token].clone(), self.absolute(&text));
         }
     }
 
-    /// Brings a number of seconds within limits. Returns it.
-    fn clamp(&mut self, entry: &Entry, word: usize, min: u32, max: u32) -> Read<u32> {
-        let text = self.word(entry, word);
+    /// Clamps a number of seconds to the limits, and returns the result.
+    fn clamp(&mut self, entry: &Entry, token: usize, min: u32, max: u32) -> Read<u32> {
+        let text = self.token(entry, token);
         let Some(written) = seconds(text.as_bytes()) else {
-            return wrong(&self.place(entry, word), format!("`{text}` is not a TTL"), "write seconds");
+            return invalid(&self.place(entry, token), format!("`{text}` is not a TTL"), "write seconds");
         };
         let within = written.clamp(min, max);
         if within != written {
-            self.edit(entry.words[word].clone(), within.to_string());
+            self.edit(entry.tokens[token].clone(), within.to_string());
         }
         Ok(within)
     }
@@ -256,19 +256,19 @@ impl Scope {
             at = 1;
         }
         let Some(owner) = self.owner.clone() else {
-            return wrong(
+            return invalid(
                 &self.place(entry, 0),
-                "no name stands before this record",
-                "begin the line with one",
+                "this record has no owner name",
+                "begin the line with a name",
             );
         };
         let mut ttl = None;
         let rtype = loop {
-            let word = self.word(entry, at);
-            match word.as_bytes().first() {
+            let token = self.token(entry, at);
+            match token.as_bytes().first() {
                 Some(octet) if octet.is_ascii_digit() => ttl = Some(at),
-                _ if word.eq_ignore_ascii_case("IN") => {}
-                _ => break word.to_ascii_uppercase(),
+                _ if token.eq_ignore_ascii_case("IN") => {}
+                _ => break token.to_ascii_uppercase(),
             }
             at += 1;
         };
@@ -282,18 +282,18 @@ impl Scope {
         if let Some(ttl) = ttl {
             self.clamp(entry, ttl, ttls.min, ttls.max)?;
         }
-        if rtype == "SOA" && entry.words.len() > at + 7 {
+        if rtype == "SOA" && entry.tokens.len() > at + 7 {
             self.clamp(entry, at + 7, ttls.min, ttls.max_ncache)?;
             // gdnsd serves the lowest 32 bits.
-            if let Ok(serial @ 0x1_0000_0000..) = self.word(entry, at + 3).parse::<u64>() {
-                self.edit(entry.words[at + 3].clone(), (serial as u32).to_string());
+            if let Ok(serial @ 0x1_0000_0000..) = self.token(entry, at + 3).parse::<u64>() {
+                self.edit(entry.tokens[at + 3].clone(), (serial as u32).to_string());
             }
         }
-        for word in at + 1..entry.words.len() {
+        for token in at + 1..entry.tokens.len() {
             if rtype == "TXT" {
-                self.split_text(entry.words[word].clone())
+                self.split_text(entry.tokens[token].clone())
             } else {
-                self.restate(entry, word)
+                self.restate(entry, token)
             }
         }
         if std::mem::take(&mut self.owner_is_gone) {
@@ -303,10 +303,10 @@ impl Scope {
     }
 
     /// Cuts a text into strings of at most 255 octets, as gdnsd does.
-    fn split_text(&mut self, word: Range<usize>) {
+    fn split_text(&mut self, token: Range<usize>) {
         let source = Arc::clone(&self.source);
-        let is_quoted = source.octets()[word.start] == b'"';
-        let (mut at, end) = (word.start + usize::from(is_quoted), word.end - usize::from(is_quoted));
+        let is_quoted = source.octets()[token.start] == b'"';
+        let (mut at, end) = (token.start + usize::from(is_quoted), token.end - usize::from(is_quoted));
         for count in 0_usize.. {
             if at >= end {
                 break;
@@ -325,13 +325,13 @@ impl Scope {
     /// Turns a record into a comment, below the lines of `note`.
     fn comment_out(&mut self, entry: &Entry, note: &str) {
         let lines = self.source.text()[entry.range.clone()].replace('\n', "\n; ");
-        // Nothing else of the line is changed.
+        // Discard the other edits of this record.
         while self.edits.pop_if(|(range, _)| range.start >= entry.range.start).is_some() {}
         self.edit(entry.range.clone(), format!("{note}; {lines}"));
         self.owner_is_gone = true;
     }
 
-    /// Takes a dynamic record out, or writes what it always answers in its place. `at`: the word with its type.
+    /// Comments out a dynamic record, or replaces it with its constant answer. `at` is the index of its type.
     fn dynamic(
         &mut self,
         entry: &Entry,
@@ -342,16 +342,16 @@ impl Scope {
         services: &mut Services<'_>,
     ) -> Read<()> {
         let place = self.place(entry, at + 1);
-        let text = self.word(entry, at + 1);
+        let text = self.token(entry, at + 1);
         let (plugin, resource) = text.split_once('!').unwrap_or((&text, ""));
-        let written = ttl.map(|ttl| self.word(entry, ttl));
+        let written = ttl.map(|ttl| self.token(entry, ttl));
         let (max, min) = match written.as_deref().map(|text| text.split_once('/').unwrap_or((text, ""))) {
             None => (Some(self.ttl), None),
             Some((max, "")) => (seconds(max.as_bytes()), None),
             Some((max, min)) => (seconds(max.as_bytes()), Some(seconds(min.as_bytes()).unwrap_or(u32::MAX))),
         };
         let (Some(max), false) = (max, min.is_some_and(|min| Some(min) > max)) else {
-            return wrong(
+            return invalid(
                 &self.place(entry, ttl.unwrap_or(at)),
                 "this is not `MAX/MIN` in seconds",
                 "write it like 60/5",
@@ -368,7 +368,7 @@ impl Scope {
         Ok(())
     }
 
-    /// Writes what a dynamic record always answers in its place. `ttl`: the word with its TTL, and the highest one.
+    /// Replaces a dynamic record with its constant answer. `ttl` is the index of its TTL and the maximum TTL.
     fn fixed(
         &mut self,
         entry: &Entry,
@@ -385,15 +385,15 @@ impl Scope {
         if std::mem::take(&mut self.owner_is_gone) {
             self.edit(entry.range.start..entry.range.start, owner.to_string());
         }
-        if let Some((word, max)) = ttl {
-            self.edit(entry.words[word].clone(), max.to_string());
+        if let Some((token, max)) = ttl {
+            self.edit(entry.tokens[token].clone(), max.to_string());
         }
         let further = targets[1..].iter().map(|target| {
             let ttl = ttl.map_or(String::new(), |(_, max)| format!("{max} "));
             format!("\n{owner} {ttl}{}", record(target))
         });
-        let end = entry.words.get(at + 1).unwrap_or(&entry.words[at]).end;
-        self.edit(entry.words[at].start..end, record(&targets[0]));
+        let end = entry.tokens.get(at + 1).unwrap_or(&entry.tokens[at]).end;
+        self.edit(entry.tokens[at].start..end, record(&targets[0]));
         self.edit(entry.range.end..entry.range.end, further.collect());
     }
 }
@@ -404,7 +404,7 @@ fn entries(text: &[u8]) -> Vec<Entry> {
     let mut at = 0;
     while at < text.len() {
         let start = at;
-        let (mut words, mut depth) = (Vec::new(), 0u32);
+        let (mut tokens, mut depth) = (Vec::new(), 0u32);
         while let Some(octet) = text.get(at) {
             match octet {
                 b'\n' if depth == 0 => break,
@@ -415,22 +415,22 @@ fn entries(text: &[u8]) -> Vec<Entry> {
                 }
                 octet if octet.is_ascii_whitespace() => at += 1,
                 _ => {
-                    let end = word_end(text, at);
-                    words.push(at..end);
+                    let end = token_end(text, at);
+                    tokens.push(at..end);
                     at = end;
                 }
             }
         }
-        if !words.is_empty() {
-            entries.push(Entry { range: start..at, is_indented: text[start].is_ascii_whitespace(), words });
+        if !tokens.is_empty() {
+            entries.push(Entry { range: start..at, is_indented: text[start].is_ascii_whitespace(), tokens });
         }
         at += 1;
     }
     entries
 }
 
-/// Where the word ends that begins at `at`.
-fn word_end(text: &[u8], mut at: usize) -> usize {
+/// Where the token ends that begins at `at`.
+fn token_end(text: &[u8], mut at: usize) -> usize {
     let is_quoted = text[at] == b'"';
     at += usize::from(is_quoted);
     while let Some(octet) = text.get(at) {

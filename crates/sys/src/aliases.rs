@@ -19,12 +19,12 @@ pub(super) fn check_aliases(zones: &[Zone], config: &Config, diagnostics: &mut D
             0 => String::new(),
             more => format!(" and of {more} more"),
         };
-        let cure = match file.dnssec {
+        let hint = match file.dnssec {
             Some(_) => {
-                "they get no ALIAS record either: give the name A and AAAA records if they are to answer for it"
+                "secondary servers do not get the ALIAS record either: add A and AAAA records if they must answer for the name"
             }
             None => {
-                "`serial: increment` and `dynamic_names: current_answer` hand out the addresses of the moment"
+                "set `serial: increment` and `dynamic_names: current_answer` to transfer the current addresses"
             }
         };
         diagnostics
@@ -36,7 +36,7 @@ pub(super) fn check_aliases(zones: &[Zone], config: &Config, diagnostics: &mut D
                     ShowName(name)
                 ),
             )
-            .help(cure);
+            .help(hint);
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_secondaries_lack_are_told_of() {
+    fn aliases_that_secondaries_lack_cause_warnings() {
         assert_eq!(said(""), [""; 0]);
         let allowed = "transfer: {allow: [{prefix: 127.0.0.0/8}]";
         let found = said(&format!(", {allowed}}}"));

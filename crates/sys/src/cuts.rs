@@ -25,8 +25,12 @@ pub(super) fn check_cuts(zones: &[Zone], config: &Config, diagnostics: &mut Diag
         let is_signed = config.zones.iter().any(|file| file.name == *upper && file.dnssec.is_some());
         let message = format!("the zone {upper} has no NS record at {apex}, which is a zone here too");
         let diagnostic = match is_signed {
-            true => diagnostics
-                .error(&file.place, format!("{message}: {upper} is signed, and proves that there is none")),
+            true => diagnostics.error(
+                &file.place,
+                format!(
+                    "{message}: {upper} is signed, so validators conclude that the lower zone does not exist"
+                ),
+            ),
             false => diagnostics.warn(&file.place, message),
         };
         diagnostic
@@ -41,9 +45,10 @@ fn warn_occluded(parent: &Zone, apex: &Name, diagnostics: &mut Diagnostics) {
     let Some(set) = owners.flat_map(|owner| owner.sets()).find(|set| set.rtype() != RecordType::DS) else {
         return;
     };
-    // One warning is enough: the other records stand beside it.
-    let message =
-        format!("this lies in the zone {apex}, which is served from its own file: it is never answered");
+    // One warning is enough: the other records are next to this one.
+    let message = format!(
+        "this record is in the zone {apex}, which is served from its own file, so it is never answered"
+    );
     diagnostics.warn(&set.place(0), message).help("move it to that file");
 }
 
@@ -56,7 +61,7 @@ mod tests {
 
     const APEX: &str = "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n";
 
-    /// The mistakes found if the upper one of two zones has these records.
+    /// The diagnostics found if the upper one of two zones has these records.
     fn said(dnssec: &str, records: &str) -> Vec<(Severity, String)> {
         let around =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };

@@ -15,7 +15,7 @@ const BESIDE: u64 = 200;
 /// of a configuration.
 pub fn raise_descriptor_limit(config: &Config) {
     let limit = getrlimit(Resource::Nofile);
-    // An error is ignored: the limit stays, and the warning below tells what follows from it.
+    // An error is ignored: the limit stays, and the warning below reports the consequence.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let wanted = wanted(config);
@@ -24,7 +24,7 @@ pub fn raise_descriptor_limit(config: &Config) {
             event = "descriptors.few",
             allowed,
             wanted,
-            "this process may open {allowed} files and sockets, and with all clients and checks it could want \
+            "this process may open {allowed} files and sockets, but all clients and checks together may need \
              {wanted}: raise `LimitNOFILE` of the unit or `ulimit -Hn`, or lower `dns: tcp_connections_max`"
         );
     }

@@ -22,8 +22,8 @@ pub fn stamps(files: &[PathBuf]) -> Vec<Option<FileStamp>> {
     files.iter().map(|file| stamp(file).ok()).collect()
 }
 
-/// The file of a zone, those of its views, and all that they include. Mistakes in them do not matter here, and what a
-/// master file cannot include is left out.
+/// The file of a zone, the files of its views, and all files that they include. Errors in the files are ignored, and
+/// paths that a zone file may not include are left out.
 pub fn files_of(zone: &ZoneFile) -> Vec<PathBuf> {
     let views = zone.views.iter().map(|view| &view.file);
     std::iter::once(&zone.file).chain(views).flat_map(|file| with_included(file)).collect()

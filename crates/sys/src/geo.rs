@@ -20,7 +20,7 @@ pub fn geo_stamps(geo: &Geo) -> Vec<Option<FileStamp>> {
 /// Reads all files.
 ///
 /// # Errors
-/// Every file that cannot be read, at its place in the configuration, and every mistake in lists of networks.
+/// Every file that cannot be read, at its place in the configuration, and every error in the network lists.
 pub fn load_world(geo: &Geo) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
     let mut diagnostics = Diagnostics::default();
     let mut layers = Vec::new();
@@ -80,7 +80,7 @@ fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
     if before != after || after.size != bytes.len() as u64 {
         return Err(diagnostic(
             file,
-            "it was written to while it was read: rename a finished file into its place",
+            "the file changed while it was read: write a new file and rename it into place",
         ));
     }
     Ok((bytes, after))

@@ -43,7 +43,7 @@ const CHUNK: usize = 64;
 /// Most sockets handed over: enough for thousands of addresses with one socket per thread.
 const SOCKETS_MAX: usize = 16_384;
 /// Longest message between the two processes, in bytes.
-const WORD_MAX: usize = 64;
+const MESSAGE_BYTES_MAX: usize = 64;
 /// How long the successor waits for permission to open the store. After that the running daemon counts as
 /// failed.
 const GO_WAIT: Duration = Duration::from_secs(60);
@@ -129,17 +129,17 @@ impl Successor {
     ///
     /// # Errors
     /// The successor ended or took too long; its own log says why.
-    pub fn prepared(&mut self, patience: Duration) -> Result<(), String> {
-        self.hear(PREPARED, patience)
+    pub fn prepared(&mut self, timeout: Duration) -> Result<(), String> {
+        self.expect_message(PREPARED, timeout)
     }
 
     /// Lets the successor open the store, and waits until it serves. Blocks.
     ///
     /// # Errors
     /// The successor ended or took too long. It is killed, and the store can be opened again.
-    pub fn serves(&mut self, patience: Duration) -> Result<(), String> {
-        let said = say(&self.line, GO).map_err(|why| format!("it is gone: {why}"));
-        let served = said.and_then(|()| self.hear(SERVING, patience));
+    pub fn serves(&mut self, timeout: Duration) -> Result<(), String> {
+        let sent = send_message(&self.line, GO).map_err(|why| format!("the new process is gone: {why}"));
+        let served = sent.and_then(|()| self.expect_message(SERVING, timeout));
         self.served = served.is_ok();
         if !self.served {
             self.end();
@@ -147,8 +147,8 @@ impl Successor {
         served
     }
 
-    fn hear(&mut self, word: &str, patience: Duration) -> Result<(), String> {
-        hear(&self.line, word, patience).map_err(|why| {
+    fn expect_message(&mut self, message: &str, timeout: Duration) -> Result<(), String> {
+        expect_message(&self.line, message, timeout).map_err(|why| {
             let ended = match why.kind() {
                 // The end of file may come shortly before the process can be waited for. A reset means that
                 // it ended with unread messages.
@@ -156,8 +156,10 @@ impl Successor {
                 _ => None,
             };
             match ended {
-                Some(status) => format!("it ended before it was {word} ({status}); its log says why"),
-                None => format!("it was not {word}: {why}"),
+                Some(status) => {
+                    format!("the new process ended before it was {message} ({status}); its log says why")
+                }
+                None => format!("the new process was not {message}: {why}"),
             }
         })
     }
@@ -208,7 +210,7 @@ impl Predecessor {
             Ok((receive_sockets(&line)?, line))
         });
         let (sockets, line) = received.map_err(|why| {
-            format!("{VARIABLE} is set, but standard input hands no sockets over ({why}); it is set by `pointsman upgrade` alone")
+            format!("{VARIABLE} is set, but standard input hands no sockets over ({why}); only `pointsman upgrade` may set this variable")
         })?;
         Ok(Some((Self { line }, PassedSockets::of(sockets)?)))
     }
@@ -218,8 +220,8 @@ impl Predecessor {
     /// # Errors
     /// The previous daemon has cancelled the handover, or is gone.
     pub fn give_way(&mut self) -> Result<(), String> {
-        say(&self.line, PREPARED)
-            .and_then(|()| hear(&self.line, GO, GO_WAIT))
+        send_message(&self.line, PREPARED)
+            .and_then(|()| expect_message(&self.line, GO, GO_WAIT))
             .map_err(|why| format!("the previous daemon did not hand over: {why}"))
     }
 
@@ -228,32 +230,32 @@ impl Predecessor {
     /// # Errors
     /// The previous daemon was already gone, which does no harm, or it does not leave the sockets in time.
     pub fn serving(self) -> io::Result<()> {
-        say(&self.line, SERVING)?;
-        match hear(&self.line, "", LEAVE_WAIT) {
+        send_message(&self.line, SERVING)?;
+        match expect_message(&self.line, "", LEAVE_WAIT) {
             Err(why) if why.kind() == io::ErrorKind::TimedOut => Err(why),
             _ => Ok(()),
         }
     }
 }
 
-fn say(mut line: &UnixStream, word: &str) -> io::Result<()> {
-    line.write_all(format!("{word}\n").as_bytes())
+fn send_message(mut line: &UnixStream, message: &str) -> io::Result<()> {
+    line.write_all(format!("{message}\n").as_bytes())
 }
 
-fn hear(mut line: &UnixStream, expected: &str, patience: Duration) -> io::Result<()> {
+fn expect_message(mut line: &UnixStream, expected: &str, timeout: Duration) -> io::Result<()> {
     let began = Clock.mono();
-    let mut word = Vec::new();
+    let mut message = Vec::new();
     loop {
-        let left = patience.saturating_sub(Clock.mono().since(began));
+        let left = timeout.saturating_sub(Clock.mono().since(began));
         if left.is_zero() {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("not within {patience:?}")));
+            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("not within {timeout:?}")));
         }
         line.set_read_timeout(Some(left))?;
         let mut octet = [0];
         match line.read(&mut octet) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(_) if octet == *b"\n" => break,
-            Ok(_) if word.len() < WORD_MAX => word.extend(octet),
+            Ok(_) if message.len() < MESSAGE_BYTES_MAX => message.extend(octet),
             Ok(_) => break,
             Err(why)
                 if matches!(
@@ -263,11 +265,11 @@ fn hear(mut line: &UnixStream, expected: &str, patience: Duration) -> io::Result
             Err(why) => return Err(why),
         }
     }
-    match word == expected.as_bytes() {
+    match message == expected.as_bytes() {
         true => Ok(()),
         false => {
-            let word = String::from_utf8_lossy(&word).into_owned();
-            Err(io::Error::new(io::ErrorKind::InvalidData, format!("it said `{word}`")))
+            let message = String::from_utf8_lossy(&message).into_owned();
+            Err(io::Error::new(io::ErrorKind::InvalidData, format!("unexpected message `{message}`")))
         }
     }
 }
@@ -311,7 +313,7 @@ fn receive_sockets(line: &UnixStream) -> io::Result<Vec<OwnedFd>> {
             return Ok(sockets);
         }
         if sockets.len() > SOCKETS_MAX {
-            return Err(io::Error::other("more sockets than anybody listens on"));
+            return Err(io::Error::other("too many sockets were handed over"));
         }
     }
 }
@@ -339,18 +341,18 @@ mod tests {
     }
 
     #[test]
-    fn words_are_waited_for_and_others_refused() {
+    fn only_the_expected_message_is_accepted() {
         let (here, there) = UnixStream::pair().unwrap();
-        say(&here, PREPARED).unwrap();
-        say(&here, SERVING).unwrap();
+        send_message(&here, PREPARED).unwrap();
+        send_message(&here, SERVING).unwrap();
         let wait = Duration::from_millis(50);
-        assert!(hear(&there, PREPARED, wait).is_ok());
-        assert_eq!(hear(&there, GO, wait).unwrap_err().to_string(), "it said `serving`");
-        assert_eq!(hear(&there, GO, wait).unwrap_err().kind(), io::ErrorKind::TimedOut);
-        (&here).write_all(&[b'x'; 2 * WORD_MAX]).unwrap();
-        assert_eq!(hear(&there, GO, wait).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert!(expect_message(&there, PREPARED, wait).is_ok());
+        assert_eq!(expect_message(&there, GO, wait).unwrap_err().to_string(), "unexpected message `serving`");
+        assert_eq!(expect_message(&there, GO, wait).unwrap_err().kind(), io::ErrorKind::TimedOut);
+        (&here).write_all(&[b'x'; 2 * MESSAGE_BYTES_MAX]).unwrap();
+        assert_eq!(expect_message(&there, GO, wait).unwrap_err().kind(), io::ErrorKind::InvalidData);
         drop(here);
-        while let Err(why) = hear(&there, GO, wait) {
+        while let Err(why) = expect_message(&there, GO, wait) {
             if why.kind() == io::ErrorKind::UnexpectedEof {
                 return;
             }

@@ -1,5 +1,4 @@
-//! Reads the configuration and all files that it names into a [`Setup`], or reports every mistake in them at
-//! once.
+//! Reads the configuration and all files that it names into a [`Setup`], or reports all their errors at once.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -29,10 +28,10 @@ use super::zones::{Older, Refused, all_of, load_image};
 /// Largest configuration file that is read.
 const CONFIG_BYTES_MAX: u64 = 64 << 20;
 
-/// The site that this process is, where the command line or the environment says so.
+/// This process's site, if the command line or the environment names it.
 static SITE: OnceLock<String> = OnceLock::new();
 
-/// Says which site this process is. It holds for everything that is read from now on.
+/// Sets this process's site for every configuration that is read afterwards.
 pub fn name_site(site: String) {
     // The command line is read once.
     let _ = SITE.set(site);
@@ -41,7 +40,7 @@ pub fn name_site(site: String) {
 /// Reads a configuration with all files that it names, and changes nothing.
 ///
 /// # Errors
-/// Every mistake in the configuration, its zones, keys and workflows. Warnings are returned with the setup.
+/// Every error in the configuration, its zones, keys and workflows. Warnings are returned with the setup.
 pub fn load(path: &Path) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     load_with(path, Older::Nowhere, |_, _| Vec::new())
 }
@@ -65,7 +64,7 @@ pub fn load_to_serve(path: &Path, before: Option<&Setup>) -> Result<(Arc<Setup>,
         }
         cookie_secrets(config, diagnostics)
     };
-    let (setup, warnings) = load_with(path, Older::than_after(before), secrets)?;
+    let (setup, warnings) = load_with(path, Older::for_successor_of(before), secrets)?;
     Ok((setup.armed(transfer_keys, before), warnings))
 }
 
@@ -80,7 +79,7 @@ pub fn load_to_serve(path: &Path, before: Option<&Setup>) -> Result<(Arc<Setup>,
 /// Keys cannot be made, advanced or read.
 pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     let (config, now) = (&*setup.config, Clock.now().wall);
-    let older = Older::than_after(before);
+    let older = Older::for_successor_of(before);
     let (mut keyless, warnings) = prepare_keys(config, older, now)?;
     let (keys, more) = load_keys(config, now);
     keyless.extend(more);
@@ -169,40 +168,40 @@ fn load_with(
 /// Reads only the configuration file itself.
 ///
 /// # Errors
-/// Every mistake in the file.
+/// Every error in the file.
 pub fn load_config(path: &Path) -> Result<(Config, Diagnostics), Diagnostics> {
-    config::parse(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
+    config::parse(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
 }
 
 /// Reads where an agent gets its calls, if that is over Kafka.
 ///
 /// # Errors
-/// Every mistake in the file.
+/// Every error in the file.
 pub fn load_bus(path: &Path) -> Result<(Bus, Diagnostics), Diagnostics> {
-    config::parse_bus(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
+    config::parse_bus(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
 }
 
-/// Path of the control socket that a configuration names, even if the file has mistakes elsewhere.
+/// Path of the control socket that a configuration names, even if the file has errors elsewhere.
 ///
 /// # Errors
 /// The file cannot be read, or is not YAML.
 pub fn control_socket(path: &Path) -> Result<PathBuf, Diagnostics> {
-    config::control_socket(&read(path, CONFIG_BYTES_MAX)?, &surroundings(path))
+    config::control_socket(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
 }
 
 /// Reads one zone file.
 ///
 /// # Errors
-/// Every mistake in the file and in those that it includes.
+/// Every error in the file and in those that it includes.
 pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Diagnostics), Diagnostics> {
     parse_zone(&read(path, ZONE_BYTES_MAX)?, path, origin)
 }
 
-/// Reads the file of one zone of a setup, and compiles it with the other zones as they are served. Mistakes
+/// Reads the file of one zone of a setup, and compiles it with the other zones as they are served. Errors
 /// and changes in the files of the others do not matter.
 ///
 /// # Errors
-/// There is no such zone, or every mistake in its file.
+/// There is no such zone, or every error in its file.
 pub fn reload_zone(setup: &Setup, name: &Name) -> Result<(Setup, Diagnostics), Diagnostics> {
     let config = &setup.config;
     let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
@@ -251,7 +250,7 @@ fn check_certificate(config: &Config, diagnostics: &mut Diagnostics) {
         Ok(identity) if identity.ends() <= Clock.now().wall => {
             diagnostics
                 .warn(&files.certificate_place, format!("the certificate expired at {}", identity.ends()))
-                .help("clients that check certificates will not connect; once it is renewed it is taken into use by itself");
+                .help("clients that verify certificates will not connect; a renewed certificate is loaded automatically");
         }
         Ok(_) => {}
         Err(Unusable::Certificate(why)) => drop(diagnostics.error(&files.certificate_place, why)),
@@ -284,7 +283,7 @@ fn load_workflows(config: &Config, diagnostics: &mut Diagnostics) -> Vec<Workflo
     workflows
 }
 
-fn surroundings(path: &Path) -> Environment {
+fn environment(path: &Path) -> Environment {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let first = |variable: &str| {
         let value = std::env::var(variable).ok()?;

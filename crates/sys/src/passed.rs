@@ -48,7 +48,11 @@ impl PassedSockets {
             match SockRef::from(&socket).r#type() {
                 Ok(Type::DGRAM) => passed.udp.push(socket.into()),
                 Ok(Type::STREAM) => passed.tcp.push(socket.into()),
-                other => return Err(format!("what was handed over is no socket of ours: {other:?}")),
+                other => {
+                    return Err(format!(
+                        "a descriptor that was handed over is neither a UDP nor a TCP socket: {other:?}"
+                    ));
+                }
             }
         }
         Ok(passed)

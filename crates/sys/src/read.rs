@@ -10,7 +10,7 @@ use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 /// Largest zone file that is read: ten million records take half of it.
 pub(super) const ZONE_BYTES_MAX: u64 = 1 << 30;
 
-/// Reads a file that the configuration names. If that fails, the mistake points to its place in the
+/// Reads a file that the configuration names. If that fails, the error points to its place in the
 /// configuration.
 pub(super) fn named(path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Diagnostics> {
     regular(path).map(|octets| SourceText::from_octets(path.display().to_string(), octets)).map_err(|why| {
@@ -27,7 +27,7 @@ pub(super) fn named(path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, 
 pub(super) fn regular(path: &Path) -> io::Result<Vec<u8>> {
     let about = std::fs::metadata(path)?;
     if !about.is_file() {
-        return Err(io::Error::other("it is no regular file"));
+        return Err(io::Error::other("it is not a regular file"));
     }
     if about.len() > ZONE_BYTES_MAX {
         return Err(io::Error::other(format!(

@@ -19,18 +19,18 @@ pub(super) fn cookie_secrets(config: &Config, diagnostics: &mut Diagnostics) -> 
         return random_secret().into_iter().collect();
     }
     let mut secrets = Vec::new();
-    for (place, said_at) in &cookies.secrets {
+    for (place, location) in &cookies.secrets {
         match read_secret_now(place) {
             Ok(secret) => match parse(&secret) {
                 Some(secret) => secrets.push(secret),
                 None => {
                     diagnostics
-                        .error(said_at, format!("the secret in {place} is not 32 hexadecimal digits"))
+                        .error(location, format!("the secret in {place} is not 32 hexadecimal digits"))
                         .help("`openssl rand -hex 16` makes one");
                 }
             },
             Err(why) => {
-                diagnostics.error(said_at, why.words);
+                diagnostics.error(location, why.words);
             }
         }
     }

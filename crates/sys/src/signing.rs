@@ -30,8 +30,9 @@ fn check_records(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics)
         let is_odd = |rtype: RecordType| PROOFS.contains(&rtype) || (is_signed && KEYS.contains(&rtype));
         let Some(set) = sets.find(|set| is_odd(set.rtype())) else { continue };
         let rtype = set.rtype();
-        let keys =
-            format!("if the parent points at its keys, take them in first: `pointsman keys import {apex}`");
+        let keys = format!(
+            "if the parent has a DS record for the zone's keys, import them first: `pointsman keys import {apex}`"
+        );
         let (message, help) = match is_signed {
             true => (
                 format!("a record of type {rtype} in a zone that is signed here"),
@@ -41,12 +42,12 @@ fn check_records(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics)
             ),
             false => (
                 format!(
-                    "a record of type {rtype} in a zone without `dnssec:`: signatures in files are not answered with"
+                    "a record of type {rtype} in a zone without `dnssec:`: signatures from zone files are never served"
                 ),
                 format!(
-                    "give the file as it was before it was signed, and write `dnssec: {{}}` to have it signed here; {keys}. \
-                     Without RRSIG, NSEC, NSEC3 and NSEC3PARAM it is served unsigned, which is for zones that \
-                     no parent has a DS for"
+                    "provide the unsigned file, and write `dnssec: {{}}` to have it signed here; {keys}. \
+                     Without RRSIG, NSEC, NSEC3 and NSEC3PARAM the zone is served unsigned, which is safe only \
+                     if the parent has no DS record for it"
                 ),
             ),
         };

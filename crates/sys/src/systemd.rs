@@ -35,7 +35,7 @@ impl Systemd {
             for _ in 0..START_MAX.as_secs() / ASKED_EVERY.as_secs() {
                 match holder.recv_timeout(ASKED_EVERY) {
                     Err(RecvTimeoutError::Timeout) => {
-                        tell(&[NotifyState::ExtendTimeoutUsec(ASKED_FOR.as_micros() as u32)]);
+                        notify(&[NotifyState::ExtendTimeoutUsec(ASKED_FOR.as_micros() as u32)]);
                     }
                     _ => break,
                 }
@@ -46,30 +46,30 @@ impl Systemd {
 
     /// Reports that the daemon serves; this also ends a reload.
     pub fn ready(&self) {
-        tell(&[NotifyState::Ready]);
+        notify(&[NotifyState::Ready]);
     }
 
     /// Reports that a reload has begun; [`Systemd::ready`] ends it. Since systemd 253 the time is mandatory.
     pub fn reloading(&self) {
         match NotifyState::monotonic_usec_now() {
-            Ok(time) => tell(&[NotifyState::Reloading, time]),
+            Ok(time) => notify(&[NotifyState::Reloading, time]),
             Err(why) => pointsman_log::warn!(%why, "cannot read the monotonic clock for systemd"),
         }
     }
 
     /// Reports that the daemon is stopping.
     pub fn stopping(&self) {
-        tell(&[NotifyState::Stopping]);
+        notify(&[NotifyState::Stopping]);
     }
 
     /// Reports that another process is the service's main process from now on.
     pub fn succeeded_by(&self, process: u32) {
-        tell(&[NotifyState::MainPid(process)]);
+        notify(&[NotifyState::MainPid(process)]);
     }
 
     /// Sets the line that `systemctl status` shows.
     pub fn status(&self, line: &str) {
-        tell(&[NotifyState::Status(line)]);
+        notify(&[NotifyState::Status(line)]);
     }
 
     /// How often [`Systemd::alive`] must be called: half the time that systemd allows.
@@ -80,7 +80,7 @@ impl Systemd {
     /// Sends the watchdog message: the daemon's main loop still runs.
     pub fn alive(&self) {
         if self.watchdog.is_some() {
-            tell(&[NotifyState::Watchdog]);
+            notify(&[NotifyState::Watchdog]);
         }
     }
 }
@@ -91,7 +91,7 @@ impl Default for Systemd {
     }
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+fn notify(states: &[NotifyState<'_>]) {
     if let Err(why) = sd_notify::notify(states) {
         pointsman_log::warn!(%why, "cannot reach systemd");
     }

@@ -1,6 +1,6 @@
 //! Warns of records and services that point to names that do not exist in zones served here.
 //!
-//! A client that follows such a record is told that there is no such name. The most frequent cause is a full
+//! A client that follows such a record gets NXDOMAIN. The most frequent cause is a full
 //! name written without its final dot.
 
 use std::collections::HashSet;
@@ -16,41 +16,41 @@ use pointsman_zone::Zone;
 const LEADING: [RecordType; 5] =
     [RecordType::CNAME, RecordType::MX, RecordType::SRV, RecordType::SVCB, RecordType::HTTPS];
 /// Most missing targets that are reported per zone.
-const TOLD_MAX: usize = 100;
+const REPORTED_MAX: usize = 100;
 
 /// Checks the targets of all records in zones and in the answers of services.
 pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
     let known = Known::of(zones, config);
     for zone in zones {
-        let mut told = 0;
+        let mut reported = 0;
         let apex = zone.apex().as_wire();
         let twice = [&apex[..apex.len() - 1], apex].concat();
         let sets = zone.owners().flat_map(|owner| owner.sets()).filter(|set| LEADING.contains(&set.rtype()));
         for set in sets {
             for (nth, rdata) in set.rdatas().enumerate() {
-                let missing =
-                    target(set.rtype(), rdata).filter(|target| told < TOLD_MAX && known.lacks(target));
+                let missing = target(set.rtype(), rdata)
+                    .filter(|target| reported < REPORTED_MAX && known.lacks(target));
                 // For a target that ends in the zone's name twice, the cause was already reported.
                 let Some(missing) = missing.filter(|target| !is_at_or_under(target, &twice)) else {
                     continue;
                 };
-                told += 1;
+                reported += 1;
                 let message = format!(
                     "this {} record leads to {}, which does not exist",
                     set.rtype(),
                     ShowName(missing)
                 );
-                diagnostics.warn(&set.place(nth), message).help(cure(missing, apex));
+                diagnostics.warn(&set.place(nth), message).help(hint(missing, apex));
             }
         }
     }
     for service in config.services.values() {
-        let mut told: HashSet<&[u8]> = HashSet::new();
+        let mut reported: HashSet<&[u8]> = HashSet::new();
         for (rtype, rdatas) in service.answers.values().flat_map(|records| records.sets()) {
             for missing in
                 rdatas.iter().filter_map(|rdata| target(rtype, rdata)).filter(|name| known.lacks(name))
             {
-                if !told.insert(missing) {
+                if !reported.insert(missing) {
                     continue;
                 }
                 let message =
@@ -59,14 +59,14 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut D
                     .iter()
                     .map(|zone| zone.apex().as_wire())
                     .filter(|apex| is_at_or_under(missing, apex));
-                let cure = cure(missing, apex.max_by_key(|apex| apex.len()).unwrap_or(&[0]));
-                diagnostics.warn(&service.place, message).help(cure);
+                let hint = hint(missing, apex.max_by_key(|apex| apex.len()).unwrap_or(&[0]));
+                diagnostics.warn(&service.place, message).help(hint);
             }
         }
     }
 }
 
-fn cure(missing: &[u8], apex: &[u8]) -> String {
+fn hint(missing: &[u8], apex: &[u8]) -> String {
     let full = [&missing[..missing.len() - apex.len()], &[0]].concat();
     format!("add it; or, if `{}` is meant, end it with a dot", ShowName(&full))
 }
@@ -162,7 +162,7 @@ services: {{web: {{names: [web.shop.test], policy: {{failover: [eu]}}, answers: 
     const FINE: &str = "{a: [192.0.2.1]}";
 
     #[test]
-    fn what_leads_nowhere_is_told_of() {
+    fn missing_targets_cause_warnings() {
         for record in
             ["@ MX 10 mial", "old CNAME wwww.other.test.", "_sip._tcp SRV 0 0 5060 sip", "a HTTPS 1 b"]
         {

@@ -32,11 +32,9 @@ pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), 
     if zone.serial != SerialPolicy::Keep
         && let Some(place) = read.take_out(RecordType::ZONEMD)
     {
-        let message = "this ZONEMD record is left out: it is the digest of the zone with the serial in the file, and \
-                       the serial counts by itself";
-        warnings
-            .warn(&place, message)
-            .help("`serial: keep` hands the zone out as it stands in the file, with its digest");
+        let message = "this ZONEMD record is left out: its digest covers the serial in the file, but Pointsman sets the \
+         serial automatically";
+        warnings.warn(&place, message).help("`serial: keep` transfers the zone unchanged, with its digest");
     }
     let (mut views, mut wrong) = (Vec::new(), Diagnostics::default());
     for view in &zone.views {

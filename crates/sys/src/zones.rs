@@ -7,7 +7,7 @@
 //!                                              └► none at a start: vacant ───┘
 //! ```
 //! A running daemon has the previous version in its table. One that starts finds it in the state directory,
-//! where [`keep_zones`] writes what is served: otherwise a mistake that a running daemon has refused would
+//! where [`keep_zones`] writes what is served: otherwise an error that a running daemon has refused would
 //! end service at the next boot. Without a usable previous version the zone is vacant: its queries get
 //! SERVFAIL, and the other zones are served.
 
@@ -31,10 +31,10 @@ use super::zone_files::{check_zones, read_zone};
 /// Temporary name under which a file is written. No zone has this name.
 const DRAFT: &str = ".new";
 
-/// Zones that are not served as their files say, with the mistakes that prevent it.
+/// Zones that are not served as their files say, with the errors that prevent it.
 pub(super) type Refused = BTreeMap<Name, Diagnostics>;
 
-/// Collects the mistakes of all refused zones.
+/// Collects the errors of all refused zones.
 pub(super) fn all_of(refused: Refused) -> Diagnostics {
     refused.into_values().fold(Diagnostics::default(), |mut all, more| {
         all.extend(more);
@@ -56,7 +56,7 @@ pub(super) enum Older<'s> {
 impl<'s> Older<'s> {
     /// For a setup that is to be served after `before`: its zones are the previous versions. Without `before`
     /// the daemon starts, and uses those in the state directory.
-    pub(super) fn than_after(before: Option<&'s Setup>) -> Self {
+    pub(super) fn for_successor_of(before: Option<&'s Setup>) -> Self {
         before.map_or(Self::Kept, Self::Served)
     }
 
@@ -201,13 +201,13 @@ fn culprits(
     Some(culprits)
 }
 
-/// The zones that may have caused a mistake, the most likely first.
+/// The zones that may have caused an error, the most likely first.
 fn suspects<'z>(diagnostic: &Diagnostic, zones: &'z [Zone], config: &Config) -> Vec<&'z Zone> {
     let zone_of = |name: &[u8]| {
         let above = zones.iter().filter(|zone| is_at_or_under(name, zone.apex().as_wire()));
         above.max_by_key(|zone| zone.apex().as_wire().len())
     };
-    // The mistake is in a zone's file, but a DNAME in a zone above may have caused it.
+    // The error is in a zone's file, but a DNAME in a zone above may have caused it.
     if let Some(itself) = zones.iter().find(|zone| zone.has(diagnostic.place.source())) {
         let above = suffixes(itself.apex().as_wire()).skip(1);
         let redirects = |zone: &&Zone| above.clone().any(|name| zone.set(name, RecordType::DNAME).is_some());

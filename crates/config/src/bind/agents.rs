@@ -10,7 +10,7 @@ use crate::model::{Bus, KafkaLogin, KafkaTopic, Reached, RemoteAgent, Store};
 use crate::read::{Entries, Placed, read};
 use crate::{spec, yaml};
 
-/// What the keys of agents begin with. Sites read all that is below their own prefix.
+/// The default etcd key prefix of agents. It is outside the sites' prefix, because sites read everything below theirs.
 const PREFIX: &str = "/pointsman-agents/";
 /// Kafka's longest name of a topic.
 const TOPIC_MAX: usize = 249;
@@ -18,12 +18,15 @@ const TOPIC_MAX: usize = 249;
 /// Reads a file with the keys `kafka` and `etcd`, for agents that get their calls from there.
 ///
 /// # Errors
-/// Every mistake in it.
-pub fn parse_bus(source: &Arc<SourceText>, around: &Environment) -> Result<(Bus, Diagnostics), Diagnostics> {
+/// All errors in the file.
+pub fn parse_bus(
+    source: &Arc<SourceText>,
+    environment: &Environment,
+) -> Result<(Bus, Diagnostics), Diagnostics> {
     let tree = yaml::parse(source)?;
     let mut diagnostics = Diagnostics::default();
     let file: Option<spec::Bus> = read(&tree, &mut diagnostics);
-    let bus = file.map(|file| Binder::new(&tree, around, &mut diagnostics).bus(file.kafka, file.etcd));
+    let bus = file.map(|file| Binder::new(&tree, environment, &mut diagnostics).bus(file.kafka, file.etcd));
     diagnostics.unless_fatal(bus)
 }
 
@@ -35,15 +38,15 @@ impl Binder<'_> {
     ) -> BTreeMap<String, RemoteAgent> {
         let mut bound: BTreeMap<String, RemoteAgent> = BTreeMap::new();
         for (name, mut agent) in agents.0 {
-            self.word(&name, "an agent");
+            self.validate_name(&name, "an agent");
             let place = name.place.clone();
             for kind in &agent.carries {
                 let other = bound.iter().find(|(_, other)| other.carries.contains(&kind.value));
                 if let Some((other, _)) = other {
                     let kind_of = kind.value.word();
                     self.diagnostics
-                        .error(&kind.place, format!("`{kind_of}` goes to agent `{other}` already"))
-                        .help("drop it at one of them; `runs_on` sends single stages elsewhere");
+                        .error(&kind.place, format!("agent `{other}` already handles `{kind_of}` stages"))
+                        .help("remove the kind from one of the agents; use `runs_on` to send a single stage to another agent");
                 }
             }
             let carries = std::mem::take(&mut agent.carries).into_iter().map(|kind| kind.value).collect();
@@ -54,8 +57,11 @@ impl Binder<'_> {
             {
                 let (name, prefix) = (&name.value, &sites.prefix);
                 self.diagnostics
-                    .error(&place, format!("agent `{name}`: the sites alone use keys below `{prefix}`"))
-                    .help(format!("leave out its `prefix`, which is `{PREFIX}` then"));
+                    .error(
+                        &place,
+                        format!("agent `{name}`: keys below `{prefix}` are reserved for the sites"),
+                    )
+                    .help(format!("remove the agent's `prefix` to use the default, `{PREFIX}`"));
             }
             bound.extend(reached.map(|reached| (name.value, RemoteAgent { reached, carries })));
         }
@@ -79,22 +85,22 @@ impl Binder<'_> {
                 return Some(Reached::Bus { bus: Box::new(self.bus(kafka, etcd)) });
             }
             spec::RemoteAgent { url: None, token: None, kafka: None, etcd: None, .. } => {
-                ("nothing says how it gets its calls", "give it `url` and `token`, or `kafka` and `etcd`")
+                ("no transport is configured", "give it `url` and `token`, or `kafka` and `etcd`")
             }
             spec::RemoteAgent { kafka: None, etcd: None, token: None, .. } => {
-                ("`token` is missing", "name the secret that it wants to see")
+                ("`token` is missing", "name the secret that the agent expects")
             }
             spec::RemoteAgent { kafka: None, etcd: None, .. } => {
-                ("`url` is missing", "say where it takes calls")
+                ("`url` is missing", "give the URL at which the agent accepts calls")
             }
             spec::RemoteAgent { url: None, token: None, kafka: None, .. } => {
-                ("`kafka` is missing", "it carries the calls whose results etcd keeps")
+                ("`kafka` is missing", "Kafka carries the calls, and etcd keeps the results")
             }
             spec::RemoteAgent { url: None, token: None, .. } => {
-                ("`etcd` is missing", "it keeps the results of the calls that Kafka carries")
+                ("`etcd` is missing", "etcd keeps the results of the calls that Kafka carries")
             }
             _ => (
-                "it gets its calls over HTTP or over Kafka, not both",
+                "an agent receives calls over HTTP or over Kafka, not both",
                 "drop `url` and `token`, or `kafka` and `etcd`",
             ),
         };
@@ -125,8 +131,8 @@ impl Binder<'_> {
             }),
             (None, None) => {
                 if let Some(mechanism) = mechanism {
-                    let words = "a mechanism without a login: `user` and `password` are missing";
-                    self.diagnostics.error(&mechanism.place, words);
+                    let message = "`mechanism` is set, but `user` and `password` are missing";
+                    self.diagnostics.error(&mechanism.place, message);
                 }
                 None
             }
@@ -145,7 +151,7 @@ mod tests {
     use super::*;
     use crate::parse;
 
-    fn around() -> Environment {
+    fn environment() -> Environment {
         Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None }
     }
 
@@ -157,22 +163,22 @@ mod tests {
         let head = "version: 1\nmode: observe\nsite: {name: a}\nlisten: {dns: []}\nstore: {etcd: {endpoints: [\"http://s:1\"]}}\nagents:\n";
         let found = |agents: &str| {
             let source = SourceText::new("c.yaml", format!("{head}{agents}"));
-            let diagnostics =
-                parse(&source, &around()).map_or_else(|diagnostics| diagnostics, |(_, warnings)| warnings);
+            let diagnostics = parse(&source, &environment())
+                .map_or_else(|diagnostics| diagnostics, |(_, warnings)| warnings);
             diagnostics
                 .iter()
                 .map(ToString::to_string)
-                .filter(|words| words.contains("c.yaml:7:"))
+                .filter(|message| message.contains("c.yaml:7:"))
                 .collect::<Vec<_>>()
         };
         let http = "url: \"http://a:1\", token: {file: t}";
         for fine in [http.to_owned(), format!("{KAFKA}, {ETCD}, carries: [exec]")] {
             assert_eq!(found(&format!("  a: {{{fine}}}\n")), [""; 0], "{fine}");
         }
-        for (agent, wrong, cure) in [
-            ("{}".to_owned(), "nothing says how it gets its calls", "or `kafka` and `etcd`"),
+        for (agent, wrong, hint) in [
+            ("{}".to_owned(), "no transport is configured", "or `kafka` and `etcd`"),
             ("{url: \"http://a:1\"}".to_owned(), "`token` is missing", "name the secret"),
-            ("{token: {file: t}}".to_owned(), "`url` is missing", "say where"),
+            ("{token: {file: t}}".to_owned(), "`url` is missing", "give the URL"),
             (format!("{{{KAFKA}}}"), "`etcd` is missing", "keeps the results"),
             (format!("{{{ETCD}}}"), "`kafka` is missing", "carries the calls"),
             (format!("{{{http}, {ETCD}}}"), "not both", "drop `url`"),
@@ -186,12 +192,12 @@ mod tests {
             ),
             (
                 format!("{{{KAFKA}, etcd: {{endpoints: [\"http://s:1\"], prefix: /pointsman/a}}}}"),
-                "sites alone use keys below `/pointsman/`",
+                "keys below `/pointsman/` are reserved for the sites",
                 PREFIX,
             ),
             (
                 format!("{{{http}, carries: [exec]}}, b: {{{http}, carries: [exec]}}"),
-                "`exec` goes to agent `a` already",
+                "agent `a` already handles `exec` stages",
                 "runs_on",
             ),
         ] {
@@ -202,16 +208,17 @@ mod tests {
             };
             let found = found(&line);
             let [only] = found.as_slice() else { panic!("{agent}: {found:#?}") };
-            assert!(only.contains(wrong) && only.contains(cure), "{agent}: {only}");
+            assert!(only.contains(wrong) && only.contains(hint), "{agent}: {only}");
         }
     }
 
     #[test]
     fn agents_read_the_same_keys_from_a_file_of_their_own() {
         let (bus, _) =
-            parse_bus(&SourceText::new("bus.yaml", format!("{KAFKA}\n{ETCD}\n")), &around()).unwrap();
+            parse_bus(&SourceText::new("bus.yaml", format!("{KAFKA}\n{ETCD}\n")), &environment()).unwrap();
         assert_eq!((bus.kafka.topic.as_str(), bus.etcd.prefix.as_str()), ("calls", PREFIX));
-        let wrong = parse_bus(&SourceText::new("bus.yaml", format!("{KAFKA}\n")), &around()).unwrap_err();
+        let wrong =
+            parse_bus(&SourceText::new("bus.yaml", format!("{KAFKA}\n")), &environment()).unwrap_err();
         assert!(wrong.iter().any(|one| one.to_string().contains("`etcd`")), "{wrong:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! When workflows start by the clock.
+//! Schedules that start workflows.
 
 use jiff::civil::{Date, Time, Weekday};
 use jiff::tz::TimeZone;
@@ -17,7 +17,7 @@ impl Binder<'_> {
             self.diagnostics.error(&schedule.from.place, "`from` and `to` name the same region");
         }
         if schedule.at.is_empty() {
-            self.diagnostics.error(&schedule.from.place, "`at` is empty: it would never start");
+            self.diagnostics.error(&schedule.from.place, "`at` is empty: the workflow would never start");
         }
         let time = |text: &str| Time::strptime("%H:%M", text).ok();
         let at = self.each(&schedule.at, time, "a time of the day, like `10:00`");

@@ -20,14 +20,14 @@ use crate::spec;
 const ETCD_TIME_TO_TRUTH: Duration = Duration::from_secs(5);
 /// etcd gives up on a read that finds no quorum after 7 s.
 const ETCD_LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
-/// A restart of a primary that nobody replaces: give it this long.
+/// The time allowed for a primary to restart.
 const POSTGRES_TIME_TO_TRUTH: Duration = Duration::from_secs(10);
 /// The port of Patroni's REST API.
 const PATRONI_PORT: u16 = 8008;
-/// What has kept up for so long has done so for more than a moment between two writes.
+/// How long the lag must stay within its bound by default, so that a pause between two writes does not count.
 const LAG_FOR: Duration = Duration::from_secs(30);
-/// Between two writes through one way into a system that canaries watch: they are not to be a load.
-pub(super) const WRITES_APART: Duration = Duration::from_secs(1);
+/// The minimum time between two canary writes to one endpoint, which keeps the load negligible.
+pub(super) const WRITE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Voters of one group; etcd itself advises at most seven.
 const MEMBERS_MAX: usize = 32;
 
@@ -36,7 +36,7 @@ type Sides = Option<Entries<Vec<Placed<String>>>>;
 impl Binder<'_> {
     pub(super) fn clusters(&mut self, clusters: Entries<Placed<spec::Cluster>>) {
         for (name, cluster) in clusters.0 {
-            self.word(&name, "a cluster");
+            self.validate_name(&name, "a cluster");
             let place = name.place.clone();
             match cluster.value {
                 spec::Cluster::Etcd(Beside { shared, own }) => self.etcd(&name, shared, own, place),
@@ -111,7 +111,7 @@ impl Binder<'_> {
         });
     }
 
-    /// A user of etcd has both a name and a password.
+    /// Reads etcd's `username` and `password`, which must be set together.
     pub(super) fn etcd_user(
         &mut self,
         name: Option<Placed<String>>,
@@ -125,8 +125,8 @@ impl Binder<'_> {
             (Some(Placed { place, .. }), None) | (None, Some(Placed { place, .. })) => place,
         };
         self.diagnostics
-            .error(&lone, "a user of etcd logs in with both `username` and `password`")
-            .help("leave both out where the common name of a client certificate (`tls`) says who we are");
+            .error(&lone, "an etcd login needs both `username` and `password`")
+            .help("omit both if the common name of a client certificate (`tls`) identifies the user");
         None
     }
 
@@ -143,7 +143,7 @@ impl Binder<'_> {
             || own.maximum_lag_time_on_failover.is_some();
         if let Some(spans) = spans.filter(|spans| spans.value && sets_risks) {
             self.diagnostics
-                .error(&spans.place, "in a cluster that spans regions Patroni alone replaces a lost writer")
+                .error(&spans.place, "in a cluster that spans regions, only Patroni replaces a lost writer")
                 .help("leave out `unreachable_writer` and the `maximum_lag_…` keys; set `maximum_lag_on_failover` by `patronictl edit-config`");
         }
         let options = PostgresOptions {
@@ -176,7 +176,7 @@ impl Binder<'_> {
             (None, None) => None,
             (Some(Placed { place, .. }), None) | (None, Some(Placed { place, .. })) => {
                 self.diagnostics
-                    .error(&place, "Patroni's REST API wants both `user` and `password`, or neither");
+                    .error(&place, "Patroni's REST API needs both `user` and `password`, or neither");
                 None
             }
         };
@@ -186,7 +186,8 @@ impl Binder<'_> {
         PatroniRest { port: rest.port.unwrap_or(PATRONI_PORT), tls, ca, identity, login, spans_regions }
     }
 
-    /// What a promotion may lose without asking. A bare number is one of bytes, as Patroni has it, or of transactions.
+    /// Reads how much data a promotion may lose without approval. A bare number means bytes, as in Patroni, or
+    /// transactions.
     pub(super) fn maximum_lag(
         &mut self,
         log: Option<&Placed<Lag>>,
@@ -202,7 +203,7 @@ impl Binder<'_> {
                     _ => "a number of transactions: write it like 1000",
                 };
                 self.diagnostics
-                    .error(&given.place, format!("`maximum_lag_on_failover` is {what}"))
+                    .error(&given.place, format!("`maximum_lag_on_failover` must be {what}"))
                     .help("`maximum_lag_time_on_failover` takes a time");
                 default.log
             }
@@ -210,7 +211,7 @@ impl Binder<'_> {
         MaximumLag { log, time: time.map_or(default.time, |span| span.0) }
     }
 
-    /// The budget of the probe that takes a quorum; `help` says how long the system itself takes.
+    /// Reads the timeout of the quorum probe. `help` says how long the system itself takes.
     pub(super) fn linearizable_timeout(
         &mut self,
         given: Option<Placed<spec::Span>>,
@@ -223,22 +224,25 @@ impl Binder<'_> {
         match given {
             None => default,
             Some(span) if span.value.0 < timeout => {
-                let words = format!("shorter than the local probe's {}", show_span(timeout));
-                self.diagnostics.error(&span.place, words).help(help);
+                let message = format!(
+                    "`linearizable_timeout` is shorter than the local probe's {}",
+                    show_span(timeout)
+                );
+                self.diagnostics.error(&span.place, message).help(help);
                 default
             }
             Some(span) => span.value.0,
         }
     }
 
-    /// Whom to trust and what to show.
+    /// Reads the trusted CAs and the client certificate.
     pub(super) fn access(&mut self, tls: Option<spec::Tls>) -> Access {
         let Some(tls) = tls else { return Access::default() };
         let identity = self.client_certificate(tls.cert, tls.key);
         Access { ca: tls.ca.map(|path| self.path(&path)), identity, credential: None }
     }
 
-    /// A client certificate and its key; one is nothing without the other.
+    /// Reads a client certificate and its key, which must be set together.
     pub(super) fn client_certificate(
         &mut self,
         cert: Option<Placed<PathBuf>>,
@@ -254,7 +258,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The same for a URL, which must be one that it can be shown to.
+    /// Like `client_certificate`, but also requires an `https` URL.
     pub(super) fn client_certificate_for(
         &mut self,
         url: Option<&Url>,
@@ -263,22 +267,22 @@ impl Binder<'_> {
     ) -> Option<(PathBuf, PathBuf)> {
         if let (Some(cert), Some("http")) = (&cert, url.map(Url::scheme)) {
             self.diagnostics
-                .error(&cert.place, "a client certificate is shown over TLS, and this URL is in the clear")
+                .error(&cert.place, "a client certificate needs TLS, but this URL is not https")
                 .help("write the URL with https, or leave `cert` and `key` out");
         }
         self.client_certificate(cert, key)
     }
 
-    /// A URL whose path is ours to choose.
+    /// Reads a URL without a path; probes append their own.
     pub(super) fn base_url(&mut self, text: &Placed<String>) -> Option<Url> {
         let url = self.url(text)?;
         if url.path() != "/" || url.query().is_some() {
-            self.diagnostics.error(&text.place, "an endpoint of a cluster is a base URL, without a path");
+            self.diagnostics.error(&text.place, "a cluster endpoint must be a base URL, without a path");
         }
         Some(url)
     }
 
-    /// When the members are asked.
+    /// Reads the probe schedule of a cluster.
     pub(super) fn times(&mut self, frame: &spec::Frame, place: &SourceSpan) -> Schedule {
         let given = spec::Schedule {
             interval: frame.interval,
@@ -293,8 +297,7 @@ impl Binder<'_> {
         self.schedule(&given, place, self.defaults)
     }
 
-    /// Takes a cluster in, with its groups; `truth` is its time to truth where none is given, and
-    /// `endpoint` reads one member.
+    /// Adds a cluster and its groups. `truth` is the default time to truth, and `endpoint` parses one member.
     pub(super) fn declare(
         &mut self,
         name: &Placed<String>,
@@ -306,7 +309,7 @@ impl Binder<'_> {
     ) {
         let mut schedule = self.times(&frame, &place);
         if matches!(kind.profile().family, SystemFamily::Canary) {
-            schedule.retry = schedule.retry.at_least(WRITES_APART);
+            schedule.retry = schedule.retry.at_least(WRITE_INTERVAL_MIN);
         }
         let unattended =
             kind.failover().filter(|failover| failover.unreachable_writer == UnreachableWriter::Promote);
@@ -334,14 +337,14 @@ impl Binder<'_> {
         }
     }
 
-    /// How far a region may be behind, in what the system counts it in.
+    /// Reads the lag bound, which must be in the system's own unit.
     fn lag(&mut self, kind: &ClusterKind, bound: &spec::LagBound) -> Option<LagBound> {
         let max = &bound.max;
         match kind.lag() {
             None => {
                 self.diagnostics
-                    .error(&max.place, format!("`{}` does not tell how far its members are behind", kind.word()))
-                    .help("leave `lag` out; a `prometheus` check in the `replication` layer can look at what its exporter tells");
+                    .error(&max.place, format!("`{}` does not report how far its members are behind", kind.word()))
+                    .help("remove `lag`; a `prometheus` check in the `replication` layer can query the system's exporter instead");
                 None
             }
             Some(unit) if unit != max.value.unit() => {
@@ -357,8 +360,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Bounds that nothing is held against.
-    pub(super) fn idle_lags(&mut self) {
+    /// Warns of lag bounds that no check uses.
+    pub(super) fn warn_of_unused_lag_bounds(&mut self) {
         let idle = self.clusters.iter().filter(|(id, cluster)| {
             let holds = |check: &Check| {
                 check.layer == Layer::Replication && matches!(check.kind, CheckKind::Cluster(of) if of == *id)
@@ -371,7 +374,7 @@ impl Binder<'_> {
             self.diagnostics
                 .warn(
                     &place,
-                    format!("`lag` of cluster `{name}` decides nothing: no `replication` layer names it"),
+                    format!("`lag` of cluster `{name}` has no effect: no `replication` layer names it"),
                 )
                 .help(format!("write `replication: [{name}]` into the layers of its regions"));
         }
@@ -453,8 +456,8 @@ impl Binder<'_> {
             }
             Some(n) if n < 3 => {
                 self.diagnostics
-                    .warn(place, format!("`{name}` has {n} voters: it can never afford to lose one"))
-                    .help("it counts as `degraded` even at its best; list every voter, three or more");
+                    .warn(place, format!("`{name}` has {n} voters: it cannot tolerate the loss of one"))
+                    .help("the group is `degraded` even when all voters are up; list every voter, three or more");
             }
             Some(n) if n % 2 == 0 => {
                 self.diagnostics.warn(place, format!("`{name}` has {n} voters: no safer than {}", n - 1));
@@ -499,9 +502,9 @@ impl Binder<'_> {
                 ("password", _) => problem(
                     self,
                     "a connection string must not carry a password".to_owned(),
-                    "keep it apart: `password: {file: …}` beside the members",
+                    "write `password: {file: …}` next to the members",
                 ),
-                (key, _) => problem(self, format!("`{key}` is not a key we know"), FORM),
+                (key, _) => problem(self, format!("unknown connection parameter `{key}`"), FORM),
             }
         }
         let (Some(host), Some(user)) = (host, user) else {

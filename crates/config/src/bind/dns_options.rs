@@ -10,14 +10,14 @@ use crate::{
     RateLimit,
 };
 
-/// The highest `signatures_per_second`: no processor makes more.
+/// The highest `signatures_per_second`, above what any processor can sign.
 const SIGNATURES_MAX: usize = 1_000_000;
-/// The highest `responses_per_second`: no socket sends more.
+/// The highest `responses_per_second`, above what any socket can send.
 const RATE_MAX: usize = 1_000_000;
 /// The default of `all_per_second` is this many times `responses_per_second`.
 const ALL_TO_ALIKE: usize = 10;
 const ALL_MAX: usize = RATE_MAX * ALL_TO_ALIKE;
-/// The longest `window`, a day: a network that must be silenced for longer is a case for the firewall.
+/// The longest `window`: one day. Longer blocks belong in a firewall.
 const WINDOW_SECONDS_MAX: u64 = 86_400;
 /// The highest `one_in` of dnstap.
 const ONE_IN_MAX: usize = 1_000_000;
@@ -34,7 +34,7 @@ impl Binder<'_> {
             nsid: self.identity(dns.nsid.as_ref()),
             chaos,
             cookies: self.cookies(&dns.cookies),
-            // From what every client takes to the longest answer that we send over UDP at all.
+            // From the size that every client accepts to the largest UDP answer that Pointsman sends.
             unverified_udp_max: dns
                 .unverified_udp_max
                 .as_ref()
@@ -52,7 +52,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Whom to ask for the addresses of alias targets.
+    /// Reads the resolvers that look up alias targets.
     pub(super) fn resolvers(&mut self, dns: &spec::Dns) -> Vec<SocketAddr> {
         if let Some(surplus) = dns.resolvers.get(RESOLVERS_MAX) {
             self.diagnostics
@@ -67,8 +67,11 @@ impl Binder<'_> {
         let len = text.value.len();
         if len == 0 || len > IDENTITY_OCTETS_MAX {
             self.diagnostics
-                .error(&text.place, format!("this has {len} octets, not 1 to {IDENTITY_OCTETS_MAX}"))
-                .help("a short name such as the site's; leave the key out to tell nothing");
+                .error(
+                    &text.place,
+                    format!("the identity has {len} octets, but must have 1 to {IDENTITY_OCTETS_MAX}"),
+                )
+                .help("use a short name such as the site's, or omit the key to reveal no identity");
             return None;
         }
         Some(text.value.clone())
@@ -84,8 +87,8 @@ impl Binder<'_> {
             && let Some(unused) = cookies.secrets.first()
         {
             self.diagnostics
-                .error(&unused.place, "a secret, and `handling: off`")
-                .help("leave out the one or the other");
+                .error(&unused.place, "a cookie secret cannot be combined with `handling: off`")
+                .help("remove either `secrets` or `handling: off`");
         }
         let secrets = cookies.secrets.iter();
         let secrets = secrets.map(|secret| (self.secret(secret.value.clone()), secret.place.clone()));

@@ -25,7 +25,7 @@ const ZSK_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 /// How often the parent is asked by default.
 const ASK_EVERY: Duration = Duration::from_secs(3600);
 
-/// How long keys take at most to all sites that share them: every few seconds each site compares its keys, and signs.
+/// The longest time for shared keys to reach all sites. Each site compares its keys and signs every few seconds.
 const SHARED_WITHIN: Duration = Duration::from_secs(30);
 
 impl Binder<'_> {
@@ -55,7 +55,7 @@ impl Binder<'_> {
         Dnssec { policy, directory, parent, ask_every, place }
     }
 
-    /// An address of a name server; port 53 where none is said.
+    /// Reads the address of a name server. The default port is 53.
     pub(super) fn server(&mut self, text: &Placed<String>) -> Option<std::net::SocketAddr> {
         match text.value.parse::<std::net::IpAddr>() {
             Ok(address) => Some((address, 53).into()),
@@ -91,7 +91,7 @@ impl Binder<'_> {
                 let (short, least) = (show_span(span.value.0), show_span(least));
                 self.diagnostics
                     .error(&span.place, format!("{short} is shorter than one rollover takes: {least}"))
-                    .help("let keys live longer, or shorten TTLs, `propagation` and `safety`");
+                    .help("increase the key lifetime, or shorten TTLs, `propagation` and `safety`");
             }
         }
         let [ksk, zsk] = given.map(|span| span.map(|span| span.value.0));
@@ -100,8 +100,8 @@ impl Binder<'_> {
             (Layout::Csk, None) => Lifetimes { csk: ksk, ksk: None, zsk: None },
             (Layout::Csk, Some(zsk)) => {
                 self.diagnostics
-                    .error(&zsk.place, "with `keys: csk` there is no zsk: one key does it all")
-                    .help("write `ksk` for how long that key lives, or `keys: ksk_zsk` for two keys");
+                    .error(&zsk.place, "`keys: csk` has no zsk: a single key signs everything")
+                    .help("set that key's lifetime with `ksk`, or write `keys: ksk_zsk` for two keys");
                 Lifetimes::default()
             }
         }
@@ -123,9 +123,7 @@ impl Binder<'_> {
             self.diagnostics
                 .error(
                     &refresh.place,
-                    format!(
-                        "signatures hold for {validity} and would be made anew {written} before their end"
-                    ),
+                    format!("`refresh` of {written} is out of range for a signature validity of {validity}"),
                 )
                 .help(format!(
                     "`refresh` is the time left when a signature is replaced: {least} to {most} of {validity}"
@@ -151,8 +149,8 @@ impl Binder<'_> {
         span.value.0
     }
 
-    /// Several sites that serve a zone need the same keys. Warns if `propagation` is short for that: an operator copies
-    /// the key files, unless the sites share them.
+    /// Warns if `propagation` is too short for new keys to reach all sites. Unless the sites share keys through etcd,
+    /// an operator has to copy the key files.
     pub(super) fn dnssec_on_many_sites(&mut self, zones: &[ZoneFile], sites: &[String], store: &Store) {
         if sites.len() < 2 {
             return;
@@ -165,7 +163,7 @@ impl Binder<'_> {
                 self.diagnostics
                     .warn(
                         &dnssec.place,
-                        format!("a propagation of {span} for {} is short for keys that travel to {} sites", zone.name, sites.len()),
+                        format!("a propagation of {span} for {} is too short to distribute keys to {} sites", zone.name, sites.len()),
                     )
                     .help("with several sites `propagation` is the time until the last of them serves the new keys");
             }

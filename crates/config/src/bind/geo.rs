@@ -1,4 +1,4 @@
-//! Files that tell where clients are.
+//! Geo databases and network lists.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::spec;
 /// How many databases, and how many lists of networks, there may be: each takes a pass over all
 /// networks when it is read.
 const FILES_MAX: usize = 16;
-/// Looking at the files costs nothing. A changed file is read once two looks in a row have found it the same.
+/// Polling the files is cheap. A changed file is read once it is unchanged in two consecutive polls.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 const CHECK_EVERY_MIN: Duration = Duration::from_millis(100);
 const CHECK_EVERY_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -26,8 +26,8 @@ impl Binder<'_> {
             let every = span.value.0;
             if every < CHECK_EVERY_MIN || every > CHECK_EVERY_MAX {
                 let (min, max) = (show_span(CHECK_EVERY_MIN), show_span(CHECK_EVERY_MAX));
-                let said = show_span(every);
-                self.diagnostics.error(&span.place, format!("{said} is not between {min} and {max}"));
+                let given = show_span(every);
+                self.diagnostics.error(&span.place, format!("{given} is not between {min} and {max}"));
             }
             every
         });

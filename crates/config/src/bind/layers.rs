@@ -13,7 +13,7 @@ use crate::yaml::{Node, Value};
 /// The highest weight of a check.
 const WEIGHT_MAX: u32 = 1_000_000;
 
-/// What a check decides on.
+/// What a check applies to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CheckScope<'a> {
     /// The service that the check belongs to; `None`: it decides on the whole region.
@@ -89,7 +89,7 @@ impl Binder<'_> {
     /// Reads the anchors, which show whether the site itself is blind.
     pub(super) fn self_check(&mut self, spec: Placed<spec::SelfCheck>) -> Option<SelfCheck> {
         let spec::SelfCheck { anchors: items, at_least } = spec.value;
-        let told = self.diagnostics.errors();
+        let errors_before = self.diagnostics.errors();
         let scope = CheckScope { service: None, region: None, layer: Layer::Reach };
         let mut anchors = Vec::new();
         for item in &items.value {
@@ -104,20 +104,17 @@ impl Binder<'_> {
             }
         }
         let count = anchors.len() as u32;
-        if self.diagnostics.errors() == told && count == 0 {
+        if self.diagnostics.errors() == errors_before && count == 0 {
             self.diagnostics
                 .error(&items.place, "there are no anchors")
-                .help("name targets that have nothing to do with your regions, such as public resolvers");
+                .help("list targets that are independent of your regions, such as public resolvers");
         }
         let wanted = at_least.as_ref().map_or(count / 2 + 1, |at_least| at_least.value);
         if let Some(at_least) =
-            at_least.filter(|_| self.diagnostics.errors() == told && !(1..=count).contains(&wanted))
+            at_least.filter(|_| self.diagnostics.errors() == errors_before && !(1..=count).contains(&wanted))
         {
             self.diagnostics
-                .error(
-                    &at_least.place,
-                    format!("`at_least: {wanted}` of {count} anchors can never tell anything"),
-                )
+                .error(&at_least.place, format!("`at_least: {wanted}` is out of range for {count} anchors"))
                 .help(format!("write a number from 1 to {count}"));
         }
         (count > 0).then_some(SelfCheck { anchors, at_least: wanted.clamp(1, count) })
@@ -151,9 +148,9 @@ impl Binder<'_> {
                 let wanted = u64::from(at_least.value);
                 // Checks that could not be read are missing in `total`, and were already reported.
                 if self.diagnostics.errors() == diagnostics && !(1..=total).contains(&wanted) {
-                    let what = format!("`at_least: {wanted}` of {total} that the deciding checks add up to");
+                    let what = format!("`at_least: {wanted}` is out of range for a total weight of {total}");
                     self.diagnostics
-                        .error(&at_least.place, format!("{what}: the layer would always be the same"))
+                        .error(&at_least.place, format!("{what}: the layer would always pass or always fail"))
                         .help(format!("write a number from 1 to {total}"));
                 }
                 wanted.min(total)
@@ -183,7 +180,7 @@ impl Binder<'_> {
         let mut given = given.into_iter().filter_map(|(rule, items)| Some((rule, items?)));
         let (Some((rule, items)), None) = (given.next(), given.next()) else {
             self.diagnostics
-                .error(&node.place, "a layer has its checks in exactly one list")
+                .error(&node.place, "a layer must have exactly one list of checks")
                 .help(format!("one of {forms}"));
             return None;
         };
@@ -194,9 +191,7 @@ impl Binder<'_> {
                     .help(format!("one of {forms}"));
             }
             (Rule::AtLeast | Rule::Weights, None) => {
-                self.diagnostics
-                    .error(&node.place, "`at_least` is missing: how much must pass?")
-                    .help(format!("one of {forms}"));
+                self.diagnostics.error(&node.place, "`at_least` is missing").help(format!("one of {forms}"));
             }
             _ => {}
         }
@@ -224,7 +219,7 @@ impl Binder<'_> {
     }
 
     /// Reports `weight` and `monitoring_only` among the defaults for all checks: they belong in a single check.
-    pub(super) fn no_part(&mut self, defaults: &spec::Schedule) {
+    pub(super) fn reject_per_check_keys(&mut self, defaults: &spec::Schedule) {
         let places: Vec<SourceSpan> = [
             defaults.weight.as_ref().map(|weight| weight.place.clone()),
             defaults.monitoring_only.as_ref().map(|only| only.place.clone()),
@@ -247,7 +242,7 @@ mod tests {
     use crate::{Config, Environment, Layer, parse};
 
     fn read(reach: &str, more: &str) -> Result<(Config, Diagnostics), Diagnostics> {
-        let around =
+        let environment =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
             "\
@@ -262,10 +257,10 @@ services:
   s: {{names: [s.x.test], policy: eu, answers: {{eu: {{a: [192.0.2.1]}}}}{more}}}
 "
         );
-        parse(&SourceText::new("c.yaml", text), &around)
+        parse(&SourceText::new("c.yaml", text), &environment)
     }
 
-    fn said(reach: &str, more: &str) -> String {
+    fn messages(reach: &str, more: &str) -> String {
         let diagnostics = match read(reach, more) {
             Ok((_, warnings)) => warnings,
             Err(diagnostics) => diagnostics,
@@ -297,10 +292,10 @@ services:
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_with_its_cure() {
+    fn invalid_layers_are_rejected_with_a_hint() {
         for (reach, what) in [
             (format!("{{at_least: 3, of: [{A}, {B}]}}"), "write a number from 1 to 2"),
-            (format!("{{at_least: 0, of: [{A}, {B}]}}"), "always be the same"),
+            (format!("{{at_least: 0, of: [{A}, {B}]}}"), "always pass or always fail"),
             (format!("{{of: [{A}, {B}]}}"), "`at_least` is missing"),
             (format!("{{any: [{A}], at_least: 1}}"), "goes with `of` or `weights`"),
             (format!("{{any: [{A}], all: [{B}]}}"), "exactly one list"),
@@ -311,13 +306,13 @@ services:
             ),
             ("{weights: [{tcp: {address: \"a:1\", weight: 0}}], at_least: 1}".to_owned(), "monitoring_only"),
         ] {
-            let said = said(&reach, "");
-            assert!(said.contains(what), "{reach}: {said}");
-            let errors = said.lines().filter(|line| !line.contains("no checks decide"));
-            assert_eq!(errors.count(), 1, "{said}");
+            let messages = messages(&reach, "");
+            assert!(messages.contains(what), "{reach}: {messages}");
+            let errors = messages.lines().filter(|line| !line.contains("has no checks that determine"));
+            assert_eq!(errors.count(), 1, "{messages}");
         }
-        let said = said(&format!("[{A}]"), ", layers: {us: {reach: [{tcp: {address: \"a:1\"}}]}}");
-        assert!(said.contains("region `us` is not in the policy"), "{said}");
+        let messages = messages(&format!("[{A}]"), ", layers: {us: {reach: [{tcp: {address: \"a:1\"}}]}}");
+        assert!(messages.contains("region `us` is not in the policy"), "{messages}");
     }
 
     #[test]

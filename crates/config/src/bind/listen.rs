@@ -38,7 +38,7 @@ impl Binder<'_> {
             }
         }
         let http = listen.http.as_ref().and_then(|text| self.socket_address(text));
-        let control = self.around.control(listen.control.as_deref());
+        let control = self.environment.control(listen.control.as_deref());
         Listen { dns, tls, https, quic, proxy, http, control }
     }
 
@@ -87,14 +87,14 @@ impl Binder<'_> {
         }
         if balanced.from.value.is_empty() {
             self.diagnostics
-                .error(&balanced.from.place, "nobody may connect")
+                .error(&balanced.from.place, "`from` is empty: nobody may connect")
                 .help("list the networks of the balancers, as in `from: [\"10.0.0.0/24\"]`");
         }
         for (prefix, text) in from.iter().zip(&balanced.from.value) {
             if prefix.len() == 0 {
                 self.diagnostics
                     .warn(&text.place, "everybody may connect here, and claim any client address")
-                    .help("list the balancers alone");
+                    .help("list only the networks of the balancers");
             }
         }
         let address = self.socket_address(&balanced.address)?;
@@ -114,14 +114,14 @@ mod tests {
     /// Reads a file with these lines. Returns the configuration and all messages about it.
     fn read(lines: &str) -> (Option<Config>, String) {
         let text = format!("version: 1\nmode: answer\nsite: {{name: here}}\n{lines}\n");
-        let around = Environment {
+        let environment = Environment {
             directory: PathBuf::from("/etc/p"),
             state: None,
             runtime: None,
             processors: 1,
             site: None,
         };
-        match parse(&SourceText::new("p.yaml", text), &around) {
+        match parse(&SourceText::new("p.yaml", text), &environment) {
             Ok((config, warnings)) => (Some(config), warnings.render(false)),
             Err(diagnostics) => (None, diagnostics.render(false)),
         }
@@ -131,12 +131,12 @@ mod tests {
 
     #[test]
     fn takes_every_transport() {
-        let (config, said) = read(&format!(
+        let (config, messages) = read(&format!(
             "{TLS}\nlisten: {{dns: [\"[::]:53\"], tls: [\"[::]:853\"], quic: [\"[::]:853\"], https: [\"[::]:443\"], \
              proxy: [{{address: \"[::]:5300\", from: [10.0.0.0/24, \"2001:db8::/64\"], carries: tls}}]}}"
         ));
-        let config = config.unwrap_or_else(|| panic!("{said}"));
-        assert_eq!(said, "");
+        let config = config.unwrap_or_else(|| panic!("{messages}"));
+        assert_eq!(messages, "");
         assert_eq!(config.tls.unwrap().key, PathBuf::from("/etc/p/server.key"));
         assert_eq!((config.listen.tls.len(), config.listen.quic.len(), config.listen.https.len()), (1, 1, 1));
         let balanced = &config.listen.proxy[0];
@@ -161,23 +161,29 @@ mod tests {
                 "tls: {certificate: a, key: b}\nlisten: {dns: [\"[::]:53\"], quic: [\"[::]:53\"]}",
                 "[::]:53 is listed twice",
             ),
-            ("listen: {dns: [], proxy: [{address: \"[::]:53\", from: []}]}", "nobody may connect"),
+            (
+                "listen: {dns: [], proxy: [{address: \"[::]:53\", from: []}]}",
+                "`from` is empty: nobody may connect",
+            ),
             ("listen: {dns: [], proxy: [{address: \"[::]:53\", from: [nobody]}]}", "`nobody` is not an IP"),
             ("listen: {dns: [], tls: [nowhere]}", "`nowhere` is not an address and a port"),
         ] {
-            let (config, said) = read(lines);
-            assert!(config.is_none() && said.contains(wanted) && said.contains("p.yaml:"), "{lines}: {said}");
+            let (config, messages) = read(lines);
+            assert!(
+                config.is_none() && messages.contains(wanted) && messages.contains("p.yaml:"),
+                "{lines}: {messages}"
+            );
         }
     }
 
     #[test]
     fn warns_of_what_makes_little_sense() {
-        let (config, said) = read(&format!("{TLS}\nlisten: {{dns: []}}"));
-        assert!(config.is_some() && said.contains("no listener uses this certificate"), "{said}");
-        let (config, said) = read("listen: {dns: [], proxy: [{address: \"[::]:53\", from: [\"::/0\"]}]}");
-        assert!(config.is_some() && said.contains("everybody may connect here"), "{said}");
+        let (config, messages) = read(&format!("{TLS}\nlisten: {{dns: []}}"));
+        assert!(config.is_some() && messages.contains("no listener uses this certificate"), "{messages}");
+        let (config, messages) = read("listen: {dns: [], proxy: [{address: \"[::]:53\", from: [\"::/0\"]}]}");
+        assert!(config.is_some() && messages.contains("everybody may connect here"), "{messages}");
         // For port 0 the system picks a free port each time.
-        let (config, said) = read("listen: {dns: [\"[::]:0\", \"[::]:0\"]}");
-        assert!(config.is_some(), "{said}");
+        let (config, messages) = read("listen: {dns: [\"[::]:0\", \"[::]:0\"]}");
+        assert!(config.is_some(), "{messages}");
     }
 }

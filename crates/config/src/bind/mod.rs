@@ -1,7 +1,7 @@
 //! Turns the types of `spec` into a [`Config`]: names resolve to ids, texts become values, limits apply.
 //!
-//! Every mistake is noted and binding goes on with the rest. A name that was declared but
-//! could not be read is not reported a second time where it is used.
+//! Binding records each error and continues. A name that was declared but could not be read is not reported again where
+//! it is used.
 
 mod agents;
 mod checks;
@@ -57,7 +57,7 @@ pub struct Environment {
     pub runtime: Option<PathBuf>,
     /// How many processors there are, for the default number of threads.
     pub processors: usize,
-    /// The site that this is, where the caller says so; `None`: the file does.
+    /// The site's name from the command line or the environment; `None` uses the name in the file.
     pub site: Option<String>,
 }
 
@@ -79,11 +79,14 @@ impl Environment {
 /// Reads a configuration file.
 ///
 /// # Errors
-/// Every mistake in it. Warnings come with the configuration.
-pub fn parse(source: &Arc<SourceText>, around: &Environment) -> Result<(Config, Diagnostics), Diagnostics> {
+/// All errors in the file. On success, warnings are returned with the configuration.
+pub fn parse(
+    source: &Arc<SourceText>,
+    environment: &Environment,
+) -> Result<(Config, Diagnostics), Diagnostics> {
     let mut tree = yaml::parse(source)?;
     let mut diagnostics = Diagnostics::default();
-    sites::choose(&mut tree, around.site.as_deref(), &mut diagnostics);
+    sites::choose(&mut tree, environment.site.as_deref(), &mut diagnostics);
     let file: Option<spec::File> = read(&tree, &mut diagnostics);
     let config = file.map(|file| {
         for (required, example) in REQUIRED {
@@ -91,25 +94,25 @@ pub fn parse(source: &Arc<SourceText>, around: &Environment) -> Result<(Config, 
                 diagnostics.error(&tree.place, format!("`{required}` is missing")).help(example);
             }
         }
-        let mut binder = Binder::new(&tree, around, &mut diagnostics);
+        let mut binder = Binder::new(&tree, environment, &mut diagnostics);
         binder.digest = stable_hash(source.text().as_bytes());
         binder.file(file)
     });
     diagnostics.unless_fatal(config)
 }
 
-/// The control socket of the daemon that uses this configuration file. The file may be full of mistakes: a running
-/// daemon has read a better version, and must still be reached. The file may also be large, so only its `listen:`
-/// section is read if that can be parsed by itself.
+/// Finds the control socket of the daemon that uses this configuration file. The file may have errors: a running daemon
+/// has loaded an earlier version, and must stay reachable. The file may also be large, so only its `listen:` section is
+/// parsed if possible.
 ///
 /// # Errors
 /// Neither the `listen:` section nor the whole file is YAML.
-pub fn control_socket(source: &Arc<SourceText>, around: &Environment) -> Result<PathBuf, Diagnostics> {
+pub fn control_socket(source: &Arc<SourceText>, environment: &Environment) -> Result<PathBuf, Diagnostics> {
     let alone = |key: &str| yaml::parse(&SourceText::new(source.name(), section(source.text(), key)?)).ok();
     let tree = alone("listen").map_or_else(|| yaml::parse(source), Ok)?;
-    // What `sites` says about this one counts more.
+    // This site's entry in `sites` takes precedence.
     let named = alone("site").and_then(|site| sites::text(site.get("site")?.get("name")?));
-    let own = around.site.clone().or(named).zip(alone("sites"));
+    let own = environment.site.clone().or(named).zip(alone("sites"));
     let own =
         own.and_then(|(site, sites)| sites.get("sites")?.get(&site)?.get("listen")?.get("control").cloned());
     let named = own.as_ref().or_else(|| tree.get("listen").and_then(|listen| listen.get("control")));
@@ -117,7 +120,7 @@ pub fn control_socket(source: &Arc<SourceText>, around: &Environment) -> Result<
         Value::Text(text) => Some(Path::new(text)),
         _ => None,
     });
-    Ok(around.control(named))
+    Ok(environment.control(named))
 }
 
 /// The lines from a key at the beginning of a line up to the next such key.
@@ -135,7 +138,7 @@ fn section<'t>(text: &'t str, key: &str) -> Option<&'t str> {
     Some(&text[from..to])
 }
 
-/// Keys that every file must have, each with an example: for none of them would a default be harmless.
+/// Required keys, each with an example. None of them has a safe default.
 const REQUIRED: [(&str, &str); 4] = [
     ("version", "write `version: 1`"),
     (
@@ -148,7 +151,7 @@ const REQUIRED: [(&str, &str); 4] = [
 
 /// Builds a configuration, part by part.
 struct Binder<'a> {
-    around: &'a Environment,
+    environment: &'a Environment,
     diagnostics: &'a mut Diagnostics,
     /// Names that the file declares, whether or not they could be read: (section, name).
     declared: HashSet<(&'static str, String)>,
@@ -163,16 +166,16 @@ struct Binder<'a> {
     checks: Named<CheckId, Check>,
     services: Named<ServiceId, Service>,
     alertmanagers: BTreeMap<String, Alertmanager>,
-    /// Where the secrets are kept that were found so far.
+    /// The references to secrets that were found so far.
     secrets: RefCell<Vec<SecretRef>>,
-    /// Zones that others may fetch, although the file does not say what they get for services' names.
-    undecided: Vec<Name>,
-    /// Objects of Kubernetes that services answer with the addresses of.
+    /// Zones that allow transfers but do not set `dynamic_names`.
+    zones_without_dynamic_names: Vec<Name>,
+    /// Kubernetes objects whose addresses services return.
     exposed: BTreeMap<Name, Exposed>,
 }
 
 impl<'a> Binder<'a> {
-    fn new(tree: &Node, around: &'a Environment, diagnostics: &'a mut Diagnostics) -> Self {
+    fn new(tree: &Node, environment: &'a Environment, diagnostics: &'a mut Diagnostics) -> Self {
         let mut declared = HashSet::new();
         for section in ["clusters", "regions", "services", "keys", "alertmanagers"] {
             for key in tree.get(section).into_iter().flat_map(Node::keys) {
@@ -180,7 +183,7 @@ impl<'a> Binder<'a> {
             }
         }
         Self {
-            around,
+            environment,
             diagnostics,
             declared,
             defaults: Schedule::DEFAULT,
@@ -193,7 +196,7 @@ impl<'a> Binder<'a> {
             services: Named::default(),
             alertmanagers: BTreeMap::new(),
             secrets: RefCell::default(),
-            undecided: Vec::new(),
+            zones_without_dynamic_names: Vec::new(),
             exposed: BTreeMap::new(),
         }
     }
@@ -219,7 +222,7 @@ impl<'a> Binder<'a> {
         let names: Vec<String> = sites.iter().map(|site| site.name.value.clone()).collect();
         let zones = self.zones(file.zones, &keys, &names, &store);
         self.dnssec_on_many_sites(&zones, &names, &store);
-        self.no_part(&file.defaults.check);
+        self.reject_per_check_keys(&file.defaults.check);
         self.defaults = self.schedule(&file.defaults.check, &file.defaults.check.place, Schedule::DEFAULT);
         // Regions first, by name alone: clusters and regions refer to each other.
         self.region_names(&file.regions);
@@ -230,11 +233,11 @@ impl<'a> Binder<'a> {
         self.region_layers(file.regions);
         let self_check = file.self_check.and_then(|spec| self.self_check(spec));
         self.services(file.services, &zones);
-        self.idle_lags();
-        self.idle_alertmanagers(&alertmanagers);
+        self.warn_of_unused_lag_bounds();
+        self.warn_of_unused_alertmanagers(&alertmanagers);
         self.dynamic_names(&zones);
         if let Some(place) = site_place {
-            self.probes_in_silence(&place, site.probes_max);
+            self.warn_of_probe_overload(&place, site.probes_max);
         }
         let workflows = self.workflows(file.workflows);
         let agents = self.agents(file.agents, &store);
@@ -277,7 +280,7 @@ impl<'a> Binder<'a> {
 
     fn dns(&mut self, dns: &spec::Dns) -> DnsLimits {
         DnsLimits {
-            udp_threads: self.within(&dns.udp_threads, 1..=256, self.around.processors.clamp(1, 256)),
+            udp_threads: self.within(&dns.udp_threads, 1..=256, self.environment.processors.clamp(1, 256)),
             tcp_connections_max: self.within(&dns.tcp_connections_max, 1..=100_000, 1000),
             tcp_connections_per_client_max: self.within(&dns.tcp_connections_per_client_max, 1..=100_000, 20),
             tcp_idle: dns.tcp_idle.map_or(Duration::from_secs(10), |span| span.0),
@@ -302,7 +305,7 @@ impl<'a> Binder<'a> {
 
     fn region_names(&mut self, regions: &Entries<spec::Region>) {
         for (name, region) in regions.iter() {
-            self.word(name, "a region");
+            self.validate_name(name, "a region");
             let region = Region {
                 location: region.location.as_ref().map(|location| self.location(location)),
                 capacity: region.capacity,
@@ -328,7 +331,7 @@ impl<'a> Binder<'a> {
         }
         for (name, _) in cluster.replicas.iter().filter(|(name, _)| !is_workload(&name.value)) {
             self.diagnostics
-                .error(&name.place, format!("`{}` is no workload that can be scaled", name.value))
+                .error(&name.place, format!("`{}` is not a workload that can be scaled", name.value))
                 .help("write it like `deployment/web` or `statefulset/cart`");
         }
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
@@ -348,16 +351,19 @@ impl<'a> Binder<'a> {
     fn region_layers(&mut self, regions: Entries<spec::Region>) {
         for (name, region) in regions.0 {
             let Some(id) = self.regions.id(&name) else { continue };
-            let told = self.diagnostics.errors();
+            let errors_before = self.diagnostics.errors();
             self.regions[id].layers = self.layers(None, id, region.layers);
-            // A check that has a mistake would have decided.
-            if self.diagnostics.errors() == told
+            // If a check had an error, a warning about missing checks would be misleading.
+            if self.diagnostics.errors() == errors_before
                 && !self.regions[id].layers.values().any(|layer| !layer.votes.is_empty())
             {
                 self.diagnostics
                     .warn(
                         &name.place,
-                        format!("no checks decide on region `{}`: its health stays unknown", name.value),
+                        format!(
+                            "region `{}` has no checks that determine its health: its health stays unknown",
+                            name.value
+                        ),
                     )
                     .help("give it at least `layers: {reach: [{tcp: {address: …}}]}`");
             }
@@ -413,7 +419,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Names end up in metric labels, paths and commands: letters, digits, `-`, `_` and `.` only.
-    fn word(&mut self, name: &Placed<String>, what: &str) {
+    fn validate_name(&mut self, name: &Placed<String>, what: &str) {
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         if name.value.is_empty() || name.value.len() > 63 || !name.value.bytes().all(fine) {
             self.diagnostics
@@ -423,7 +429,7 @@ impl<'a> Binder<'a> {
     }
 
     fn path(&self, path: &Path) -> PathBuf {
-        self.around.path(path)
+        self.environment.path(path)
     }
 }
 
@@ -433,14 +439,14 @@ mod tests {
     use crate::{Failback, Policy, SwitchedBy};
 
     fn load(text: &str) -> Result<(Config, Diagnostics), Diagnostics> {
-        let around = Environment {
+        let environment = Environment {
             directory: "/etc/pointsman".into(),
             state: None,
             runtime: None,
             processors: 2,
             site: None,
         };
-        parse(&SourceText::new("pointsman.yaml", text), &around)
+        parse(&SourceText::new("pointsman.yaml", text), &environment)
     }
 
     fn example() -> String {
@@ -456,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_loads_as_it_stands() {
+    fn the_example_loads_unchanged() {
         let (config, warnings) =
             load(&example()).unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         assert!(warnings.is_empty(), "{}", warnings.render(false));
@@ -471,8 +477,8 @@ mod tests {
     }
 
     #[test]
-    fn the_control_socket_is_found_in_a_file_with_mistakes() {
-        let around = Environment {
+    fn the_control_socket_is_found_in_a_file_with_errors() {
+        let environment = Environment {
             directory: "/etc/pointsman".into(),
             state: None,
             runtime: None,
@@ -487,7 +493,7 @@ mod tests {
             ("base: &base {control: x.sock}\nlisten: *base\n", Some("x.sock")),
             ("listen: {control: [\nb: 1\n", None),
         ] {
-            let socket = control_socket(&SourceText::new("c.yaml", text), &around).ok();
+            let socket = control_socket(&SourceText::new("c.yaml", text), &environment).ok();
             assert_eq!(socket, found.map(|found| Path::new("/etc/pointsman").join(found)), "{text}");
         }
     }
@@ -496,14 +502,14 @@ mod tests {
     #[test]
     fn the_example_keeps_its_state_where_the_unit_has_a_directory_for_it() {
         let (state, runtime) = (Path::new("/var/lib/pointsman"), Path::new("/run/pointsman"));
-        let around = Environment {
+        let environment = Environment {
             directory: "/etc/pointsman".into(),
             state: Some(state.into()),
             runtime: Some(runtime.into()),
             processors: 2,
             site: None,
         };
-        let (config, _) = parse(&SourceText::new("pointsman.yaml", example()), &around).unwrap();
+        let (config, _) = parse(&SourceText::new("pointsman.yaml", example()), &environment).unwrap();
         assert_eq!(config.state_directory(), state);
         assert_eq!(config.listen.control, runtime.join("control.sock"));
     }
@@ -514,14 +520,14 @@ mod tests {
         let with =
             |records: &str| messages(load(&example().replace(addresses, &format!("us-east: {{{records}}}"))));
         let warned = |records: &str| {
-            with(records).iter().any(|one| one.contains("whoever asks for A or AAAA gets nothing"))
+            with(records).iter().any(|one| one.contains("A and AAAA queries get an empty answer"))
         };
         assert!(warned(r#"https: ["0 shop.cdn.example."]"#));
         assert!(!warned(r#"https: ["1 . alpn=h2"], a: [198.51.100.10]"#));
     }
 
     #[test]
-    fn every_mistake_is_reported_at_once_and_once() {
+    fn all_errors_are_reported_together_without_duplicates() {
         let text = example()
             .replace("mode: act ", "mode: acting ")
             .replace(
@@ -549,12 +555,12 @@ mod tests {
             ("`198.51.100.300` is not an IPv4 address", ""),
             ("there is no region `us-esat`", "did you mean `us-east`?"),
             ("region `us-east` is not in the policy", ""),
-            ("unknown changes nothing", "no_quorum"),
+            ("cannot start on `unknown`", "no_quorum"),
         ];
-        for (what, cure) in &expected {
+        for (what, hint) in &expected {
             let hits: Vec<_> = found.iter().filter(|message| message.contains(what)).collect();
             assert_eq!(hits.len(), 1, "{what}: {found:#?}");
-            assert!(hits[0].contains(cure), "{hits:?}");
+            assert!(hits[0].contains(hint), "{hits:?}");
             assert!(hits[0].starts_with("pointsman.yaml:"), "{hits:?}");
         }
         assert_eq!(found.len(), expected.len(), "{found:#?}");
@@ -587,7 +593,7 @@ mod tests {
     #[test]
     fn refuses_what_would_be_dangerous() {
         for (from, to, complaint) in [
-            ("failback: manual", "failback: {auto: {after: 1m}}", "cannot fail back by itself"),
+            ("failback: manual", "failback: {auto: {after: 1m}}", "cannot fail back automatically"),
             ("user=pointsman\"], us", "user=pointsman password=x\"], us", "must not carry a password"),
             ("user=pointsman\"], us", "user=pointsman sslmode=verify\"], us", "`verify` is not an sslmode"),
             ("timeout: 2s", "timeout: 7s", "does not fit into an interval"),
@@ -600,11 +606,7 @@ mod tests {
                 "ttl: {min: 90s, max: 60s}\n    all",
                 "`max` is below `min`",
             ),
-            (
-                "names: [petstore.gtm.example.com]",
-                "names: [petstore.example.com]",
-                "lies in none of the zones",
-            ),
+            ("names: [petstore.gtm.example.com]", "names: [petstore.example.com]", "is in none of the zones"),
             ("names: [petstore.gtm.example.com]", "names: [storefront.gtm.example.com]", "already belongs"),
         ] {
             let text = example().replacen(from, to, 1);

@@ -51,13 +51,13 @@ impl Binder<'_> {
     /// The policy of a service. `None` if it names no region that exists.
     pub(super) fn policy(&mut self, node: &Node) -> Option<Bound> {
         let mut extent = Extent::default();
-        let told = self.diagnostics.errors();
+        let errors_before = self.diagnostics.errors();
         let policy = self.part(node, &mut extent);
         if extent.parts > PARTS_MAX {
             self.diagnostics.error(&node.place, format!("the policy has more than {PARTS_MAX} parts"));
         }
         let policy = policy.filter(|policy| !policy.regions().is_empty());
-        if policy.is_none() && self.diagnostics.errors() == told {
+        if policy.is_none() && self.diagnostics.errors() == errors_before {
             self.diagnostics.error(&node.place, "the policy names no region that exists");
         }
         let Extent { rules, nearest, .. } = extent;
@@ -83,18 +83,18 @@ impl Binder<'_> {
         }
         if extent.depth == DEPTH_MAX {
             self.diagnostics
-                .error(&node.place, format!("policies lie more than {DEPTH_MAX} deep in each other"))
-                .help("one level often says the same: a `failover` in a `failover` is one list");
+                .error(&node.place, format!("policies are nested more than {DEPTH_MAX} levels deep"))
+                .help("flatten the policy: a `failover` inside a `failover` can be one list");
             return None;
         }
         extent.depth += 1;
-        let told = self.diagnostics.errors();
+        let errors_before = self.diagnostics.errors();
         let policy =
             read::<spec::Policy>(node, self.diagnostics).and_then(|spec| self.made_of(spec, node, extent));
         extent.depth -= 1;
         // A part without regions would leave some clients without an answer, however fit the other parts are.
         if let Some(empty) = policy.as_ref().filter(|policy| policy.regions().is_empty())
-            && self.diagnostics.errors() == told
+            && self.diagnostics.errors() == errors_before
         {
             self.diagnostics
                 .error(&node.place, format!("this `{}` names no region: it could never answer", empty.word()))
@@ -108,10 +108,10 @@ impl Binder<'_> {
             spec::Policy::Failover(parts) => Policy::Failover(self.parts(&parts, extent)),
             spec::Policy::All(parts) => {
                 let parts = self.parts(&parts, extent);
-                if let Some(drawn) = parts.iter().find_map(draws) {
+                if let Some(drawn) = parts.iter().find_map(first_random_policy) {
                     self.diagnostics
-                        .error(&node.place, format!("`all` cannot hold `{drawn}`, which picks one region"))
-                        .help(format!("put it the other way round: `all` inside `{drawn}`"));
+                        .error(&node.place, format!("`all` cannot contain `{drawn}`, which picks one region"))
+                        .help(format!("swap the nesting: put `all` inside `{drawn}`"));
                 }
                 Policy::All(parts)
             }
@@ -145,17 +145,14 @@ impl Binder<'_> {
         let regions = of.regions().len();
         if let Some(inner) = unfit_for_several(&of) {
             self.diagnostics
-                .error(&node.place, format!("`several` cannot hold `{inner}`"))
-                .help("it takes regions from `failover`, `nearest`, `weighted` and `geo`");
+                .error(&node.place, format!("`several` cannot contain `{inner}`"))
+                .help("`several` accepts `failover`, `nearest`, `weighted` and `geo`");
         } else if count.value < 2 {
             self.diagnostics
-                .error(
-                    &count.place,
-                    format!("`several` answers with 2 regions at least, not {}", count.value),
-                )
+                .error(&count.place, format!("`several` needs a `count` of at least 2, not {}", count.value))
                 .help("for one region, write its policy alone");
         } else if regions < usize::from(count.value) {
-            let message = format!("{} regions of {regions}: there are not as many", count.value);
+            let message = format!("`count` is {}, but the policy has only {regions} regions", count.value);
             self.diagnostics.error(&count.place, message).help("lower `count`, or list more regions");
         }
         Some(Policy::Several { count: count.value.into(), of: Box::new(of) })
@@ -261,17 +258,20 @@ impl Binder<'_> {
         let given = [networks.is_some(), asns.is_some(), countries.is_some(), continents.is_some()];
         if given.iter().filter(|given| **given).count() != 1 {
             self.diagnostics
-                .error(&rule.place, "a rule goes by one of `networks`, `asns`, `countries` and `continents`")
-                .help("write a rule for each; what says most about a client is tried first");
+                .error(
+                    &rule.place,
+                    "a rule must have exactly one of `networks`, `asns`, `countries` and `continents`",
+                )
+                .help("write a separate rule for each; the most specific rule is tried first");
             return None;
         }
-        let told = self.diagnostics.errors();
+        let errors_before = self.diagnostics.errors();
         let who = if let Some(labels) = networks {
             Who::Networks(self.each_once(labels, "network", seen, |label| Ok(label.to_owned())))
         } else if let Some(numbers) = asns {
             Who::Asns(self.each_once(numbers, "AS", seen, |number| Ok(*number)))
         } else if let Some(texts) = countries {
-            self.doubt(texts);
+            self.warn_of_unknown_countries(texts);
             Who::Countries(self.each_once(texts, "country", seen, parse_country))
         } else {
             let texts = continents.as_deref().unwrap_or_default();
@@ -283,24 +283,24 @@ impl Binder<'_> {
             Who::Countries(list) => list.is_empty(),
             Who::Continents(list) => list.is_empty(),
         };
-        if is_empty && self.diagnostics.errors() == told {
+        if is_empty && self.diagnostics.errors() == errors_before {
             let word = who.to_string();
             self.diagnostics
-                .error(&rule.place, format!("`{}` lists nobody: the rule never holds", word.trim_end()))
-                .help("list whom the rule is for, or take it out");
+                .error(&rule.place, format!("`{}` is empty: the rule never matches", word.trim_end()))
+                .help("list the clients that the rule applies to, or remove the rule");
         }
         (!is_empty).then_some(who)
     }
 
-    /// Warns of country codes that do not exist. That is no error: codes are assigned and withdrawn,
-    /// and the geo database may know better.
-    fn doubt(&mut self, texts: &[Placed<String>]) {
+    /// Warns of unknown country codes. They are not errors, because codes are assigned and withdrawn, and the geo
+    /// database may be more recent.
+    fn warn_of_unknown_countries(&mut self, texts: &[Placed<String>]) {
         for text in texts {
             let Ok(Country { code, .. }) = parse_country(&text.value) else { continue };
-            let Err(meant) = countries::look_up(code) else { continue };
+            let Err(meant) = countries::validate(code) else { continue };
             let code = code.escape_ascii();
             let warning =
-                self.diagnostics.warn(&text.place, format!("`{code}` is no code of a country in ISO 3166"));
+                self.diagnostics.warn(&text.place, format!("`{code}` is not an ISO 3166 country code"));
             warning.maybe_help(meant.map(|meant| format!("did you mean `{meant}`?")));
         }
     }
@@ -329,7 +329,7 @@ impl Binder<'_> {
     fn sticky(&mut self, sticky: spec::Sticky, node: &Node, extent: &mut Extent) -> Sticky {
         let mut among = self.shares(&sticky.among, true, extent);
         if among.len() > STICKY_MAX {
-            self.diagnostics.error(&node.place, format!("more than {STICKY_MAX} to draw from"));
+            self.diagnostics.error(&node.place, format!("`sticky` has more than {STICKY_MAX} parts"));
             among.truncate(STICKY_MAX);
         }
         let mut prefix = StickyPrefix::default();
@@ -351,8 +351,8 @@ impl Binder<'_> {
     }
 }
 
-/// The kind of the first policy in this one that says by itself how many regions are answered together, or binds
-/// clients to one.
+/// The kind of the first nested policy that determines how many regions are answered together, or that binds clients to
+/// a region.
 fn unfit_for_several(policy: &Policy) -> Option<&'static str> {
     match policy {
         Policy::All(_) | Policy::Several { .. } | Policy::Sticky(_) => Some(policy.word()),
@@ -360,11 +360,11 @@ fn unfit_for_several(policy: &Policy) -> Option<&'static str> {
     }
 }
 
-/// The kind of the first policy in this one that draws lots.
-fn draws(policy: &Policy) -> Option<&'static str> {
+/// The kind of the first nested policy that chooses at random.
+fn first_random_policy(policy: &Policy) -> Option<&'static str> {
     match policy {
         Policy::Weighted(_) | Policy::Sticky(_) => Some(policy.word()),
-        _ => policy.parts().find_map(draws),
+        _ => policy.parts().find_map(first_random_policy),
     }
 }
 
@@ -398,8 +398,8 @@ mod tests {
     use crate::{Environment, parse};
 
     /// All messages about a service with this policy.
-    fn said(policy: &str) -> String {
-        let around =
+    fn messages(policy: &str) -> String {
+        let environment =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
             "\
@@ -413,7 +413,7 @@ services:
   s: {{names: [s.x.test], policy: {policy}, answers: {{eu: {{a: [192.0.2.1]}}}}}}
 "
         );
-        let diagnostics = parse(&SourceText::new("c.yaml", text), &around)
+        let diagnostics = parse(&SourceText::new("c.yaml", text), &environment)
             .map_or_else(|diagnostics| diagnostics, |(_, warnings)| warnings);
         diagnostics.render(false)
     }
@@ -436,19 +436,23 @@ services:
             ),
             (
                 "{geo: {rules: [{countries: [], to: eu}], default: eu}}",
-                "`countries` lists nobody",
+                "`countries` is empty",
                 "{countries: []",
             ),
             ("{sticky: {among: []}}", "this `sticky` names no region", "{sticky:"),
         ] {
-            let said = said(policy);
-            assert!(said.starts_with("error: ") && said.contains(message), "{policy}: {said}");
-            assert_eq!(said.matches("error: ").count(), 1, "the parts around it are not to blame: {said}");
-            let line = said.lines().find(|line| line.contains("policy: ")).unwrap();
-            let marks = said.lines().find(|line| line.contains('^')).unwrap();
+            let messages = messages(policy);
+            assert!(messages.starts_with("error: ") && messages.contains(message), "{policy}: {messages}");
+            assert_eq!(
+                messages.matches("error: ").count(),
+                1,
+                "the parts around it are not to blame: {messages}"
+            );
+            let line = messages.lines().find(|line| line.contains("policy: ")).unwrap();
+            let marks = messages.lines().find(|line| line.contains('^')).unwrap();
             let at = marks.find('^').unwrap();
-            assert!(line[at..].starts_with(underlined), "{policy}: {said}");
+            assert!(line[at..].starts_with(underlined), "{policy}: {messages}");
         }
-        assert_eq!(said("{failover: [eu]}"), "");
+        assert_eq!(messages("{failover: [eu]}"), "");
     }
 }

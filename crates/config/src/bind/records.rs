@@ -32,21 +32,24 @@ impl Binder<'_> {
         for (name, records) in answers.iter() {
             let Some(region) = self.region(name) else { continue };
             let given = self.records(records, &name.place, &origins);
-            if given.is_empty() && is_silent(records) {
+            if given.is_empty() && has_no_records(records) {
                 self.diagnostics
                     .error(&name.place, format!("region `{}` gives no records", name.value))
                     .help("never empty: list at least one address under `a` or `aaaa`, or give an `alias` or a `cname`");
             }
-            self.alias_alone(records);
+            self.check_alias_conflicts(records);
             if let Some(cname) = &records.cname {
                 if given.sets().len() > 1 {
                     self.diagnostics
-                        .error(&cname.place, "a name with a CNAME has nothing else (RFC 1034 §3.6.2)")
-                        .help("take the other records out, or give them at the target");
+                        .error(
+                            &cname.place,
+                            "a CNAME cannot be combined with other records (RFC 1034 §3.6.2)",
+                        )
+                        .help("remove the other records, or add them at the CNAME's target");
                 }
                 let target = given.set(RecordType::CNAME).and_then(|targets| targets.first());
                 if names.iter().any(|name| target.is_some_and(|target| **target == *name.value.as_wire())) {
-                    self.diagnostics.error(&cname.place, "this CNAME leads to the service itself");
+                    self.diagnostics.error(&cname.place, "this CNAME points to the service itself");
                 }
             }
             let has = |rtype| given.set(rtype).is_some();
@@ -57,7 +60,7 @@ impl Binder<'_> {
                 self.diagnostics
                     .warn(
                         &https.place,
-                        format!("region `{}` gives HTTPS records and no address: whoever asks for A or AAAA gets nothing", name.value),
+                        format!("region `{}` gives HTTPS records and no address: A and AAAA queries get an empty answer", name.value),
                     )
                     .help("add `a` or `aaaa`: not every client follows an HTTPS record");
             }
@@ -74,23 +77,20 @@ impl Binder<'_> {
         bound
     }
 
-    /// Checks that an alias is where all addresses of its region come from.
-    fn alias_alone(&mut self, records: &spec::Records) {
+    /// Checks that a region with an alias has no other source of addresses.
+    fn check_alias_conflicts(&mut self, records: &spec::Records) {
         let Some((word, place)) = alias_place(records) else { return };
         if records.cname.is_some() {
             self.diagnostics
-                .error(place, format!("{word} and a `cname`: does the region give addresses, or the name?"))
-                .help("`cname` answers with a name, the other with its addresses");
+                .error(place, format!("{word} cannot be combined with a `cname`"))
+                .help("use `cname` to answer with the target's name, or remove it to answer with the target's addresses");
         } else if !records.a.is_empty() || !records.aaaa.is_empty() {
             self.diagnostics
-                .error(place, format!("{word} and addresses of the region's own: which of them is answered?"))
-                .help("leave out `a` and `aaaa`: the addresses are those of that name");
+                .error(place, format!("{word} cannot be combined with the region's own addresses"))
+                .help("leave out `a` and `aaaa`: the addresses come from the target");
         } else if let (Some(_), Some(object)) = (&records.alias, &records.kubernetes) {
             self.diagnostics
-                .error(
-                    &object.place,
-                    "an `alias` and an object of Kubernetes: which of them gives the addresses?",
-                )
+                .error(&object.place, "an `alias` cannot be combined with a Kubernetes object")
                 .help("leave out one of them");
         }
         let Some(alias) = &records.alias else { return };
@@ -157,13 +157,13 @@ impl Binder<'_> {
             !text.is_empty() && text.bytes().all(one)
         };
         let object_name = namespace.filter(|namespace| fits(namespace) && fits(name)).and_then(|namespace| {
-            // `invalid` is in no DNS (RFC 6761 §6.4), so that it cannot be somebody's name.
+            // Names below `invalid` never exist in DNS (RFC 6761 §6.4), so this cannot collide with a real name.
             let text = format!("{name}.{namespace}.{}.{shown}.kubernetes.invalid", kind.word());
             Some((Name::parse(&text).ok()?, namespace))
         });
         let Some((target, namespace)) = object_name else {
             self.diagnostics
-                .error(&object.place, format!("`{text}` does not tell which {} is meant", kind.word()))
+                .error(&object.place, format!("`{text}` does not identify a {}", kind.word()))
                 .help(format!("write it with its namespace: `{{{}: shop/web}}`", kind.word()));
             return None;
         };
@@ -212,13 +212,13 @@ impl Binder<'_> {
     }
 }
 
-/// Where the configuration says whose addresses a region answers with, and the word for it.
+/// The description and location of a region's alias target, if it has one.
 fn alias_place(records: &spec::Records) -> Option<(&'static str, &SourceSpan)> {
     let alias = records.alias.as_ref().map(|alias| ("an `alias`", &alias.place));
-    alias.or_else(|| records.kubernetes.as_ref().map(|object| ("an object of Kubernetes", &object.place)))
+    alias.or_else(|| records.kubernetes.as_ref().map(|object| ("a Kubernetes object", &object.place)))
 }
 
-fn is_silent(records: &spec::Records) -> bool {
+fn has_no_records(records: &spec::Records) -> bool {
     let spec::Records { a, aaaa, alias, kubernetes, cname, srv, https, txt } = records;
     alias.is_none()
         && kubernetes.is_none()
@@ -241,8 +241,8 @@ fn address<A: FromStr>(text: &str, family: &str) -> Result<A, String> {
 fn origins(names: &[Placed<Name>], zones: &[ZoneFile]) -> Vec<Name> {
     let mut origins: Vec<Name> = Vec::new();
     for name in names {
-        let around = zones.iter().filter(|zone| name.value.is_at_or_under(&zone.name));
-        let zone = around.max_by_key(|zone| zone.name.as_wire().len());
+        let environment = zones.iter().filter(|zone| name.value.is_at_or_under(&zone.name));
+        let zone = environment.max_by_key(|zone| zone.name.as_wire().len());
         origins.extend(zone.map(|zone| zone.name.clone()).filter(|zone| !origins.contains(zone)));
     }
     origins
@@ -256,14 +256,14 @@ fn rdata(rtype: RecordType, text: &str, origins: &[Name]) -> Result<Vec<u8>, Str
     for other in origins {
         if zone::parse_rdata(rtype, text, other)? != rdata {
             return Err(format!(
-                "a name in `{text}` is relative, and the service's names lie in several zones: end it with a dot"
+                "a name in `{text}` is relative, and the service's names are in several zones: end it with a dot"
             ));
         }
     }
     Ok(rdata)
 }
 
-/// Encodes a text as it stands for a TXT record, cut into character strings.
+/// Encodes literal text as TXT record data, split into character strings.
 fn strings(text: &str) -> Result<Vec<u8>, String> {
     if text.len() > TEXT_MAX {
         return Err(format!("a text of {} octets: at most {TEXT_MAX} fit an answer", text.len()));

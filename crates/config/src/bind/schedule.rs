@@ -44,7 +44,7 @@ impl Binder<'_> {
                 .help("a probe must be over before the next one starts");
         }
         if schedule.rise == 0 || schedule.fall == 0 {
-            self.diagnostics.error(place, "`rise` and `fall` count results: at least 1");
+            self.diagnostics.error(place, "`rise` and `fall` must be at least 1");
         }
         schedule
     }
@@ -68,15 +68,17 @@ impl Binder<'_> {
             let (gap, interval) = (show_span(gap), show_span(interval));
             self.diagnostics
                 .error(&retry.place, format!("a retry_interval of {gap} is not between 50ms and the interval, {interval}"))
-                .help("it is the gap after a result that contradicts the verdict; if it equals the interval, it changes nothing");
+                .help("`retry_interval` is the delay after a result that contradicts the verdict; a value equal to \
+                 the interval disables early probes");
         }
         Retry { rise: gap, fall: gap, asked: true }
     }
 
-    /// Warns if more probes than `probes_max` would run at once while nothing answers: the others
-    /// would wait, and losses be found later than promised. `place` is where the site is named.
-    pub(super) fn probes_in_silence(&mut self, place: &SourceSpan, probes_max: usize) {
-        // Each probe takes up its place for the whole timeout, once in every interval.
+    /// Warns if more than `probes_max` probes would run at once while all targets time out. The excess probes would
+    /// wait, and failures would be detected later than `pointsman check` reports. `place` is the location of the site's
+    /// name.
+    pub(super) fn warn_of_probe_overload(&mut self, place: &SourceSpan, probes_max: usize) {
+        // Each probe occupies a slot for the whole timeout, once per interval.
         let thousandths = |schedule: Schedule| {
             (schedule.timeout.as_micros() * 1000).div_ceil(schedule.interval.as_micros().max(1))
         };
@@ -117,7 +119,7 @@ impl Binder<'_> {
             Some(jitter) if jitter.of(interval) <= interval / 2 => jitter,
             Some(_) => {
                 self.diagnostics
-                    .error(&node.place, "a jitter of more than half the interval")
+                    .error(&node.place, "the jitter is more than half the interval")
                     .help("gaps between probes are the interval at most, and shorter by up to the jitter");
                 default
             }
@@ -157,8 +159,7 @@ impl Binder<'_> {
                 }
             };
             if known {
-                self.diagnostics
-                    .error(&node.place, "a second address of the same family: at most one of each");
+                self.diagnostics.error(&node.place, "`source` can have only one address of each family");
             }
         }
         source

@@ -21,7 +21,7 @@ impl Binder<'_> {
     pub(super) fn services(&mut self, services: Entries<spec::Service>, zones: &[ZoneFile]) {
         let mut taken = HashSet::new();
         for (name, service) in services.0 {
-            self.word(&name, "a service");
+            self.validate_name(&name, "a service");
             for owner in &service.names {
                 if !zones.iter().any(|zone| owner.value.is_at_or_under(&zone.name)) {
                     let help = match zones {
@@ -39,8 +39,8 @@ impl Binder<'_> {
                     };
                     let names: Vec<String> = zones.iter().map(|zone| zone.name.to_string()).collect();
                     let known = if names.is_empty() { "there are none".to_owned() } else { listed(&names) };
-                    let words = format!("{} lies in none of the zones: {known}", owner.value);
-                    self.diagnostics.error(&owner.place, words).help(help);
+                    let message = format!("{} is in none of the zones: {known}", owner.value);
+                    self.diagnostics.error(&owner.place, message).help(help);
                 }
                 if !taken.insert(owner.value.clone()) {
                     self.diagnostics
@@ -64,7 +64,7 @@ impl Binder<'_> {
         service: spec::Service,
         zones: &[ZoneFile],
     ) -> Option<Service> {
-        let told = self.diagnostics.errors();
+        let errors_before = self.diagnostics.errors();
         let Bound { policy, rules, nearest } = self.policy(&service.policy)?;
         let regions = policy.regions();
         let answers = self.answers(&service.answers, &service.names, zones);
@@ -87,13 +87,13 @@ impl Binder<'_> {
             }
         }
         let leads = answers.values().any(|records| records.set(RecordType::CNAME).is_some());
-        if let Some(kind) = uniting(&policy).filter(|_| leads) {
+        if let Some(kind) = first_multi_region_policy(&policy).filter(|_| leads) {
             let message = format!("`{kind}` would give several CNAMEs, and a name has one at most");
             self.diagnostics.error(&service.policy.place, message).help("use `weighted`, or give addresses");
         }
-        // Warn only if everything could be read: what seems to be missing may be in what could not.
+        // Warn only if there were no errors: records that seem to be missing may be in a part that could not be read.
         // By now all regions give a CNAME, or none does.
-        let are_read = self.diagnostics.errors() == told;
+        let are_read = self.diagnostics.errors() == errors_before;
         // If all regions are answered together, the records of one make up for what another lacks.
         let is_together = matches!(&policy, Policy::All(parts) if parts.iter().all(|part| matches!(part, Policy::Region(_))));
         for (region, _) in service.answers.iter().filter(|_| are_read && !is_together) {
@@ -102,7 +102,7 @@ impl Binder<'_> {
             // Which families an alias target has is not known here.
             let is_certain =
                 |rtype: RecordType| aliases.is_empty() || !matches!(rtype, RecordType::A | RecordType::AAAA);
-            let lacks = only_elsewhere(given, &regions, &answers);
+            let lacks = missing_record_types(given, &regions, &answers);
             for (rtype, giver) in lacks.into_iter().filter(|(rtype, _)| is_certain(*rtype)) {
                 let giver = self.regions.name(giver).clone();
                 self.diagnostics
@@ -114,7 +114,7 @@ impl Binder<'_> {
                         ),
                     )
                     .help(
-                        "who asks for that type alone finds nothing there: give every region the same types",
+                        "queries for that type get an empty answer there: give every region the same record types",
                     );
             }
         }
@@ -123,7 +123,7 @@ impl Binder<'_> {
         let failback = match (service.failback, service.switched_by) {
             (Some(spec::Failback::Auto(_)), SwitchedBy::Workflow) => {
                 self.diagnostics
-                    .error(&name.place, "a service switched by a workflow cannot fail back by itself")
+                    .error(&name.place, "a service switched by a workflow cannot fail back automatically")
                     .help("write `failback: manual`, and fail back with a workflow or a dial");
                 Failback::Manual
             }
@@ -171,7 +171,7 @@ impl Binder<'_> {
 }
 
 /// The record types that this region lacks and another one gives, each with the first region that gives it.
-fn only_elsewhere(
+fn missing_record_types(
     given: &Records,
     regions: &[RegionId],
     answers: &BTreeMap<RegionId, Records>,
@@ -190,11 +190,11 @@ fn only_elsewhere(
 }
 
 /// The kind of the first policy in this one that may answer with several regions at once.
-fn uniting(policy: &Policy) -> Option<&'static str> {
+fn first_multi_region_policy(policy: &Policy) -> Option<&'static str> {
     match policy {
         Policy::All(parts) if parts.len() > 1 => Some(policy.word()),
         Policy::Several { .. } => Some(policy.word()),
-        _ => policy.parts().find_map(uniting),
+        _ => policy.parts().find_map(first_multi_region_policy),
     }
 }
 
@@ -206,12 +206,12 @@ mod tests {
 
     /// The warnings about a service of two regions that gives these answers.
     fn warned(answers: &str) -> String {
-        said(answers).unwrap_or_else(|diagnostics| panic!("{diagnostics}"))
+        messages(answers).unwrap_or_else(|diagnostics| panic!("{diagnostics}"))
     }
 
-    /// The warnings, or the mistakes.
-    fn said(answers: &str) -> Result<String, String> {
-        let around =
+    /// The warnings, or the errors.
+    fn messages(answers: &str) -> Result<String, String> {
+        let environment =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
             "\
@@ -230,17 +230,22 @@ services:
         let shown = |diagnostics: Diagnostics| {
             diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
         };
-        parse(&SourceText::new("c.yaml", text), &around).map(|(_, warnings)| shown(warnings)).map_err(shown)
+        parse(&SourceText::new("c.yaml", text), &environment)
+            .map(|(_, warnings)| shown(warnings))
+            .map_err(shown)
     }
 
     #[test]
-    fn regions_that_lack_a_type_are_told_of() {
-        let said = warned("{eu: {aaaa: [\"2001:db8::1\"]}, us: {a: [192.0.2.1]}}");
-        assert!(said.contains("clients sent to eu get no A record, those sent to us do"), "{said}");
-        assert!(said.contains("clients sent to us get no AAAA record, those sent to eu do"), "{said}");
-        assert!(said.lines().all(|line| line.starts_with("c.yaml:10:")), "{said}");
-        let said = warned("{eu: {a: [192.0.2.2], txt: [x]}, us: {a: [192.0.2.1]}}");
-        assert!(said.contains("sent to us get no TXT") && said.lines().count() == 1, "{said}");
+    fn missing_record_types_cause_warnings() {
+        let messages = warned("{eu: {aaaa: [\"2001:db8::1\"]}, us: {a: [192.0.2.1]}}");
+        assert!(messages.contains("clients sent to eu get no A record, those sent to us do"), "{messages}");
+        assert!(
+            messages.contains("clients sent to us get no AAAA record, those sent to eu do"),
+            "{messages}"
+        );
+        assert!(messages.lines().all(|line| line.starts_with("c.yaml:10:")), "{messages}");
+        let messages = warned("{eu: {a: [192.0.2.2], txt: [x]}, us: {a: [192.0.2.1]}}");
+        assert!(messages.contains("sent to us get no TXT") && messages.lines().count() == 1, "{messages}");
         assert_eq!(warned("{eu: {a: [192.0.2.2]}, us: {a: [192.0.2.1]}}"), "");
     }
 
@@ -256,18 +261,15 @@ services:
                 "{eu: {alias: lb.example.net, a: [192.0.2.2]}, us: {a: [192.0.2.1]}}",
                 "leave out `a` and `aaaa`",
             ),
-            (
-                "{eu: {alias: lb.example.net, cname: x}, us: {cname: y}}",
-                "does the region give addresses, or the name?",
-            ),
+            ("{eu: {alias: lb.example.net, cname: x}, us: {cname: y}}", "cannot be combined with a `cname`"),
             ("{eu: {alias: lb}, us: {a: [192.0.2.1]}}", "lb. is not the full name of a host"),
             (
                 "{eu: {kubernetes: {ingress: shop/web}}, us: {a: [192.0.2.1]}}",
                 "region `eu` has no Kubernetes",
             ),
         ] {
-            let said = said(answers).unwrap_err();
-            assert!(said.contains(complaint) && said.contains("c.yaml:10:"), "{answers}: {said}");
+            let messages = messages(answers).unwrap_err();
+            assert!(messages.contains(complaint) && messages.contains("c.yaml:10:"), "{answers}: {messages}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The sites that share a configuration: which one this is, what differs there, and the store in which they agree.
+//! Sites that share a configuration: this site's identity, its overrides, and the shared store.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
@@ -14,9 +14,9 @@ use crate::yaml::{Key, Node, Value};
 
 /// The default of the site's `probes_max`. Each probe holds a socket open.
 const PROBES_MAX: usize = 8192;
-/// How long a site may be silent before others take over what it leads.
+/// The default lease: how long the leader site may be unresponsive before another site takes over.
 const LEASE: Duration = Duration::from_secs(5);
-/// Etcd itself grants no lease that is shorter than its election takes.
+/// etcd grants no lease that is shorter than its election timeout.
 const LEASE_MIN: Duration = Duration::from_secs(2);
 const LEASE_MAX: Duration = Duration::from_secs(60);
 
@@ -36,8 +36,8 @@ pub(super) fn text(node: &Node) -> Option<String> {
     }
 }
 
-/// Turns a file for all sites into that of one site: what `sites` says about this one replaces what the file says for
-/// all. `named`: the site's name, if not the file but the caller says which one this is.
+/// Applies this site's entry in `sites` on top of the common configuration. `named` is the site's name if the caller
+/// overrides the name in the file.
 pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Diagnostics) {
     let file = tree.clone();
     if let Some(name) = named {
@@ -55,7 +55,7 @@ pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Dia
             *keys = shared;
             for (key, node) in own {
                 if ["version", "site", "sites", "evidence"].contains(&key.text.as_str()) {
-                    diagnostics.error(&key.place, format!("`{}` is the same at all sites", key.text));
+                    diagnostics.error(&key.place, format!("`{}` must be the same at all sites", key.text));
                 } else if name.as_deref() == Some(&site.text) {
                     match key.text.as_str() {
                         "location" | "probes_max" => put(tree, &["site", &key.text], &node),
@@ -140,7 +140,7 @@ impl Binder<'_> {
         }
         let mut seen = HashSet::new();
         for ListedSite { name, .. } in &listed {
-            self.word(name, "a site");
+            self.validate_name(name, "a site");
             if !seen.insert(name.value.clone()) {
                 self.diagnostics.error(&name.place, format!("site `{}` is listed twice", name.value));
             }
@@ -154,7 +154,7 @@ impl Binder<'_> {
         site: spec::Site,
         listed: Option<Vec<ListedSite>>,
     ) -> (Site, Vec<ListedSite>) {
-        self.word(&site.name, "a site");
+        self.validate_name(&site.name, "a site");
         let location = site.location.map(|location| self.location(&location));
         let probes_max = self.within(&site.probes_max, 1..=100_000, PROBES_MAX);
         let name = site.name.value.clone();
@@ -194,7 +194,7 @@ impl Binder<'_> {
             }
             Some(evidence) => {
                 self.diagnostics
-                    .warn(&evidence.sites.place, "with one site there is no other whose word could count")
+                    .warn(&evidence.sites.place, "`evidence` has no effect with a single site")
                     .help("`sites` lists every site that shares this configuration");
                 return 1;
             }
@@ -209,11 +209,12 @@ impl Binder<'_> {
                         .warn(
                             &region.place,
                             format!(
-                                "{outside} of {} sites lie outside {name}, and {needed} must see it lost: no workflow starts for it by itself",
+                                "{outside} of {} sites are outside {name}, but {needed} must confirm its loss: \
+                                 no workflow starts automatically for this region",
                                 sites.len()
                             ),
                         )
-                        .help("a person is asked then; another site outside makes it automatic");
+                        .help("an operator must approve instead; add a site outside the region for automatic starts");
                 }
             }
         }
@@ -222,7 +223,7 @@ impl Binder<'_> {
 
     pub(super) fn store(&mut self, store: Option<spec::Store>) -> Store {
         let spec::Store { embedded, etcd } = store.unwrap_or_default();
-        let path = match (embedded, &self.around.state) {
+        let path = match (embedded, &self.environment.state) {
             (Some(embedded), _) => self.path(&embedded.path),
             (None, Some(state)) => state.clone(),
             (None, None) => self.path(Path::new("state")),
@@ -243,7 +244,7 @@ impl Binder<'_> {
         }
         let lease = etcd.lease.map_or(LEASE, |lease| {
             if !(LEASE_MIN..=LEASE_MAX).contains(&lease.value.0) {
-                self.diagnostics.error(&lease.place, "a lease takes 2s to 60s");
+                self.diagnostics.error(&lease.place, "`lease` must be between 2s and 60s");
             }
             lease.value.0
         });
@@ -282,13 +283,13 @@ regions:
 store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
 ";
 
-    fn around(site: Option<&str>) -> Environment {
+    fn environment(site: Option<&str>) -> Environment {
         let site = site.map(str::to_owned);
         Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site }
     }
 
     fn load(text: &str, site: Option<&str>) -> Result<(Config, Vec<String>), String> {
-        match parse(&SourceText::new("c.yaml", text), &around(site)) {
+        match parse(&SourceText::new("c.yaml", text), &environment(site)) {
             Ok((config, warnings)) => Ok((config, warnings.iter().map(ToString::to_string).collect())),
             Err(diagnostics) => Err(diagnostics.render(false)),
         }
@@ -310,7 +311,7 @@ store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
             ("127.0.0.2:53", true)
         );
         assert!(nyc.store.path.ends_with("nyc1") && nyc.store.etcd.is_some());
-        let socket = |site| control_socket(&SourceText::new("c.yaml", FILE), &around(site)).unwrap();
+        let socket = |site| control_socket(&SourceText::new("c.yaml", FILE), &environment(site)).unwrap();
         assert!(socket(Some("nyc1")).ends_with("nyc1.sock") && socket(Some("sin1")).ends_with("here.sock"));
         assert!(load(FILE, Some("ams1")).unwrap_err().contains("`sites` does not list `ams1`"));
         assert!(load(FILE, None).unwrap_err().contains("--site fra1"));
@@ -321,7 +322,10 @@ store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
         let two = FILE.replace("  sin1:\n", "");
         let (config, warnings) = load(&two, Some("nyc1")).unwrap();
         assert_eq!(config.evidence, 2);
-        assert!(warnings[0].contains("1 of 2 sites lie outside eu, and 2 must see it lost"), "{warnings:?}");
+        assert!(
+            warnings[0].contains("1 of 2 sites are outside eu, but 2 must confirm its loss"),
+            "{warnings:?}"
+        );
         let asked = |sites: &str| load(&format!("{FILE}evidence: {{sites: {sites}}}\n"), Some("fra1"));
         assert_eq!(asked("3").unwrap().0.evidence, 3);
         assert!(asked("1").unwrap_err().contains("1 is not between 2 and 3"));
@@ -330,6 +334,6 @@ store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
     #[test]
     fn what_is_the_same_everywhere_cannot_differ() {
         let text = FILE.replace("  sin1:", "  sin1: {evidence: {sites: 2}}");
-        assert!(load(&text, Some("fra1")).unwrap_err().contains("`evidence` is the same at all sites"));
+        assert!(load(&text, Some("fra1")).unwrap_err().contains("`evidence` must be the same at all sites"));
     }
 }

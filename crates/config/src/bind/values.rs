@@ -40,7 +40,7 @@ impl Binder<'_> {
     }
 
     fn noted<T>(&mut self, place: &SourceSpan, parsed: Result<T, InvalidValue>) -> Option<T> {
-        parsed.map_err(|unfit| unfit.note(place, self.diagnostics)).ok()
+        parsed.map_err(|invalid| invalid.note(place, self.diagnostics)).ok()
     }
 
     /// Reads the value of a header: a text, or a reference to a secret.
@@ -73,7 +73,7 @@ pub struct InvalidValue {
 }
 
 impl InvalidValue {
-    /// Notes it as a mistake.
+    /// Records this as an error at `place`.
     pub fn note(self, place: &SourceSpan, diagnostics: &mut Diagnostics) {
         diagnostics.error(place, self.message).maybe_help(self.help.map(str::to_owned));
     }

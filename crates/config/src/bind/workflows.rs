@@ -11,7 +11,7 @@ use crate::read::{Entries, Placed, read};
 use crate::spec;
 use crate::yaml::{Node, Value};
 
-/// The default cooldown: orchestrator leaves a cluster alone for as long after a recovery
+/// The default cooldown. It equals the time for which orchestrator blocks further recoveries of a cluster
 /// (`RecoveryPeriodBlockSeconds`).
 const COOLDOWN: Duration = Duration::from_secs(3600);
 const COOLDOWN_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -61,7 +61,7 @@ impl Binder<'_> {
                 if triggers.is_empty() {
                     self.diagnostics
                         .error(place, "`when` is empty: nothing would ever start the workflow")
-                        .help("without `when`, a person starts it");
+                        .help("omit `when` if only an operator starts the workflow");
                 }
                 triggers
             }
@@ -108,7 +108,10 @@ impl Binder<'_> {
         for health in &trigger.turns {
             if health.value == Health::Unknown {
                 self.diagnostics
-                    .error(&health.place, "unknown changes nothing, so nothing can start on it")
+                    .error(
+                        &health.place,
+                        "a workflow cannot start on `unknown`, which never counts as a flip",
+                    )
                     .help(
                         "name the health that was found: `no_quorum`, `unreachable`, `degraded` or `healthy`",
                     );
@@ -117,7 +120,7 @@ impl Binder<'_> {
         let named = |wanted: fn(Health) -> bool| trigger.turns.iter().find(|health| wanted(health.value));
         if let (Some(_), Some(bad)) = (named(|health| health == Health::Healthy), named(Health::is_bad)) {
             self.diagnostics.error(&bad.place, "a workflow cannot start both on a loss and on a return").help(
-                "one leaves the region, the other moves to it: make it two workflows, with a trigger each",
+                "a loss moves traffic away from the region and a return moves it back: use two workflows, with one trigger each",
             );
         }
         let cooldown = trigger.cooldown.map_or(COOLDOWN, |cooldown| {
@@ -148,7 +151,7 @@ impl Binder<'_> {
             };
             if alias.cluster.is_none() && alias.region.is_none() && alias.service.is_none() {
                 self.diagnostics
-                    .error(&name.place, format!("alias `{}` stands for nothing", name.value))
+                    .error(&name.place, format!("alias `{}` has no target", name.value))
                     .help("give it a `cluster`, a `region` or a `service`");
             }
             bound.insert(name.value, target);
@@ -159,7 +162,7 @@ impl Binder<'_> {
     pub(super) fn channels(&mut self, channels: Entries<spec::Channel>) -> BTreeMap<String, Channel> {
         let mut bound = BTreeMap::new();
         for (name, channel) in channels.0 {
-            self.word(&name, "a channel");
+            self.validate_name(&name, "a channel");
             let channel = match &channel {
                 spec::Channel::Webhook(webhook) => self.hook(webhook).map(Channel::Webhook),
                 spec::Channel::Slack(slack) => self.header(&slack.url).map(Channel::Slack),
@@ -186,7 +189,7 @@ impl Binder<'_> {
             });
             if !is_one {
                 self.diagnostics
-                    .error(&address.place, format!("`{}` is no mail address", address.value))
+                    .error(&address.place, format!("`{}` is not a mail address", address.value))
                     .help("write it like `on-call@example.com`");
             }
         }
@@ -242,7 +245,7 @@ mod tests {
     use crate::{Config, Environment, parse};
 
     fn read(workflows: &str) -> Result<Config, String> {
-        let around =
+        let environment =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
             "\
@@ -256,7 +259,7 @@ regions:
 workflows:
 {workflows}"
         );
-        parse(&SourceText::new("c.yaml", text), &around)
+        parse(&SourceText::new("c.yaml", text), &environment)
             .map(|(config, _)| config)
             .map_err(|why| why.to_string())
     }
@@ -288,13 +291,13 @@ workflows:
     }
 
     #[test]
-    fn mistakes_in_triggers_are_told() {
-        let told = |when: &str| read(&format!("  - {{file: f.yaml, when: {when}}}\n")).unwrap_err();
-        assert!(told("[]").contains("c.yaml:9:26: `when` is empty"), "{}", told("[]"));
+    fn errors_in_triggers_are_reported() {
+        let error = |when: &str| read(&format!("  - {{file: f.yaml, when: {when}}}\n")).unwrap_err();
+        assert!(error("[]").contains("c.yaml:9:26: `when` is empty"), "{}", error("[]"));
         let long = "{region: eu, turns: [unreachable], for: 10s, cooldown: 30d}";
-        assert!(told(long).contains("`cooldown` is above 168h"), "{}", told(long));
+        assert!(error(long).contains("`cooldown` is above 168h"), "{}", error(long));
         let unknown = "[{region: eu, turns: [unreachable], for: 10s, cooldwn: 30m}]";
-        assert!(told(unknown).contains("did you mean `cooldown`?"), "{}", told(unknown));
+        assert!(error(unknown).contains("did you mean `cooldown`?"), "{}", error(unknown));
         assert_eq!(super::COOLDOWN, Duration::from_secs(3600));
     }
 }

@@ -15,8 +15,8 @@ use crate::model::{
 use crate::read::{Entries, Placed};
 use crate::spec;
 
-/// Types that updates cannot change: signers make them, or they change what other names mean.
-const SIGNERS_OWN: [RecordType; 5] =
+/// Types that updates cannot change: signing generates them, or (DNAME) they redirect other names.
+const PROTECTED_TYPES: [RecordType; 5] =
     [RecordType::RRSIG, RecordType::NSEC, RecordType::NSEC3, RecordType::NSEC3PARAM, RecordType::DNAME];
 /// The default port of name servers.
 const DNS_PORT: u16 = 53;
@@ -32,7 +32,7 @@ impl Binder<'_> {
                 Err(why) => {
                     self.diagnostics
                         .error(&name.place, format!("`{}` cannot name a key: {why}", name.value))
-                        .help("a key has a name like a host, the same on both sides");
+                        .help("a key name has the form of a host name, and must be the same on both servers");
                     continue;
                 }
             };
@@ -79,19 +79,22 @@ impl Binder<'_> {
                 && zone.serial.value == SerialPolicy::Keep
             {
                 // A signed zone has to keep the serial in its file, so the usual advice does not help there.
-                let cure = match dnssec {
+                let hint = match dnssec {
                     Some(_) => "a signed zone keeps the serial in its file: write `dynamic_names: leave_out`",
-                    None => "let the zone count by itself: `serial: increment`",
+                    None => "write `serial: increment`",
                 };
                 self.diagnostics
-                    .error(&dynamic.place, "the serial in the zone's file does not move when an answer does")
-                    .help(cure);
+                    .error(
+                        &dynamic.place,
+                        "the serial in the zone file does not change when an answer changes",
+                    )
+                    .help(hint);
             }
             if dnssec.is_some() && zone.serial.value != SerialPolicy::Keep {
                 self.diagnostics
                     .error(
                         &zone.serial.place,
-                        "the signature of a signed zone's SOA record is made for the serial in its file",
+                        "a signed zone must use the serial in its file, because the SOA signature covers the serial",
                     )
                     .help("keep the serial in the file, or leave signing to a server that fetches this zone");
             }
@@ -106,9 +109,9 @@ impl Binder<'_> {
                 self.diagnostics
                     .warn(
                         &dnssec.place,
-                        format!("{} is signed here: those under `allow` get nothing", zone.name.value),
+                        format!("{} is signed here: the servers under `allow` cannot transfer it", zone.name.value),
                     )
-                    .help("`unsigned: true` under `transfer:` gives it without signatures to a server that signs it itself");
+                    .help("set `unsigned: true` under `transfer:` to send it without signatures to a server that signs it");
             }
             if zone.transfer.allow.len().max(zone.transfer.notify.len()) > PEERS_MAX {
                 let message = format!("more than {PEERS_MAX} servers for one zone");
@@ -119,12 +122,15 @@ impl Binder<'_> {
                 self.diagnostics
                     .warn(
                         place,
-                        format!("servers are told of changes to {} and may not fetch it", zone.name.value),
+                        format!(
+                            "servers are notified of changes to {} but may not fetch it",
+                            zone.name.value
+                        ),
                     )
                     .help("list them under `allow` too");
             }
             if dynamic_names.is_none() && !zone.transfer.allow.is_empty() {
-                self.undecided.push(zone.name.value.clone());
+                self.zones_without_dynamic_names.push(zone.name.value.clone());
             }
             bound.push(ZoneFile {
                 name: zone.name.value,
@@ -145,8 +151,8 @@ impl Binder<'_> {
     fn views(&mut self, views: Entries<Placed<PathBuf>>, transfer: &spec::Transfer) -> Vec<ViewFile> {
         if let Some((label, _)) = views.0.first().filter(|_| !transfer.allow.is_empty()) {
             self.diagnostics
-                .warn(&label.place, "secondary servers do not get what differs in a view")
-                .help("they answer all clients with the common records; have the view's clients ask this server alone");
+                .warn(&label.place, "secondary servers do not receive the records of views")
+                .help("they answer all clients with the common records; point the view's clients at this server only");
         }
         let bound = views.0.into_iter().map(|(label, file)| ViewFile {
             file: self.path(&file.value),
@@ -156,8 +162,8 @@ impl Binder<'_> {
         bound.collect()
     }
 
-    /// The site that counts a zone's serial. Of several sites one has to, unless they share a store: two counters would
-    /// disagree.
+    /// Reads the site that maintains a zone's serial. With several sites and no shared store one must be named, because
+    /// two counters would diverge.
     fn primary(&mut self, zone: &spec::Zone, sites: &[String], store: &Store) -> Option<String> {
         let updates = !zone.updates.allow.is_empty();
         let Some(primary) = &zone.primary else {
@@ -187,8 +193,8 @@ impl Binder<'_> {
                 .help(format!("`sites` lists {}", sites.join(", ")));
         } else if zone.serial.value == SerialPolicy::Keep && !updates {
             self.diagnostics
-                .warn(&primary.place, "`primary` means nothing while the serial comes from the zone's file")
-                .help("drop it, or let the zone count by itself: `serial: increment`");
+                .warn(&primary.place, "`primary` has no effect while the serial comes from the zone's file")
+                .help("remove `primary`, or write `serial: increment`");
         }
         Some(primary.value.clone())
     }
@@ -236,7 +242,7 @@ impl Binder<'_> {
         let mut types = Vec::new();
         for text in &rule.types {
             match RecordType::parse(text.value.as_bytes()) {
-                Some(rtype) if !rtype.is_meta() && !SIGNERS_OWN.contains(&rtype) => types.push(rtype),
+                Some(rtype) if !rtype.is_meta() && !PROTECTED_TYPES.contains(&rtype) => types.push(rtype),
                 Some(rtype) => {
                     self.diagnostics
                         .error(&text.place, format!("no update may change {rtype} records"))
@@ -245,7 +251,7 @@ impl Binder<'_> {
                                 "leave `types` out for the default: all types but SOA, NS and DS"
                             }
                             RecordType::DNAME => "write them in the zone's file",
-                            _ => "Pointsman makes them itself, or they are no records of a zone",
+                            _ => "Pointsman generates these records, or the type cannot appear in a zone",
                         });
                 }
                 None => {
@@ -255,7 +261,7 @@ impl Binder<'_> {
                         |near| format!("did you mean `{near}`?"),
                     );
                     self.diagnostics
-                        .error(&text.place, format!("`{}` is no type of records", text.value))
+                        .error(&text.place, format!("`{}` is not a record type", text.value))
                         .help(help);
                 }
             }
@@ -321,11 +327,11 @@ impl Binder<'_> {
                 1 => format!("{first} comes"),
                 many => format!("{first} and {} more names come", many - 1),
             };
-            if self.undecided.contains(&zone.name) {
+            if self.zones_without_dynamic_names.contains(&zone.name) {
                 self.diagnostics
                     .error(
                         &zone.place,
-                        format!("{some} from a service: what do secondary servers of {} get?", zone.name),
+                        format!("{some} from a service: set what secondary servers of {} get", zone.name),
                     )
                     .help(match zone.dnssec {
                         Some(_) => "`dynamic_names: leave_out` (nothing)",
@@ -337,14 +343,15 @@ impl Binder<'_> {
                 DynamicNames::LeaveOut => self
                     .diagnostics
                     .warn(&zone.place, format!("{some} from a service, and secondary servers of {} do not have it", zone.name))
-                    .help("whoever asks them is told that it does not exist; delegate the names to this server alone"),
+                    .help("secondary servers answer that the name does not exist; delegate the names to this server only"),
                 DynamicNames::CurrentAnswer => self
                     .diagnostics
                     .warn(
                         &zone.place,
                         format!("{some} from a service: secondary servers of {} give all clients the same current answer", zone.name),
                     )
-                    .help("they ignore shares and client locations, follow a flip only when they have fetched the next version, and go on answering when no region is fit"),
+                    .help("secondary servers ignore weights and client locations, follow a flip only after the next \
+                     transfer, and keep answering when no region is fit"),
             };
         }
     }
@@ -357,7 +364,7 @@ mod tests {
     use crate::{Config, DynamicNames, Environment, SerialPolicy, parse};
 
     fn load(zone: &str) -> Result<(Config, Diagnostics), Diagnostics> {
-        let around =
+        let environment =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
             "\
@@ -374,10 +381,10 @@ services:
   s: {{names: [s.x.test], policy: {{failover: [r]}}, answers: {{r: {{a: [192.0.2.1]}}}}}}
 "
         );
-        parse(&SourceText::new("c.yaml", text), &around)
+        parse(&SourceText::new("c.yaml", text), &environment)
     }
 
-    fn said(zone: &str) -> String {
+    fn messages(zone: &str) -> String {
         let diagnostics = load(zone).map_or_else(|diagnostics| diagnostics, |(_, warnings)| warnings);
         diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     }
@@ -395,56 +402,64 @@ services:
             zone.transfer.notify.iter().map(|target| target.address.to_string()).collect();
         assert_eq!(addresses, ["192.0.2.53:53", "[2001:db8::1]:5353"]);
         assert!(warnings.render(false).contains("the same current answer"), "{}", warnings.render(false));
-        assert_eq!(said("serial: keep"), "", "nothing is handed out, nothing need be said");
+        assert_eq!(messages("serial: keep"), "", "nothing is handed out, nothing need be said");
     }
 
     #[test]
-    fn mistakes_have_cures() {
-        for (zone, complaint, cure) in [
+    fn errors_have_hints() {
+        for (zone, complaint, hint) in [
             ("transfer: {allow: [{}]}", "would let everybody", "say from where"),
             ("transfer: {allow: [{key: pear}]}", "there is no key `pear`", "did you mean `peer`?"),
             ("transfer: {allow: [{prefix: 192.0.2.1/24}]}", "has bits set after its length", ""),
             (
                 "transfer: {allow: [{key: peer}]}",
-                "what do secondary servers of x.test. get?",
+                "set what secondary servers of x.test. get",
                 "leave_out` (nothing)",
             ),
             ("transfer: {allow: [{key: peer}], dynamic_names: leave_out}", "do not have it", "delegate"),
             (
                 "transfer: {allow: [{key: peer}], dynamic_names: current_answer}",
-                "does not move",
+                "does not change",
                 "serial: increment",
             ),
             ("transfer: {notify: [{address: ns1.example.}]}", "is not an address", "192.0.2.53:5353"),
             ("transfer: {notify: [{address: 192.0.2.53}]}", "may not fetch it", "`allow` too"),
             ("serial: increment", "one of them has to keep the serial", "primary: a"),
             ("serial: unixtime, primary: c", "there is no site `c`", "a, b"),
-            ("primary: a", "means nothing", "serial: increment"),
+            ("primary: a", "has no effect", "serial: increment"),
             (
                 "transfer: {allow: [{key: peer}], dynamic_names: current_answer}, dnssec: {}",
-                "does not move",
+                "does not change",
                 "write `dynamic_names: leave_out`",
             ),
             (
                 "transfer: {allow: [{key: peer}], dynamic_names: leave_out}, dnssec: {}",
-                "x.test. is signed here: those under `allow` get nothing",
+                "x.test. is signed here: the servers under `allow` cannot transfer it",
                 "`unsigned: true`",
             ),
-            ("serial: increment, primary: a, dnssec: {}", "signed zone's SOA record", "keep the serial"),
+            (
+                "serial: increment, primary: a, dnssec: {}",
+                "the SOA signature covers the serial",
+                "keep the serial",
+            ),
         ] {
-            let said = said(zone);
-            assert!(said.contains(complaint) && said.contains(cure), "{zone}: {said}");
-            assert!(said.contains("c.yaml:"), "{said}");
+            let messages = messages(zone);
+            assert!(messages.contains(complaint) && messages.contains(hint), "{zone}: {messages}");
+            assert!(messages.contains("c.yaml:"), "{messages}");
         }
     }
 
     #[test]
     fn signed_zones_get_advice_that_they_can_follow() {
         for dynamic in ["", ", dynamic_names: current_answer"] {
-            let said =
-                said(&format!("transfer: {{allow: [{{key: peer}}], unsigned: true{dynamic}}}, dnssec: {{}}"));
-            assert!(said.contains("leave_out") && !said.contains("serial: increment"), "{said}");
-            assert!(!said.contains("get nothing") && !said.contains("or `current_answer`"), "{said}");
+            let messages = messages(&format!(
+                "transfer: {{allow: [{{key: peer}}], unsigned: true{dynamic}}}, dnssec: {{}}"
+            ));
+            assert!(messages.contains("leave_out") && !messages.contains("serial: increment"), "{messages}");
+            assert!(
+                !messages.contains("cannot transfer it") && !messages.contains("or `current_answer`"),
+                "{messages}"
+            );
         }
     }
 }

@@ -14,7 +14,7 @@ pub struct RemoteAgent {
     pub carries: Vec<Carried>,
 }
 
-/// How an agent gets its calls. Plans keep this, so that every attempt goes the same way.
+/// How an agent receives calls. Plans store this, so that every attempt uses the same transport.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Reached {
@@ -22,15 +22,15 @@ pub enum Reached {
     Http {
         /// Where it takes them.
         url: String,
-        /// The token that it wants to see.
+        /// The token that the agent expects.
         token: SecretRef,
         /// PEM file with the CA certificates to trust; the system's by default.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ca: Option<std::path::PathBuf>,
     },
-    /// It reads a Kafka topic, and etcd keeps who carries out a call and what came of it.
+    /// The agent reads a Kafka topic. etcd records which agent claimed a call, and the result.
     Bus {
-        /// Where they are.
+        /// The Kafka topic and the etcd cluster.
         bus: Box<Bus>,
     },
 }
@@ -70,19 +70,19 @@ impl Carried {
     }
 }
 
-/// A topic that carries calls to agents, and the etcd cluster that keeps what becomes of them.
+/// A topic that carries calls to agents, and the etcd cluster that keeps their results.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Bus {
     /// Where daemons write the calls.
     pub kafka: KafkaTopic,
-    /// Where it is decided who carries out a call, and kept what came of it.
+    /// Where claims and results of calls are stored.
     pub etcd: EtcdStore,
 }
 
 /// A topic of a Kafka cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KafkaTopic {
-    /// Brokers that tell where the others are.
+    /// Bootstrap brokers.
     pub brokers: Vec<HostPort>,
     /// Name of the topic.
     pub topic: String,
@@ -95,7 +95,7 @@ pub struct KafkaTopic {
 /// A SASL login to Kafka.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KafkaLogin {
-    /// How the password is shown.
+    /// The SASL mechanism.
     pub mechanism: KafkaMechanism,
     /// The user's name.
     pub user: String,

@@ -87,8 +87,8 @@ impl Retry {
     }
 }
 
-/// How much shorter than the interval a gap between two probes may be: each gap is drawn anew, so
-/// that probes of many targets, and of many sites, drift apart instead of meeting.
+/// How much shorter than the interval a gap between two probes may be. Each gap is random, so that the probes of many
+/// targets and sites do not synchronise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Jitter {
     /// Thousandths of the interval.
@@ -195,16 +195,16 @@ impl CheckKind {
 
     /// Whether another probe right away could give a new result. What others report, what Prometheus has
     /// scraped, and what Kubernetes has heard of its nodes would be the same.
-    pub(crate) fn answers_anew(&self) -> bool {
+    pub(crate) fn can_retry_early(&self) -> bool {
         !self.is_told() && !matches!(self, Self::Prometheus(_) | Self::Kubernetes(_))
     }
 
     /// Whether a second probe may start while the first one has no answer yet. A program is never run twice at once.
     pub fn stands_two(&self) -> bool {
-        self.answers_anew() && !matches!(self, Self::Exec(_))
+        self.can_retry_early() && !matches!(self, Self::Exec(_))
     }
 
-    /// Whether others report to us, so that nothing is probed.
+    /// Whether the check is passive: it receives reports and sends no probes.
     pub fn is_told(&self) -> bool {
         matches!(self, Self::Push(_) | Self::Alertmanager(_))
     }

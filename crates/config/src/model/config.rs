@@ -24,7 +24,7 @@ pub struct Config {
     pub sites: Vec<String>,
     /// The regions in which sites lie, by the site's name. A site has no say in the loss of its own region.
     pub site_regions: BTreeMap<String, RegionId>,
-    /// How many sites must see a region lost before a workflow starts for it by itself.
+    /// How many sites must confirm the loss of a region before a workflow starts automatically.
     pub evidence: usize,
     /// Where to listen.
     pub listen: Listen,
@@ -34,15 +34,15 @@ pub struct Config {
     pub dns: DnsLimits,
     /// DNS options that concern clients.
     pub dns_options: DnsOptions,
-    /// Whom to ask for the addresses of alias targets, in this order; empty: the system's resolvers.
+    /// The resolvers for alias targets, in order; empty means the system's resolvers.
     pub resolvers: Vec<SocketAddr>,
-    /// Alias targets that are no names in DNS: objects of Kubernetes, by the names that stand for them here.
+    /// Alias targets that are Kubernetes objects, by their placeholder names.
     pub exposed: BTreeMap<Name, Exposed>,
     /// The zones, with their master files.
     pub zones: Vec<ZoneFile>,
     /// TSIG keys, which sign DNS messages.
     pub keys: Vec<TsigKey>,
-    /// Files that tell where clients are.
+    /// Geo databases and network lists.
     pub geo: Geo,
     /// Clusters: stateful systems that need a quorum.
     pub clusters: Named<ClusterId, Cluster>,
@@ -70,7 +70,7 @@ pub struct Config {
     pub channels: BTreeMap<String, Channel>,
     /// Where executions go as traces when they are over.
     pub traces: Option<Hook>,
-    /// Where the secrets are kept that any part of the configuration names.
+    /// All references to secrets in the configuration.
     pub secrets: Vec<SecretRef>,
     /// Where state is kept.
     pub store: Store,
@@ -91,7 +91,7 @@ pub enum Mode {
 }
 
 impl Config {
-    /// An alias target in words: its name, or the object in Kubernetes that it stands for.
+    /// Describes an alias target: its name, or the Kubernetes object that it represents.
     pub fn target_words(&self, target: &Name) -> String {
         match self.exposed.get(target) {
             Some(Exposed { kind, namespace, name, region }) => {

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use pointsman_base::SourceSpan;
 
-/// Files that tell where clients are.
+/// Geo databases and network lists.
 #[derive(Clone, Debug)]
 pub struct Geo {
     /// Databases in MaxMind's format. Where two cover the same thing, the later one counts.
     pub databases: Vec<GeoFile>,
     /// Lists of networks with labels.
     pub networks: Vec<GeoFile>,
-    /// How often the files are looked at for changes.
+    /// How often the files are checked for changes.
     pub check_every: Duration,
 }
 
@@ -23,7 +23,7 @@ impl Geo {
     }
 }
 
-/// A file that tells where clients are.
+/// A geo database or a network list.
 #[derive(Clone, Debug)]
 pub struct GeoFile {
     /// Its path.

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{RegionId, SecretRef};
 
-use super::Service;
-
 /// A region's Kubernetes cluster, and what can be scaled in it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Kubernetes {

@@ -97,7 +97,9 @@ impl std::str::FromStr for Lag {
         let size = SIZES.iter().find_map(|(unit, shift)| Some((text.strip_suffix(unit)?.trim_end(), shift)));
         if let Some((number, shift)) = size {
             let bytes = number.parse::<u64>().ok().and_then(|number| number.checked_mul(1 << shift));
-            return bytes.map(Self::Bytes).ok_or_else(|| format!("`{text}` is no size; write it like 16MiB"));
+            return bytes
+                .map(Self::Bytes)
+                .ok_or_else(|| format!("`{text}` is not a size; write it like 16MiB"));
         }
         let span = parse_span(text).map_err(|_| {
             format!("`{text}` is neither a size (16MiB), nor a number of entries, nor a time (10s)")
@@ -144,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_written_in_the_unit_that_systems_tell() {
+    fn lag_is_parsed_and_shown_in_each_unit() {
         let read = |text: &str| text.parse::<Lag>();
         assert_eq!(read("16MiB"), Ok(Lag::Bytes(16 << 20)));
         assert_eq!(read("100 B"), Ok(Lag::Bytes(100)));

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_fits_a_line() {
+    fn quoted_responses_fit_on_one_line() {
         assert_eq!(shown(b"+PONG\r\nx\x01\xff"), "+PONG\\r\\nx\\x01\u{fffd}");
         assert_eq!(shown(&[b'a'; 1000]).chars().count(), SHOWN_CHARS_MAX + 1);
     }

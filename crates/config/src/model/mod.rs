@@ -1,5 +1,4 @@
-//! The configuration as the rest of the program sees it: names are resolved to ids, texts are parsed, limits are
-//! checked, and nothing in it can be wrong.
+//! The validated configuration: names are resolved to IDs, texts are parsed, and limits are checked.
 
 mod agents;
 mod channels;
@@ -12,11 +11,11 @@ mod lag;
 mod layers;
 mod listen;
 mod matching;
+mod passive;
 mod regions;
 mod services;
 mod sites;
 mod store;
-mod told;
 mod workflows;
 mod zones;
 
@@ -31,10 +30,10 @@ pub use lag::*;
 pub use layers::*;
 pub use listen::*;
 pub use matching::*;
+pub use passive::*;
 pub use regions::*;
 pub use services::*;
 pub use sites::*;
 pub use store::*;
-pub use told::*;
 pub use workflows::*;
 pub use zones::*;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Health, RegionId, SourceSpan, SourceText};
+use pointsman_base::{RegionId, SourceSpan, SourceText};
 use pointsman_wire::{Name, RecordType};
 
 use super::Layers;
@@ -18,10 +18,9 @@ pub struct Service {
     pub policy: Policy,
     /// The regions of the policy, each once, in its order.
     pub regions: Vec<RegionId>,
-    /// What the rules of its policy match clients by, and where each rule is in the file: a rule that can never match
-    /// is warned of.
+    /// The conditions of the policy's geo rules with their locations, for warnings about rules that can never match.
     pub rules: Vec<(Who, SourceSpan)>,
-    /// Where its policy uses `nearest`: without data on where clients are, that is warned of.
+    /// The locations of `nearest` in the policy, for warnings about missing geo data.
     pub nearest: Vec<SourceSpan>,
     /// Whether to use the client subnet that a resolver sends (RFC 7871); otherwise the resolver's own address counts.
     pub ecs: bool,
@@ -139,7 +138,7 @@ pub struct TtlBounds {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AllDown {
-    /// All regions together: one of them may be fitter than it looks.
+    /// All regions together, because one of them may work although its checks fail.
     #[default]
     ServeAll,
     /// The first region of the policy.
@@ -153,7 +152,7 @@ pub enum AllDown {
 /// When a region that was out may serve again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failback {
-    /// By itself, after it has been healthy for a while.
+    /// Automatically, after the region has been healthy for `after`.
     Auto {
         /// How long it must have been healthy without a break.
         after: Duration,

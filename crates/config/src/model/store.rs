@@ -12,13 +12,13 @@ use super::{Access, EtcdUser};
 /// Where state is kept.
 #[derive(Clone, Debug)]
 pub struct Store {
-    /// The directory with what this site needs to start by itself.
+    /// The directory of the embedded store, which lets this site start without etcd.
     pub path: PathBuf,
-    /// Where the sites agree; `None`: this site decides alone.
+    /// The shared store; `None` if this site decides alone.
     pub etcd: Option<EtcdStore>,
 }
 
-/// An etcd cluster in which sites agree.
+/// The etcd cluster that the sites share.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct EtcdStore {
     /// Base URLs of its members.
@@ -30,7 +30,7 @@ pub struct EtcdStore {
     pub access: Access,
     /// The user to log in as.
     pub user: Option<EtcdUser>,
-    /// A site that is silent for this long no longer leads.
+    /// The leader site loses leadership if it is unresponsive for this long.
     pub lease: Duration,
     /// Encrypts the keys of signed zones, so that the sites can share them; `None`: an operator copies them.
     pub secret: Option<SecretRef>,

@@ -21,7 +21,7 @@ pub struct WorkflowUse {
     pub deactivate: Option<RegionId>,
     /// Values of the workflow's parameters, where they are not its defaults.
     pub parameters: BTreeMap<String, String>,
-    /// When it starts by the clock.
+    /// The schedules that start the workflow.
     pub schedules: Vec<Scheduled>,
     /// The token with which other programs start it; `None`: they may not.
     pub token: Option<SecretRef>,
@@ -29,7 +29,7 @@ pub struct WorkflowUse {
     pub place: SourceSpan,
 }
 
-/// A start by the clock.
+/// A scheduled start.
 #[derive(Clone, Debug)]
 pub struct Scheduled {
     /// At which times.
@@ -42,10 +42,10 @@ pub struct Scheduled {
     pub drill: Option<ScheduledDrill>,
 }
 
-/// The most clients that a drill may send elsewhere, in percent: for more there is the workflow itself.
+/// The largest share of clients that a drill may move, in percent. To move more, run the workflow itself.
 pub const DRILL_PERCENT_MAX: u32 = 50;
 
-/// A drill by the clock.
+/// A scheduled drill.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ScheduledDrill {
     /// The share of the clients, in percent.
@@ -82,7 +82,7 @@ impl Trigger {
         !self.turns.contains(&Health::Healthy)
     }
 
-    /// The states that the region has to flip to, in words.
+    /// Describes the states that fire the trigger.
     pub fn turns_words(&self) -> String {
         let turns: Vec<_> = self.turns.iter().map(|health| health.word()).collect();
         turns.join(" or ")
@@ -94,7 +94,7 @@ impl Trigger {
 pub struct Alias {
     /// A cluster.
     pub cluster: Option<ClusterId>,
-    /// A region, either by itself or to say which of the cluster's regions is meant.
+    /// A region. Together with `cluster`, it selects that cluster's part in the region.
     pub region: Option<RegionId>,
     /// A service.
     pub service: Option<ServiceId>,

@@ -16,9 +16,9 @@ pub struct ZoneFile {
     pub name: Name,
     /// Its master file.
     pub file: PathBuf,
-    /// Records that clients in some networks get instead, in the order in which a client's view is looked for.
+    /// Records that replace the common ones for clients in some networks. The first matching view applies.
     pub views: Vec<ViewFile>,
-    /// Whether a changed file is taken over by itself.
+    /// Whether a changed file is reloaded automatically.
     pub follow: bool,
     /// Where its serial comes from.
     pub serial: SerialPolicy,

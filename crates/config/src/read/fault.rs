@@ -7,20 +7,20 @@ use serde::de::{self, Expected, Unexpected};
 
 use crate::short;
 
-/// One step from a value to something inside it.
+/// One segment of the path from a value to a nested value.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Step {
+pub(super) enum PathSegment {
     Key(usize),
     Item(usize),
 }
 
-/// Why a value did not fit. `path` is collected on the way out, so that the innermost step comes first.
+/// Why a value did not fit. `path` is collected on the way out, so that the innermost segment comes first.
 #[derive(Debug)]
 pub(super) struct Fault {
     pub message: String,
     pub help: Option<String>,
     pub place: Option<SourceSpan>,
-    pub path: Vec<Step>,
+    pub path: Vec<PathSegment>,
     pub missing: bool,
     /// The value is a secret.
     pub secret: bool,
@@ -31,19 +31,19 @@ impl Fault {
         Self { message, help: None, place: None, path: Vec::new(), missing: false, secret: false }
     }
 
-    /// Something else stands where a reference to a secret is expected. It may be the secret, so it is not quoted.
+    /// A reference to a secret was expected. The value found may be the secret itself, so it is not quoted.
     pub fn inline_secret() -> Self {
         let help =
             "keep the secret elsewhere, and write `{file: PATH}`, `{env: NAME}` or `{credential: NAME}`";
         Self {
             help: Some(help.to_owned()),
             secret: true,
-            ..Self::new("expected the place of a secret".to_owned())
+            ..Self::new("expected a reference to a secret".to_owned())
         }
     }
 
-    pub fn inside(mut self, step: Step, place: &SourceSpan) -> Self {
-        self.path.push(step);
+    pub fn inside(mut self, segment: PathSegment, place: &SourceSpan) -> Self {
+        self.path.push(segment);
         self.at(place)
     }
 

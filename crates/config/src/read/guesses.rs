@@ -1,4 +1,4 @@
-//! Help for forms that are natural to try, often because another server has them, and that the configuration lacks.
+//! Hints for unsupported forms that users are likely to try, often because another server has them.
 
 use crate::yaml::Value;
 

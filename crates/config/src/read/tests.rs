@@ -45,7 +45,7 @@ fn reads_what_fits() {
 }
 
 #[test]
-fn reports_every_mistake_at_once() {
+fn reports_every_error_at_once() {
     let (outer, diagnostics) = load(
         "count: many\nconut: 3\nkinds: [plian, {deep: {word: [a], worm: 1}}, plain]\nnamed:\n  a: {}\n  b: {word: ok}\n",
     );
@@ -82,7 +82,7 @@ fn two_shapes_share_a_mapping() {
     let value = value.unwrap();
     assert_eq!(diagnostics, [""; 0]);
     assert_eq!((value.shared.rise, value.shared.fall, value.own.word.value.as_str()), (Some(3), None, "x"));
-    // Each mistake is reported once, at its place, and the suggestions include the keys of both types.
+    // Each error is reported once, at its place, and the suggestions include the keys of both types.
     let (value, diagnostics) = load("rice: 1\nfall: x\nword: y\nwort: z\n");
     assert_eq!(value.unwrap().own.word.value, "y");
     assert_eq!(

@@ -6,7 +6,7 @@ use pointsman_base::SourceSpan;
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 use serde::forward_to_deserialize_any;
 
-use super::fault::{Fault, Step, choices, unknown_key};
+use super::fault::{Fault, PathSegment, choices, unknown_key};
 use crate::short;
 use crate::yaml::{Key, Node, Value};
 
@@ -266,7 +266,7 @@ impl<'de> Deserializer<'de> for Half<'_> {
         };
         if let Some((position, (key, _))) = entries.iter().enumerate().find(stranger) {
             let fault = unknown_key(&key.text, &[fields, taken].concat());
-            return Err(fault.inside(Step::Key(position), &key.place));
+            return Err(fault.inside(PathSegment::Key(position), &key.place));
         }
         let pass = |key: &str| !taken.contains(&key);
         visitor.visit_map(Pairs { entries, position: 0, pass: &pass }).map_err(|fault| fault.at(place))
@@ -290,11 +290,11 @@ impl<'de> SeqAccess<'de> for Items<'_> {
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Fault> {
         let Some(node) = self.items.get(self.position) else { return Ok(None) };
-        let step = Step::Item(self.position);
+        let segment = PathSegment::Item(self.position);
         self.position += 1;
         seed.deserialize(At { node }).map(Some).map_err(|fault| match self.lone {
             true => fault.at(&node.place),
-            false => fault.inside(step, &node.place),
+            false => fault.inside(segment, &node.place),
         })
     }
 }
@@ -316,14 +316,14 @@ impl<'de> MapAccess<'de> for Pairs<'_> {
         let node = Node { place: key.place.clone(), value: Value::Text(key.text.clone()) };
         seed.deserialize(At { node: &node })
             .map(Some)
-            .map_err(|fault| fault.inside(Step::Key(self.position), &key.place))
+            .map_err(|fault| fault.inside(PathSegment::Key(self.position), &key.place))
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Fault> {
         let (_, node) = &self.entries[self.position];
-        let step = Step::Key(self.position);
+        let segment = PathSegment::Key(self.position);
         self.position += 1;
-        seed.deserialize(At { node }).map_err(|fault| fault.inside(step, &node.place))
+        seed.deserialize(At { node }).map_err(|fault| fault.inside(segment, &node.place))
     }
 }
 
@@ -382,12 +382,12 @@ impl<'de> VariantAccess<'de> for Body<'_> {
             });
         }
         let node = self.node()?;
-        seed.deserialize(At { node }).map_err(|fault| fault.inside(Step::Key(0), &node.place))
+        seed.deserialize(At { node }).map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, _len: usize, visitor: V) -> Result<V::Value, Fault> {
         let node = self.node()?;
-        At { node }.deserialize_seq(visitor).map_err(|fault| fault.inside(Step::Key(0), &node.place))
+        At { node }.deserialize_seq(visitor).map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -396,8 +396,6 @@ impl<'de> VariantAccess<'de> for Body<'_> {
         visitor: V,
     ) -> Result<V::Value, Fault> {
         let node = self.node()?;
-        At { node }.deserialize_map(visitor).map_err(|fault| fault.inside(Step::Key(0), &node.place))
+        At { node }.deserialize_map(visitor).map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
     }
 }
-
-// ── Placed, Node and Entries as serde sees them ──

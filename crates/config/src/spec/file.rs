@@ -15,8 +15,8 @@ use crate::yaml::Node;
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct File {
-    // `version`, `mode`, `site` and `listen` are required. They are optional here so that a mistake in one of
-    // them does not hide the mistakes in all the rest.
+    // `version`, `mode`, `site` and `listen` are required. They are optional here so that an error in one of them does
+    // not hide the errors in the rest of the file.
     pub version: Option<Placed<u32>>,
     pub mode: Option<Mode>,
     pub site: Option<Site>,

@@ -10,8 +10,8 @@ use serde::de::{self, Deserializer, Visitor};
 
 use crate::read::Placed;
 
-/// Reads a section whose presence turns something on. If it is left empty that is a mistake,
-/// because it would silently be turned off.
+/// Reads a section whose presence enables a feature. An empty section is an error, because it would silently disable
+/// the feature.
 pub(super) fn not_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     section: D,
 ) -> Result<Option<T>, D::Error> {

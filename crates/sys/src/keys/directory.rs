@@ -22,7 +22,7 @@ use super::{files, pem};
 const RING: &str = "keys.json";
 const KEY_ENDING: &str = "pem";
 const LOCK: &str = "lock";
-/// Says which keys this site and the store of all sites last had in common.
+/// Records which keys this site and the shared store last had in common.
 const MARK: &str = "shared.json";
 /// How long to wait for the lock. Its holder only writes a few small files, so a longer wait means a fault.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -75,8 +75,8 @@ impl KeyDirectory {
             (None, None) => Ok(None),
             // New keys would sign a zone whose parent may point to one of the existing keys.
             (None, Some(key)) => Err(format!(
-                "{} is there, but {RING} beside it is gone, which says what that key is for: put {RING} back \
-                 from a copy; or, if no parent has ever pointed at the zone's keys, move them out of {}",
+                "{} exists, but {RING}, which records the state of that key, is gone: restore {RING} from a \
+                 backup; or, if no parent zone has ever had a DS record for these keys, move them out of {}",
                 key.display(),
                 path.display()
             )),
@@ -203,7 +203,7 @@ impl KeyDirectory {
     /// Replaces all keys by those of another site.
     ///
     /// # Errors
-    /// A file is missing, or cannot be written. The keys of before remain then.
+    /// A file is missing, or cannot be written. The previous keys then remain.
     pub fn take(&self, keys: &KeyBundle) -> Result<(), String> {
         // A key file without `keys.json` counts as a lost state, so the state is written first.
         if read_ring(&self.path)?.is_none() {
@@ -217,16 +217,16 @@ impl KeyDirectory {
         self.save(&keys.ring)
     }
 
-    /// The keys that this directory and the store of all sites last had in common.
+    /// The keys that this directory and the shared store last had in common.
     pub fn mark(&self) -> Option<KeyMark> {
-        // A damaged note counts as none: then the keys in the store win.
+        // A damaged file counts as missing, so that the keys in the shared store win.
         serde_json::from_slice(&files::read_open(&self.path.join(MARK)).ok()??).ok()
     }
 
-    /// Notes which keys those are.
+    /// Records the keys that this directory and the shared store have in common.
     ///
     /// # Errors
-    /// The note cannot be written.
+    /// The file cannot be written.
     pub fn set_mark(&self, mark: &KeyMark) -> Result<(), String> {
         let text = serde_json::to_vec(mark).expect("it is a number and a text");
         files::write(&self.path.join(MARK), &text)
@@ -268,7 +268,7 @@ fn foreign_key(
     let held = |other: &&KeyRecord| other.role == role && other.state().0 < KeyState::Retired;
     if let Some(other) = ring.keys.iter().find(held) {
         return Err(format!(
-            "there is a {role} already, {}: keys are taken in before the zone has its own, into an empty directory",
+            "there is a {role} already, {}: import keys into an empty directory, before the zone has keys of its own",
             other.tag
         ));
     }
@@ -293,7 +293,7 @@ pub fn signing_key(directory: &Path, record: &KeyRecord) -> Result<SigningKey, S
     let key = key.map_err(|why| named(&why))?;
     match key.tag() == record.tag {
         true => Ok(key),
-        false => Err(named(&format_args!("its tag is {}: another key than {RING} says", key.tag()))),
+        false => Err(named(&format_args!("the key's tag is {}, which does not match {RING}", key.tag()))),
     }
 }
 

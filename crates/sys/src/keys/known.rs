@@ -1,6 +1,6 @@
-//! A note of which zones are signed and where their keys are, kept beside the store and not beside the keys.
-//! When a daemon starts and the keys are gone, it must not take the zone for one that never had any: it would
-//! make new keys, while the parent still points to the lost ones.
+//! A record of the signed zones and their key directories, kept in the state directory and not with the keys. If the
+//! keys are gone at startup, the daemon must not assume that the zone never had any: it would create new keys while the
+//! parent's DS record still points to the lost ones.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

@@ -19,5 +19,5 @@ mod pem;
 mod prepare;
 
 pub use directory::{KeyDirectory, signing_key, zone_keys};
-pub(super) use prepare::{check_dropped, load_keys, prepare_keys};
 pub use prepare::{Moved, forget_lost_keys, lost, signed_zones, step_keys};
+pub(super) use prepare::{check_dropped, load_keys, prepare_keys};

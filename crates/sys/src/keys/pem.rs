@@ -55,7 +55,7 @@ pub(super) fn read_foreign(private: &str, public: &str) -> Result<ForeignKey, St
         }
         <[u8; 32]>::try_from(secret).ok()
     });
-    let secret = secret.ok_or("the .private file has no sound `PrivateKey:`")?;
+    let secret = secret.ok_or("the .private file has no valid `PrivateKey:`")?;
     // The record has the form "example. 3600 IN DNSKEY 257 3 13 base64 base64 ; comment". Comments may also
     // have lines of their own.
     let line = public.lines().map(|line| line.split(';').next().unwrap_or_default());
@@ -65,8 +65,8 @@ pub(super) fn read_foreign(private: &str, public: &str) -> Result<ForeignKey, St
         Some("257") => Flags::SecureEntryPoint,
         other => return Err(format!("the .key file has flags {}, not 256 or 257", other.unwrap_or("none"))),
     };
-    let public = decode(words.skip(2)).ok_or("the .key file has no sound public key")?;
-    let none = "a half of the key is not of the length that it should be";
+    let public = decode(words.skip(2)).ok_or("the .key file has no valid public key")?;
+    let none = "the public key has the wrong length";
     let key = match algorithm {
         Algorithm::EcdsaP256Sha256 => Pkcs8::p256(&secret, public.as_slice().try_into().map_err(|_| none)?),
         Algorithm::Ed25519 => Pkcs8::ed25519(&secret),

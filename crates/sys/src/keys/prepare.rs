@@ -32,7 +32,7 @@ pub struct Moved {
 pub fn step_keys(directory: &KeyDirectory, policy: &KeyPolicy, now: Timestamp) -> Result<Moved, String> {
     let before = directory.ring()?;
     let mut ring = before.clone();
-    if let Some(why) = unlike(&ring, policy) {
+    if let Some(why) = policy_mismatch(&ring, policy) {
         return Err(why);
     }
     let mut made = Vec::new();
@@ -48,13 +48,13 @@ pub fn step_keys(directory: &KeyDirectory, policy: &KeyPolicy, now: Timestamp) -
 
 /// Explains why existing keys do not match the configuration's algorithm or roles; `None` if they do.
 /// Changing them in place would leave a while in which some validators see a broken zone.
-fn unlike(ring: &KeyRing, policy: &KeyPolicy) -> Option<String> {
+fn policy_mismatch(ring: &KeyRing, policy: &KeyPolicy) -> Option<String> {
     let mut keys = ring.keys.iter().filter(|key| key.state().0 < pointsman_sign::KeyState::Removed);
     let other =
         keys.find(|key| key.algorithm != policy.algorithm || !policy.layout.roles().contains(&key.role))?;
     Some(format!(
-        "key {} is a {} for {}, and the configuration asks for other ones: take `algorithm` and `keys` back, \
-         or go unsigned first (`pointsman keys unsign`) and begin anew in another directory",
+        "key {} is a {} for {}, which does not match the configuration: revert `algorithm` and `keys`, or go \
+         unsigned first (`pointsman keys unsign`) and start again in another directory",
         other.tag, other.role, other.algorithm
     ))
 }
@@ -96,7 +96,7 @@ pub(crate) fn prepare_keys(
         let was_signed = signed_before(older, &zone.name).is_some() || known.directory(&zone.name).is_some();
         let moved = KeyDirectory::lock(&dnssec.directory).and_then(|directory| {
             if !was_signed {
-                begin_anew(&directory)?;
+                restart_waiting_times(&directory)?;
             }
             step_keys(&directory, &dnssec.policy, now)
         });
@@ -107,13 +107,13 @@ pub(crate) fn prepare_keys(
                 let (keys, directory) = (keys.join(", "), dnssec.directory.display());
                 diagnostics
                     .warn(&dnssec.place, format!("{} has new keys in {directory}: {keys}", zone.name))
-                    .help("keep a copy of that directory; `pointsman keys status` tells when the parent must hear of them");
+                    .help("back up that directory; `pointsman keys status` shows when to update the DS record at the parent");
             }
             // A full or read-only disk is no reason to stop answering: the existing keys can still sign.
             Err(why) if peek_keys(&dnssec.directory).is_ok_and(|ring| ring.is_some()) => {
                 diagnostics
-                    .warn(&dnssec.place, format!("{} is signed with the keys as they are: {why}", zone.name))
-                    .help("a rollover stands still until they can be written again");
+                    .warn(&dnssec.place, format!("{} is signed with its existing keys: {why}", zone.name))
+                    .help("rollovers are paused until the keys can be written again");
             }
             Err(why) => {
                 keyless.entry(zone.name.clone()).or_default().error(&dnssec.place, why);
@@ -140,7 +140,7 @@ pub(crate) fn prepare_keys(
         // At a start this is only a warning: without a daemon no query would be answered, and the note can be
         // written later.
         Err(why) => drop(diagnostics.warn(&elsewhere(config.state_directory()), why).help(
-            "until it is written, a start that finds the keys of a zone gone may not know that it had any",
+            "until this file is written, the daemon may not detect at startup that a zone's keys were lost",
         )),
         Ok(()) => {}
     }
@@ -204,7 +204,7 @@ fn still_there(
     Err(match served {
         Some(_) => lost,
         None => format!(
-            "{lost}; if the parent points at none of them, `pointsman keys generate {zone}` makes others"
+            "{lost}; if the parent has no DS record for them, `pointsman keys generate {zone}` creates new keys"
         ),
     })
 }
@@ -221,8 +221,8 @@ fn policy_of(before: Option<&Dnssec>, ring: &KeyRing) -> KeyPolicy {
 /// The message for a zone that is served with keys whose files are gone.
 pub fn lost(zone: &Name, directory: &Path) -> String {
     format!(
-        "{zone} is signed with keys that are no longer in {}: put that directory back, or a copy of it; \
-         other keys would not fit what the parent points at",
+        "{zone} is signed with keys that are no longer in {}: put that directory back, or a copy of it; new \
+         keys would not match the parent's DS record",
         directory.display()
     )
 }
@@ -242,7 +242,7 @@ pub(crate) fn check_dropped(
     }
     let known = Known::read(config).unwrap_or_else(|why| {
         diagnostics.warn(&elsewhere(config.state_directory()), why).help(
-            "it is written anew when the daemon starts; until then a zone without keys is taken for one that has lost them",
+            "the file is rewritten when the daemon starts; until then a zone without keys is assumed to have lost them",
         );
         presumed(config)
     });
@@ -255,12 +255,12 @@ pub(crate) fn check_dropped(
         let usual = config.store.key_directory(name);
         let noted = known.directory(name).unwrap_or(&usual);
         let directory = before.map_or(noted, |before| &before.directory);
-        let words = match peek_keys(directory) {
+        let message = match peek_keys(directory) {
             Ok(None) if before.is_none() && known.directory(name).is_none() => continue,
             Ok(None) if before.is_none() => {
                 let message = format!(
                     "{name} has no `dnssec:`, and was signed with keys that are no longer in {}: as long as its \
-                     parent has a DS record for it, validators take its answers for forged",
+                     parent has a DS record for it, validators reject its answers as bogus",
                     directory.display()
                 );
                 let diagnostic = match takes_over {
@@ -268,7 +268,7 @@ pub(crate) fn check_dropped(
                     false => diagnostics.warn(&zone.place, message),
                 };
                 diagnostic.help(format!(
-                    "put the keys and `dnssec:` back; or have that record deleted, and say so when it is gone: \
+                    "restore the keys and `dnssec:`; or have the DS record deleted, and then confirm with \
                      `pointsman keys unsign {name} --ds-gone`"
                 ));
                 continue;
@@ -276,15 +276,15 @@ pub(crate) fn check_dropped(
             Ok(Some(ring)) if is_free(&ring, &policy_of(before, &ring), now) => continue,
             Ok(None) => lost(name, directory),
             Ok(Some(_)) => format!(
-                "{name} has no `dnssec:`, and by the keys in {} it is signed: validators would \
-                 take its answers without signatures for forged ones",
+                "{name} has no `dnssec:`, but the keys in {} show that it is signed: validators would reject \
+                 its unsigned answers as bogus",
                 directory.display()
             ),
             Err(why) => why,
         };
-        diagnostics.error(&zone.place, words).help(format!(
-            "take `dnssec:` back, run `pointsman keys unsign {name}`, and drop it when `pointsman keys status` says \
-             that the zone may go unsigned"
+        diagnostics.error(&zone.place, message).help(format!(
+            "restore `dnssec:`, run `pointsman keys unsign {name}`, and remove `dnssec:` when `pointsman keys \
+             status` says that the zone may go unsigned"
         ));
     }
 }
@@ -306,18 +306,19 @@ fn check_removed(
             continue;
         }
         let policy = |ring: &KeyRing| policy_of(signed_before(older, &name), ring);
-        let words = match peek_keys(directory) {
+        let message = match peek_keys(directory) {
             Ok(None) => continue,
             Ok(Some(ring)) if is_free(&ring, &policy(&ring), now) => continue,
             Ok(Some(_)) => format!(
-                "{name} is no longer among the zones, and by the keys in {} its parent may point at it as signed",
+                "{name} is no longer among the zones, but the keys in {} show that its parent may still have a DS record for it",
                 directory.display()
             ),
             Err(why) => why,
         };
-        diagnostics.error(&elsewhere(directory), words).help(format!(
-            "take the zone back, run `pointsman keys unsign {name}`, and take it out when `pointsman keys status` \
-             says that it may go unsigned; or, if other servers sign it with these keys now, move the directory away"
+        diagnostics.error(&elsewhere(directory), message).help(format!(
+            "restore the zone, run `pointsman keys unsign {name}`, and remove the zone when `pointsman keys \
+             status` says that it may go unsigned; or, if other servers sign it with these keys now, move the \
+             directory away"
         ));
     }
 }
@@ -343,7 +344,7 @@ fn peek_keys(directory: &Path) -> Result<Option<KeyRing>, String> {
 /// Restarts the waiting times of keys that were made, and abandoned before any parent could point to them.
 /// Since then the zone was served without signatures, and caches have to forget that before a parent may
 /// point to the keys.
-fn begin_anew(directory: &KeyDirectory) -> Result<(), String> {
+fn restart_waiting_times(directory: &KeyDirectory) -> Result<(), String> {
     let mut ring = directory.ring()?;
     match ring.begin_anew() {
         true => directory.save(&ring),
@@ -351,8 +352,8 @@ fn begin_anew(directory: &KeyDirectory) -> Result<(), String> {
     }
 }
 
-/// Whether nobody relies on any of these keys: the parent was never told of a key that is in the zone, or
-/// removed its DS record long enough ago.
+/// Whether nobody relies on these keys: the parent never received a DS record for a key in the zone, or removed it long
+/// enough ago.
 fn is_free(ring: &KeyRing, policy: &KeyPolicy, now: Timestamp) -> bool {
     !ring.is_entered() || ring.free_at(policy, now).is_some_and(|free| free <= now)
 }
@@ -396,7 +397,7 @@ fn keys_of(zone: &Name, dnssec: &Dnssec, many: bool, now: Timestamp) -> Result<O
     let Some(mut ring) = KeyDirectory::peek(&dnssec.directory)?.filter(|ring| !ring.keys.is_empty()) else {
         return Ok(None);
     };
-    if let Some(why) = unlike(&ring, &dnssec.policy) {
+    if let Some(why) = policy_mismatch(&ring, &dnssec.policy) {
         return Err(why);
     }
     // Keys that were made before the first start are returned in the state that they will have after it.

@@ -12,7 +12,10 @@ impl Binder<'_> {
         let address = self.host_port(&tcp.address);
         if let (Some(send), None) = (&tcp.send, &tcp.expect) {
             self.diagnostics
-                .error(&send.place, "`send` without `expect`: that something was sent proves nothing")
+                .error(
+                    &send.place,
+                    "`send` needs `expect`: a successful send does not show that the target works",
+                )
                 .help("say what must come back, such as `expect: \"+PONG\"`, or leave both out");
         }
         let send = match &tcp.send {
@@ -25,8 +28,11 @@ impl Binder<'_> {
         };
         if let (Some(Match::Equals(_)), Some(node)) = (&expect, &tcp.expect) {
             self.diagnostics
-                .error(&node.place, "`equals` cannot work: a connection has no end to compare with")
-                .help("write the text alone (it must be in what is said), or `{matches: \"^…\"}`");
+                .error(
+                    &node.place,
+                    "`equals` is not supported in a TCP check: the response has no defined end",
+                )
+                .help("write the text alone (the response must contain it), or `{matches: \"^…\"}`");
         }
         let address = address?;
         let tls = tcp.tls.map(|tls| {
@@ -56,8 +62,8 @@ impl Binder<'_> {
             Value::Float(_) if node.place.text() == "1.3" => TlsVersion::V1_3,
             _ => {
                 self.diagnostics
-                    .error(&node.place, format!("`{}` is not a version of TLS to ask for", node.place.text()))
-                    .help("1.2 or 1.3; older ones are never spoken");
+                    .error(&node.place, format!("`{}` is not a supported TLS version", node.place.text()))
+                    .help("write 1.2 or 1.3");
                 TlsVersion::default()
             }
         }
@@ -70,42 +76,42 @@ mod tests {
 
     use crate::{CheckKind, Environment, parse};
 
-    fn said(check: &str) -> Result<CheckKind, String> {
-        let around =
+    fn messages(check: &str) -> Result<CheckKind, String> {
+        let environment =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
             "version: 1\nmode: observe\nsite: {{name: x}}\nlisten: {{dns: [\"127.0.0.1:53\"]}}\nregions:\n  \
              west: {{layers: {{service: [{check}]}}}}\n"
         );
-        let (config, _) = parse(&SourceText::new("c.yaml", text), &around)
+        let (config, _) = parse(&SourceText::new("c.yaml", text), &environment)
             .map_err(|diagnostics| diagnostics.render(false))?;
         Ok(config.checks[pointsman_base::CheckId(0)].kind.clone())
     }
 
     #[test]
-    fn a_client_certificate_has_a_key_and_somebody_to_see_it() {
+    fn a_client_certificate_needs_a_key_and_tls() {
         let own = Some(("/etc/x/c.pem".into(), "/etc/x/k.pem".into()));
         let both = "cert: c.pem, key: k.pem";
-        match said(&format!("{{tcp: {{address: \"db.example:5432\", tls: {{{both}}}}}}}")) {
+        match messages(&format!("{{tcp: {{address: \"db.example:5432\", tls: {{{both}}}}}}}")) {
             Ok(CheckKind::Tcp(check)) => {
                 let tls = check.tls.unwrap();
                 assert_eq!((tls.server_name.as_str(), tls.identity), ("db.example", own.clone()));
             }
             other => panic!("{other:?}"),
         }
-        match said(&format!("{{http: {{url: \"https://a.example/\", {both}}}}}")) {
+        match messages(&format!("{{http: {{url: \"https://a.example/\", {both}}}}}")) {
             Ok(CheckKind::Http(check)) => assert_eq!(check.identity, own),
             other => panic!("{other:?}"),
         }
-        for (check, words) in [
+        for (check, message) in [
             ("{tls: {address: \"a.example:443\", cert: c.pem}}", "needs both `cert` and `key`"),
             ("{http: {url: \"https://a.example/\", key: k.pem}}", "needs both `cert` and `key`"),
-            ("{http: {url: \"http://a.example/\", cert: c.pem, key: k.pem}}", "this URL is in the clear"),
-            ("{grpc: {url: \"http://a.example\", cert: c.pem, key: k.pem}}", "this URL is in the clear"),
+            ("{http: {url: \"http://a.example/\", cert: c.pem, key: k.pem}}", "this URL is not https"),
+            ("{grpc: {url: \"http://a.example\", cert: c.pem, key: k.pem}}", "this URL is not https"),
             ("{tcp: {address: \"a.example:1\", tls: true}}", "error"),
         ] {
-            let why = said(check).map(|kind| format!("{kind:?}")).unwrap_err();
-            assert!(why.contains(words), "{check}: {why}");
+            let why = messages(check).map(|kind| format!("{kind:?}")).unwrap_err();
+            assert!(why.contains(message), "{check}: {why}");
         }
     }
 }

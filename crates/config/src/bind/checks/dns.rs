@@ -28,7 +28,8 @@ impl Binder<'_> {
             (None, Some(texts)) => DnsRecords::Equals(self.expected(rtype, texts)),
             (Some(texts), Some(_)) => {
                 let place = texts.first().map_or(&dns.server.place, |text| &text.place);
-                self.diagnostics.error(place, "either `contains` or `equals`: `equals` lists all records");
+                self.diagnostics
+                    .error(place, "`contains` and `equals` cannot be combined: `equals` lists all records");
                 return None;
             }
         };
@@ -46,8 +47,8 @@ impl Binder<'_> {
             Err(_) if !text.value.contains([':', '/', ' ']) && !text.value.is_empty() => {
                 Some(HostPort { host: text.value.clone(), port: PORT })
             }
-            Err(unfit) => {
-                unfit.note(&text.place, self.diagnostics);
+            Err(invalid) => {
+                invalid.note(&text.place, self.diagnostics);
                 None
             }
         }
@@ -58,7 +59,7 @@ impl Binder<'_> {
             Some(rtype) => Some(rtype),
             None => {
                 self.diagnostics
-                    .error(&text.place, format!("`{}` is not a type of records", text.value))
+                    .error(&text.place, format!("`{}` is not a record type", text.value))
                     .help("write A, AAAA, SOA … or TYPE65280");
                 None
             }

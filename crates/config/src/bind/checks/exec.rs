@@ -15,7 +15,7 @@ impl Binder<'_> {
         let Some(program) = exec.argv.value.first().filter(|program| !program.is_empty()) else {
             self.diagnostics
                 .error(&exec.argv.place, "there is no program to run")
-                .help("write `argv: [/usr/local/bin/check, \"--fast\"]`; there is no shell to look it up in");
+                .help("write `argv: [/usr/local/bin/check, \"--fast\"]`; the program runs without a shell");
             return None;
         };
         let mut argv = exec.argv.value.clone();
@@ -43,7 +43,7 @@ impl Binder<'_> {
             return None;
         }
         let count = self.within(&icmp.count, 1..=COUNT_MAX, COUNT);
-        // By default half of them may be lost: one lost packet is no outage, whether of three or of twenty.
+        // By default half of the requests may be lost, so that a single lost packet is not an outage.
         let lost_max = self.within(&icmp.lost_max, 0..=count - 1, count / 2);
         Some(IcmpCheck { host: host.to_owned(), count: count as u8, lost_max: lost_max as u8 })
     }

@@ -73,10 +73,7 @@ impl Binder<'_> {
             "2" => HttpVersion::V2,
             _ => {
                 self.diagnostics
-                    .error(
-                        &node.place,
-                        format!("`{}` is not a version of HTTP that we speak", node.place.text()),
-                    )
+                    .error(&node.place, format!("`{}` is not a supported HTTP version", node.place.text()))
                     .help("write auto, 1.1 or 2");
                 HttpVersion::default()
             }

@@ -33,7 +33,7 @@ impl Binder<'_> {
         }
         let Some(cluster) = region.and_then(|region| self.regions[region].kubernetes.clone()) else {
             self.diagnostics
-                .error(place, "this check asks the Kubernetes cluster of its region, and there is none")
+                .error(place, "this check needs a region with a Kubernetes cluster")
                 .help("give the region `kubernetes: {kubeconfig: {file: …}}`");
             return None;
         };

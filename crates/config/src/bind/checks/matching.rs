@@ -1,4 +1,4 @@
-//! Reads what an answer must be like, and octets to send.
+//! Reads expected responses, and octets to send.
 
 use pointsman_base::from_base64;
 use pointsman_wire::from_hex;
@@ -14,7 +14,7 @@ use crate::yaml::{Node, Value};
 const REGEX_BYTES_MAX: usize = 1 << 20;
 
 impl Binder<'_> {
-    /// Reads a text as it stands, or octets as `{hex: …}` or `{base64: …}`.
+    /// Reads literal text, or octets as `{hex: …}` or `{base64: …}`.
     pub(super) fn octets(&mut self, node: &Node) -> Option<Vec<u8>> {
         match text(node) {
             Some(text) => Some(text.into_bytes()),
@@ -38,7 +38,8 @@ impl Binder<'_> {
             },
         };
         if matches!(&test, Match::Contains(wanted) if wanted.is_empty()) {
-            self.diagnostics.error(&node.place, "an empty text is in every answer: say what must come");
+            self.diagnostics
+                .error(&node.place, "an empty text matches every response: specify the expected text");
         }
         Some(test)
     }
@@ -48,7 +49,7 @@ impl Binder<'_> {
         if !is_pointer(&pointer.value) {
             self.diagnostics
                 .error(&pointer.place, format!("`{}` is not a JSON pointer (RFC 6901)", pointer.value))
-                .help("write the way to the value, as in `/status` or `/nodes/0/role`; `~1` is a slash in a key");
+                .help("write the path to the value, as in `/status` or `/nodes/0/role`; `~1` is a slash in a key");
             return None;
         }
         let wanted = match &node.value {
@@ -105,8 +106,8 @@ fn text(node: &Node) -> Option<String> {
     }
 }
 
-/// Whether a text is a JSON pointer: empty, or steps that each begin with a slash. A tilde stands
-/// for itself as `~0`, and for a slash as `~1`.
+/// Whether a text is a JSON pointer: empty, or segments that each begin with a slash. `~0` encodes a tilde, and `~1` a
+/// slash.
 fn is_pointer(text: &str) -> bool {
     (text.is_empty() || text.starts_with('/'))
         && text.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']))

@@ -6,8 +6,8 @@ mod exec;
 mod http;
 mod kubernetes;
 mod matching;
+mod passive;
 mod prometheus;
-mod told;
 
 use pointsman_base::{RegionId, SourceSpan};
 
@@ -37,7 +37,7 @@ impl Binder<'_> {
         std::iter::once(base.clone())
             .chain((2..).map(|n| format!("{base}-{n}")))
             .find(|name| self.checks.id(name).is_none())
-            .expect("one of endless names is free")
+            .expect("the candidate names are unlimited")
     }
 
     pub(in crate::bind) fn check(&mut self, scope: CheckScope<'_>, item: &Node) -> Option<(Check, Part)> {
@@ -85,12 +85,12 @@ impl Binder<'_> {
         let monitoring_only = schedule.monitoring_only.as_ref().is_some_and(|only| only.value);
         let part = Part { weight: schedule.weight.clone(), monitoring_only };
         let mut bound = self.schedule(&schedule, &item.place, self.defaults);
-        if !kind.answers_anew() {
+        if !kind.can_retry_early() {
             bound.retry = Retry::NEVER;
             if let Some(retry) = &schedule.retry_interval {
                 self.diagnostics
                     .error(&retry.place, format!("`{}` has no `retry_interval`", kind.word()))
-                    .help("to look again at once would find the same report again");
+                    .help("an immediate retry would return the same report");
             }
         }
         Some((Check { region, layer, monitoring_only, kind, schedule: bound }, part))
@@ -98,7 +98,9 @@ impl Binder<'_> {
 
     fn inside(&mut self, region: Option<RegionId>, place: &SourceSpan) -> Option<RegionId> {
         if region.is_none() {
-            self.diagnostics.error(place, "a cluster is no anchor").help("name a check of a target outside");
+            self.diagnostics
+                .error(place, "a cluster cannot be an anchor")
+                .help("use a check of a target outside all regions");
         }
         region
     }
@@ -115,9 +117,9 @@ impl Binder<'_> {
             self.diagnostics
                 .error(
                     &name.place,
-                    format!("cluster `{}` does not belong into layer `{}`", name.value, layer.word()),
+                    format!("cluster `{}` does not belong in layer `{}`", name.value, layer.word()),
                 )
-                .help("clusters are judged in `quorum`, or in `replication` for having caught up");
+                .help("put a cluster in the `quorum` layer, or in `replication` to check its lag");
         }
         let found = self.clusters[cluster].groups.iter().any(|&group| {
             let inside = self.groups[group].inside;

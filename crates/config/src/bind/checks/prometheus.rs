@@ -14,7 +14,8 @@ impl Binder<'_> {
     ) -> Option<PrometheusCheck> {
         let url = self.url(&own.url);
         if url.as_ref().is_some_and(|url| url.query().is_some()) {
-            self.diagnostics.error(&own.url.place, "the URL of a Prometheus server has no query of its own");
+            self.diagnostics
+                .error(&own.url.place, "the URL of a Prometheus server must not have a query string");
         }
         if own.query.value.trim().is_empty() {
             self.diagnostics

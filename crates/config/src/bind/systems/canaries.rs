@@ -1,7 +1,7 @@
-//! Canaries by a program, by SQL, by keys and values.
+//! Canaries that use a program, SQL, or a key-value store.
 //!
-//! Each writes once in every round, to each of its members: members are ways in, one for a region
-//! or a few, not every server there is.
+//! A canary writes to each of its members in every round. Members are therefore entry points, one or a few per region,
+//! and not a list of all servers.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use pointsman_base::SourceSpan;
 
 use super::canary::TIME_TO_TRUTH;
 use crate::bind::Binder;
-use crate::bind::clusters::WRITES_APART;
+use crate::bind::clusters::WRITE_INTERVAL_MIN;
 use crate::model::{
     Canary, ClusterKind, Endpoint, EtcdCanary, EtcdOptions, MysqlCanary, PostgresCanary, RedisCanary, Row,
     SpannerCanary, SpannerIdentity,
@@ -17,17 +17,17 @@ use crate::model::{
 use crate::read::Placed;
 use crate::spec;
 
-/// Ways in of one group.
-const WAYS_MAX: usize = 8;
-/// The table of rows, one for each site.
+/// The maximum number of entry points in one group.
+const ENTRY_POINTS_MAX: usize = 8;
+/// The default table, with one row per site.
 const TABLE: &str = "pointsman_canary";
 /// What keys begin with; the name of the site follows.
 const KEY: &str = "pointsman/canary/";
-/// Spanner's own clients try again for seconds.
+/// Spanner's own clients retry for several seconds.
 const SPANNER_TIME_TO_TRUTH: Duration = Duration::from_secs(20);
-/// Where a machine in Google's cloud asks who it is.
+/// The metadata server that provides credentials on Google Cloud.
 const METADATA_SERVER: &str = "http://metadata.google.internal";
-/// Replicas that may be waited for.
+/// The maximum number of replicas that a write can wait for.
 const REPLICAS_MAX: u32 = 16;
 
 impl Binder<'_> {
@@ -43,7 +43,7 @@ impl Binder<'_> {
         self.writes(name, Canary::Exec(check), TIME_TO_TRUTH, frame, place, |binder, text| {
             let fine = !text.value.is_empty() && !text.value.chars().any(char::is_control);
             if !fine {
-                binder.diagnostics.error(&text.place, "a member of a canary by a program needs a name");
+                binder.diagnostics.error(&text.place, "a member of `canary_exec` needs a name");
             }
             fine.then(|| Endpoint::Named(text.value.clone()))
         });
@@ -132,7 +132,10 @@ impl Binder<'_> {
         let named = matches!(*parts, ["projects", _, "instances", _, "databases", _]);
         if !named || !parts.iter().all(|part| plain(&part)) {
             self.diagnostics
-                .error(&own.database.place, format!("`{}` is not a database of Spanner", own.database.value))
+                .error(
+                    &own.database.place,
+                    format!("`{}` is not a Spanner database name", own.database.value),
+                )
                 .help("write it like `projects/shop/instances/prod/databases/orders`");
         }
         let metadata_server = own.metadata_server.as_ref().and_then(|text| self.base_url(text));
@@ -144,7 +147,10 @@ impl Binder<'_> {
             ),
             _ => {
                 self.diagnostics
-                    .error(&name.place, "either `service_account`, or `metadata_server`, or `anonymous`")
+                    .error(
+                        &name.place,
+                        "set only one of `service_account`, `metadata_server` and `anonymous`",
+                    )
                     .help("without any of them the machine's own account is used");
                 SpannerIdentity::Nobody
             }
@@ -161,7 +167,7 @@ impl Binder<'_> {
         });
     }
 
-    /// Takes a canary in, whose writes are to be few.
+    /// Adds a canary, and limits its write rate.
     fn writes(
         &mut self,
         name: &Placed<String>,
@@ -171,34 +177,37 @@ impl Binder<'_> {
         place: SourceSpan,
         endpoint: impl FnMut(&mut Self, &Placed<String>) -> Option<Endpoint>,
     ) {
-        if self.times(&frame, &place).interval < WRITES_APART {
+        if self.times(&frame, &place).interval < WRITE_INTERVAL_MIN {
             self.diagnostics
-                .error(&place, "a canary writes in every round: not more often than once in a second")
+                .error(&place, "a canary writes in every round, so its `interval` must be at least 1s")
                 .help("give it an `interval` of its own, such as 5s");
         }
-        if let Some(retry) = frame.retry_interval.as_ref().filter(|retry| retry.value.0 < WRITES_APART) {
-            self.diagnostics
-                .error(&retry.place, "a canary writes in every round: a `retry_interval` of 1s at least");
+        if let Some(retry) = frame.retry_interval.as_ref().filter(|retry| retry.value.0 < WRITE_INTERVAL_MIN)
+        {
+            self.diagnostics.error(
+                &retry.place,
+                "a canary writes in every round, so its `retry_interval` must be at least 1s",
+            );
         }
         let group_place = place.clone();
         let kind = ClusterKind::Canary(Box::new(canary));
         self.declare(name, kind, truth, frame, place, endpoint);
         let Some(cluster) = self.clusters.id(&name.value) else { return };
         for group in self.clusters[cluster].groups.clone() {
-            let ways = self.groups[group].members.len();
-            if ways > WAYS_MAX {
+            let entry_points = self.groups[group].members.len();
+            if entry_points > ENTRY_POINTS_MAX {
                 let group = self.groups.name(group).to_string();
                 self.diagnostics
                     .error(
                         &group_place,
-                        format!("`{group}` writes through {ways} members in every round; at most {WAYS_MAX}"),
+                        format!("`{group}` writes through {entry_points} members in every round; at most {ENTRY_POINTS_MAX}"),
                     )
                     .help("list one address for each region, or a few, rather than every server");
             }
         }
     }
 
-    /// The row of this site in a table, whose name stands in statements as it is.
+    /// This site's row. The table name is inserted into SQL statements unquoted, so it is validated here.
     fn row(&mut self, table: Option<Placed<String>>) -> Row {
         let plain = |name: &str| {
             let mut letters = name.bytes();
@@ -209,7 +218,7 @@ impl Binder<'_> {
             && (table.value.split('.').count() > 2 || !table.value.split('.').all(plain))
         {
             self.diagnostics
-                .error(&table.place, format!("`{}` is not a table that needs no quotes", table.value))
+                .error(&table.place, format!("`{}` is not a valid unquoted table name", table.value))
                 .help("letters, digits and `_`, perhaps with a schema before it: `ops.pointsman_canary`");
         }
         let table = table.map_or_else(|| TABLE.to_owned(), |table| table.value);
@@ -221,7 +230,7 @@ impl Binder<'_> {
         if let Some(beginning) = &beginning
             && (beginning.value.is_empty() || beginning.value.chars().any(|c| c.is_control() || c == ' '))
         {
-            self.diagnostics.error(&beginning.place, "a key has no spaces, and is not empty");
+            self.diagnostics.error(&beginning.place, "a key must not be empty or contain spaces");
         }
         let beginning = beginning.map_or_else(|| KEY.to_owned(), |key| key.value);
         format!("{beginning}{}", self.site)
@@ -241,9 +250,9 @@ mod tests {
              clusters:\n  watched:\n{cluster}\n\
              regions: {{eu: {{layers: {{quorum: [watched]}}}}}}\n"
         );
-        let around =
+        let environment =
             Environment { directory: "/etc".into(), state: None, runtime: None, processors: 2, site: None };
-        let loaded = parse(&SourceText::new("pointsman.yaml", text.as_str()), &around);
+        let loaded = parse(&SourceText::new("pointsman.yaml", text.as_str()), &environment);
         loaded.map(|(config, _)| config).map_err(|diagnostics| diagnostics.render(false))
     }
 
@@ -268,34 +277,37 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_a_load_or_a_hole_is_refused() {
+    fn excessive_load_and_unsafe_names_are_rejected() {
         let many: Vec<String> = (0..9).map(|n| format!("\"a{n}:1\"")).collect();
         for (cluster, complaint) in [
             (
                 "canary_redis: {inside: {eu: [\"a:1\"]}, replicas: 1, interval: 500ms, timeout: 400ms}",
-                "once in a second",
+                "must be at least 1s",
             ),
             (&*format!("canary_redis: {{inside: {{eu: [{}]}}, replicas: 1}}", many.join(", ")), "at most 8"),
             ("canary_redis: {inside: {eu: [\"a:1\"]}}", "replicas"),
             ("canary_redis: {inside: {eu: [\"a:1\"]}, replicas: 17}", "at most 16"),
-            ("canary_redis: {inside: {eu: [\"a:1\"]}, replicas: 1, key: \"a b\"}", "no spaces"),
+            ("canary_redis: {inside: {eu: [\"a:1\"]}, replicas: 1, key: \"a b\"}", "or contain spaces"),
             (
                 "canary_postgres: {inside: {eu: [\"host=a user=b\"]}, table: \"a; drop table b\"}",
-                "needs no quotes",
+                "not a valid unquoted table name",
             ),
-            ("canary_postgres: {inside: {eu: [\"host=a user=b\"]}, table: a.b.c}", "needs no quotes"),
+            (
+                "canary_postgres: {inside: {eu: [\"host=a user=b\"]}, table: a.b.c}",
+                "not a valid unquoted table name",
+            ),
             ("canary_mysql: {inside: {eu: [\"a:1\"]}, user: b, table: canary}", "needs its database"),
             ("canary_exec: {inside: {eu: [a]}, argv: []}", "no program to run"),
             ("canary_exec: {inside: {eu: [\"\"]}, argv: [a]}", "needs a name"),
-            ("spanner: {inside: {eu: [\"http://a\"]}, database: orders}", "not a database of Spanner"),
+            ("spanner: {inside: {eu: [\"http://a\"]}, database: orders}", "not a Spanner database name"),
             (
                 "spanner: {inside: {eu: [\"http://a\"]}, database: projects/a/instances/b/databases/..%2fc}",
-                "not a database of Spanner",
+                "not a Spanner database name",
             ),
             (
                 "spanner: {inside: {eu: [\"http://a\"]}, database: projects/a/instances/b/databases/c, \
                  anonymous: true, service_account: {env: A}}",
-                "either `service_account`",
+                "only one of `service_account`",
             ),
             ("canary_etcd: {inside: {eu: [\"http://a:1\"]}, username: b}", "both `username` and `password`"),
         ] {

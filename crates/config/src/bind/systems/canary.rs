@@ -9,9 +9,9 @@ use crate::model::{Canary, CanaryOptions, ClusterKind, Credential, DynamodbOptio
 use crate::read::Placed;
 use crate::spec;
 
-/// A canary knows nothing of elections: a write may fail for as long as most systems take.
+/// A canary cannot observe elections, so writes may fail for as long as an election takes in most systems.
 pub(super) const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
-/// DynamoDB's own clients give up on a try after seconds, and try again.
+/// DynamoDB's own clients time out after a few seconds and then retry.
 const DYNAMODB_TIME_TO_TRUTH: Duration = Duration::from_secs(20);
 const VALUE: &str = "{value}";
 
@@ -32,7 +32,7 @@ impl Binder<'_> {
             (None, None, None) => None,
             _ => {
                 self.diagnostics
-                    .error(&name.place, "either `token`, or both `user` and `password`, or none of them");
+                    .error(&name.place, "set either `token`, or both `user` and `password`, or none of them");
                 None
             }
         };
@@ -41,8 +41,8 @@ impl Binder<'_> {
             Some(body) => {
                 if !body.value.contains(VALUE) {
                     self.diagnostics
-                        .error(&body.place, "the body does not hold `{value}`")
-                        .help("it is where the value to be read back goes");
+                        .error(&body.place, "the body does not contain `{value}`")
+                        .help("`{value}` marks where the canary inserts the value that it reads back");
                 }
                 body.value
             }
@@ -78,7 +78,7 @@ impl Binder<'_> {
             if !everywhere && url.host_str().and_then(DynamodbOptions::region_of).is_none() {
                 binder
                     .diagnostics
-                    .error(&text.place, "the name of this endpoint does not tell its region")
+                    .error(&text.place, "the name of this endpoint does not include its region")
                     .help("write the `region` that requests are signed for, such as eu-west-1");
             }
             Some(Endpoint::Http(url))
@@ -115,14 +115,14 @@ mod tests {
                  secret_access_key: {{env: B}}\n{region}\
                  regions: {{eu: {{layers: {{quorum: [carts]}}}}, us: {{layers: {{quorum: [carts]}}}}}}\n"
             );
-            let around = Environment {
+            let environment = Environment {
                 directory: "/etc".into(),
                 state: None,
                 runtime: None,
                 processors: 2,
                 site: None,
             };
-            let loaded = parse(&SourceText::new("pointsman.yaml", text.as_str()), &around);
+            let loaded = parse(&SourceText::new("pointsman.yaml", text.as_str()), &environment);
             let (config, _) = loaded.map_err(|diagnostics| diagnostics.render(false))?;
             match &config.clusters.values().next().unwrap().kind {
                 ClusterKind::Canary(canary) => match &**canary {
@@ -137,6 +137,6 @@ mod tests {
         assert_eq!(options.region("dynamodb.shop.example.com"), "eu-west-1");
         assert!(load("", "https://dynamodb.us-east-1.amazonaws.com").is_ok());
         let diagnostics = load("", "http://127.0.0.1:8000").unwrap_err();
-        assert!(diagnostics.contains("does not tell its region"), "{diagnostics}");
+        assert!(diagnostics.contains("does not include its region"), "{diagnostics}");
     }
 }

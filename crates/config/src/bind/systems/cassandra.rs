@@ -10,8 +10,8 @@ use crate::model::{CassandraCanary, CassandraOptions, ClusterKind, Credential, K
 use crate::read::Placed;
 use crate::spec;
 
-/// Who stops hearing another says so after ten beats of its gossip, and a node that starts again
-/// takes longer than that; Cassandra's own detector takes 10 to 20 s (`phi_convict_threshold` 8).
+/// A node reports a peer as unresponsive after ten gossip heartbeats, and a restart takes longer than that. Cassandra's
+/// own failure detector takes 10 to 20 s (`phi_convict_threshold` 8).
 const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
 /// A login and a read, for each of which a coordinator gives its replicas 5 s
 /// (`read_request_timeout`).
@@ -30,7 +30,7 @@ impl Binder<'_> {
         let times = self.times(&frame, &place);
         let help = "a coordinator gives its replicas 5s for the login and 5s for the read; leave it at 12s";
         let linearizable_timeout =
-            self.patience(own.linearizable_timeout, LINEARIZABLE_TIMEOUT, &times, help);
+            self.quorum_probe_timeout(own.linearizable_timeout, LINEARIZABLE_TIMEOUT, &times, help);
         let tls = own.tls.is_some();
         let mut access = self.access(own.tls);
         access.credential = match (own.user, own.password) {
@@ -78,9 +78,9 @@ impl Binder<'_> {
             if let (Some(datacenter), Some(replication)) = (&value.datacenter, &replication)
                 && !replication.contains_key(&datacenter.value)
             {
-                let words =
+                let message =
                     format!("`{}` has no replicas in `{}` (`replication`)", keyspace.value, datacenter.value);
-                self.diagnostics.error(&datacenter.place, words);
+                self.diagnostics.error(&datacenter.place, message);
             }
             let datacenter = value.datacenter.map(|datacenter| datacenter.value);
             keyspaces.insert(keyspace.value, Keyspace { level: value.level, datacenter, replication });
@@ -106,7 +106,7 @@ impl Binder<'_> {
             }
             _ => {
                 self.diagnostics
-                    .error(&canary.table.place, format!("`{}` is no table that can be read", canary.table.value))
+                    .error(&canary.table.place, format!("`{}` is not a valid table name", canary.table.value))
                     .help("write it like \"pointsman.canary\", a table with one primary key of type int, by default `id`");
                 None
             }

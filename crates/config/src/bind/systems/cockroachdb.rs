@@ -9,9 +9,9 @@ use crate::model::{ClusterKind, CockroachdbOptions, CockroachdbSql, Endpoint};
 use crate::read::Placed;
 use crate::spec;
 
-/// A node's record of being alive is valid for 6 s (9 s before 23.1), and leases move after that.
+/// A node's liveness record is valid for 6 s (9 s before 23.1), and leases move after that.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
-/// A read waits for a lease to move. A range without a quorum says so by itself only after 60 s
+/// A read waits for a lease to move. A range reports a lost quorum only after 60 s
 /// (`kv.replica_circuit_breaker.slow_replication_threshold`).
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// CockroachDB's port for SQL.
@@ -26,10 +26,13 @@ impl Binder<'_> {
         place: SourceSpan,
     ) {
         let sql = own.sql.map(|sql| {
-            // Any replica answers that, for as long as it likes.
+            // Any replica can answer a historical read without a quorum.
             if sql.read.value.to_ascii_lowercase().contains("as of system time") {
                 self.diagnostics
-                    .error(&sql.read.place, "a read of the past proves nothing: any replica may answer it")
+                    .error(
+                        &sql.read.place,
+                        "a historical read does not prove a quorum: any replica may answer it",
+                    )
                     .help("leave out `AS OF SYSTEM TIME`");
             }
             CockroachdbSql {

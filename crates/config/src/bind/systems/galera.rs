@@ -9,12 +9,12 @@ use crate::model::{ClusterKind, GaleraOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// A member that is cut off finds out within 6.5 s (captured at default timings of EVS) and says so
-/// itself; from then on this is the time that members may take to agree anew.
+/// An isolated member detects and reports its isolation within 6.5 s (captured at default EVS timings). This is the
+/// additional time that the members may take to form a new component.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(5);
-/// A read that waits for others that are gone ends when the member finds out.
+/// A read that waits for unreachable members ends when the member detects their loss.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
-/// Arbitrators of one group. One makes an even number odd; more than that are strange already.
+/// The maximum number of arbitrators in one group. One is usually enough to make the number of voters odd.
 const ARBITRATORS_MAX: usize = 8;
 
 impl Binder<'_> {
@@ -28,7 +28,7 @@ impl Binder<'_> {
         let times = self.times(&frame, &place);
         let help = "a member takes up to 7s to find out that the others are gone; leave it at 8s";
         let linearizable_timeout =
-            self.patience(own.linearizable_timeout, LINEARIZABLE_TIMEOUT, &times, help);
+            self.quorum_probe_timeout(own.linearizable_timeout, LINEARIZABLE_TIMEOUT, &times, help);
         if own.arbitrators > ARBITRATORS_MAX {
             self.diagnostics
                 .error(&place, format!("{} arbitrators; at most {ARBITRATORS_MAX}", own.arbitrators));

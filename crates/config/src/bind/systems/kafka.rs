@@ -9,11 +9,10 @@ use crate::model::{ClusterKind, Credential, Endpoint, KafkaOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// Controllers elect within 2 to 3 s, and a broker that is gone is missed after 9 s
-/// (`broker.session.timeout.ms`). But brokers stick to a leader that has gone silent until their
-/// question to it has timed out after 30 s (`controller.socket.timeout.ms`), and so does what is
-/// asked through them (seen with 3.9.1: the leader cut off, the others knew of none for longer
-/// than 15 s).
+/// Controllers elect a leader within 2 to 3 s, and detect a lost broker after 9 s (`broker.session.timeout.ms`). But
+/// brokers keep using an unresponsive leader until their request times out after 30 s (`controller.socket.timeout.ms`),
+/// which also delays requests sent through them. With 3.9.1 and an isolated leader, the other brokers reported no
+/// leader for more than 15 s.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(60);
 
 impl Binder<'_> {
@@ -38,9 +37,9 @@ impl Binder<'_> {
         };
         if let Some(mechanism) = own.mechanism.as_ref().filter(|_| access.credential.is_none()) {
             self.diagnostics
-                .error(&mechanism.place, "a mechanism without a login: `user` and `password` are missing");
+                .error(&mechanism.place, "`mechanism` is set, but `user` and `password` are missing");
         }
-        self.beginnings(&own.topics);
+        self.validate_patterns(&own.topics);
         let options = KafkaOptions {
             access,
             mechanism: own.mechanism.map(|mechanism| mechanism.value).unwrap_or_default(),

@@ -38,7 +38,7 @@ impl Binder<'_> {
         self.host_port(text).map(Endpoint::Port)
     }
 
-    /// Who logs in to a MySQL server.
+    /// Reads a MySQL login.
     pub(super) fn mysql_login(
         &mut self,
         user: String,
@@ -49,8 +49,8 @@ impl Binder<'_> {
         MysqlLogin { user, password: password.map(|secret| self.secret(secret)), tls }
     }
 
-    /// The budget of a probe that takes a quorum; `why` it must not be shorter than the local one's.
-    fn patience(
+    /// Reads the timeout of a quorum probe. `why` explains why it must not be shorter than the local probe's.
+    fn quorum_probe_timeout(
         &mut self,
         given: Option<Placed<spec::Span>>,
         default: Duration,
@@ -62,7 +62,10 @@ impl Binder<'_> {
             Some(span) if span.value.0 < times.timeout => {
                 let timeout = show_span(times.timeout);
                 self.diagnostics
-                    .error(&span.place, format!("shorter than the local probe's {timeout}"))
+                    .error(
+                        &span.place,
+                        format!("`linearizable_timeout` is shorter than the local probe's {timeout}"),
+                    )
                     .help(why.to_owned());
                 default
             }

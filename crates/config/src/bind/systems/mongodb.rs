@@ -9,8 +9,8 @@ use crate::model::{ClusterKind, Endpoint, MongodbLogin, MongodbMechanism, Mongod
 use crate::read::Placed;
 use crate::spec;
 
-/// A primary that is cut off steps down, and the others elect another, after
-/// `electionTimeoutMillis`, 10 s by default and up to a seventh more by chance; and the election.
+/// An isolated primary steps down, and the others start an election, after `electionTimeoutMillis`: 10 s by default,
+/// plus a random offset of up to a seventh. The rest is for the election.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
 /// A linearizable read waits for one round trip to a majority.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,9 +24,9 @@ impl Binder<'_> {
         place: SourceSpan,
     ) {
         let times = self.times(&frame, &place);
-        let help = "it takes a round trip to a majority of the members; leave it at 5s";
+        let help = "the read takes a round trip to a majority of the members; leave it at 5s";
         let linearizable_timeout =
-            self.patience(own.linearizable_timeout.take(), LINEARIZABLE_TIMEOUT, &times, help);
+            self.quorum_probe_timeout(own.linearizable_timeout.take(), LINEARIZABLE_TIMEOUT, &times, help);
         let login = self.mongodb_login(&mut own);
         let without_vote: Vec<_> =
             own.without_vote.iter().filter_map(|text| Some((text, self.host_port(text)?))).collect();
@@ -46,7 +46,7 @@ impl Binder<'_> {
             if !groups.iter().any(|id| self.groups[*id].members.iter().any(|m| m.endpoint == listed)) {
                 self.diagnostics
                     .error(&text.place, format!("{listed} is not a member of `{}`", name.value))
-                    .help("a member without a vote is listed among the members, and here again");
+                    .help("list a member without a vote both among the members and under `without_vote`");
             }
         }
     }
@@ -70,15 +70,15 @@ impl Binder<'_> {
             (None, None) => {
                 let stray = mechanism.as_ref().map(|given| &given.place);
                 if let Some(place) = stray.or(own.database.as_ref().map(|given| &given.place)) {
-                    self.diagnostics.error(place, "nobody logs in: give `user` and `password` too");
+                    self.diagnostics.error(place, "the login is incomplete: give `user` and `password` too");
                 }
                 return None;
             }
             (Some(lone), None) => {
-                self.diagnostics.error(&lone.place, "a user logs in with a password: give `password` too");
+                self.diagnostics.error(&lone.place, "`user` needs a password: give `password` too");
             }
             (None, Some(lone)) => {
-                self.diagnostics.error(&lone.place, "a password is that of a user: give `user` too");
+                self.diagnostics.error(&lone.place, "`password` needs a user: give `user` too");
             }
         }
         Some(MongodbLogin {

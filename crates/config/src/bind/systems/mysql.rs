@@ -9,9 +9,9 @@ use crate::model::{ClusterKind, LagUnit, MaximumLag, MysqlOptions, MysqlUser};
 use crate::read::Placed;
 use crate::spec;
 
-/// A restart of a writer that nobody replaces takes about as long as PostgreSQL's.
+/// The time allowed for a writer to restart; the same as for PostgreSQL.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(10);
-/// With a kilobyte for each transaction this is what PostgreSQL may lose.
+/// At one kilobyte per transaction, this equals PostgreSQL's default loss limit.
 const TRANSACTIONS_MAX: u64 = 1000;
 
 impl Binder<'_> {

@@ -9,10 +9,10 @@ use crate::model::{ClusterKind, MysqlGrOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// Members that are gone are UNREACHABLE after 5 s (captured at defaults); from then on this is the
-/// time that those that are left may take to agree anew.
+/// Lost members are UNREACHABLE after 5 s (captured at defaults). This is the additional time that the remaining
+/// members may take to agree on a new view.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(6);
-/// A read that waits for others that are gone waits forever: this is when we stop.
+/// Without a timeout, a read that waits for lost members would block forever.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Binder<'_> {
@@ -24,9 +24,9 @@ impl Binder<'_> {
         place: SourceSpan,
     ) {
         let times = self.times(&frame, &place);
-        let help = "it waits for what the group still has to apply; leave it at 5s";
+        let help = "the read waits until the group has applied its pending transactions; leave it at 5s";
         let linearizable_timeout =
-            self.patience(own.linearizable_timeout, LINEARIZABLE_TIMEOUT, &times, help);
+            self.quorum_probe_timeout(own.linearizable_timeout, LINEARIZABLE_TIMEOUT, &times, help);
         let options =
             MysqlGrOptions { login: self.mysql_login(own.user, own.password, own.tls), linearizable_timeout };
         self.declare(name, ClusterKind::MysqlGr(options), TIME_TO_TRUTH, frame, place, Self::host);

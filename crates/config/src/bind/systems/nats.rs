@@ -9,7 +9,7 @@ use crate::model::{ClusterKind, Endpoint, NatsOptions, NatsPublish};
 use crate::read::Placed;
 use crate::spec;
 
-/// A meta leader that is cut off calls itself one for up to 14 s (captured: 11 to 14).
+/// An isolated meta leader reports itself as leader for up to 14 s (captured: 11 to 14).
 const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
 /// Without a quorum a message is never acknowledged; with one, in milliseconds.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,7 +41,7 @@ impl Binder<'_> {
 
     fn nats_publish(&mut self, publish: spec::NatsPublish) -> NatsPublish {
         let subject = publish.subject;
-        // A wildcard or a space would make another command of it.
+        // A wildcard or a space would change the meaning of the command.
         let plain = |c: char| c.is_ascii_graphic() && c != '*' && c != '>';
         if subject.value.is_empty() || !subject.value.chars().all(plain) {
             self.diagnostics

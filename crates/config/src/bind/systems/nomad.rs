@@ -9,8 +9,8 @@ use crate::model::{ClusterKind, Credential, Endpoint, NomadOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// With the default `raft_multiplier` of 1 a leader that is cut off gives up within half a second and a
-/// follower misses it after one to two; then an election. (By its documentation.)
+/// According to Nomad's documentation, with the default `raft_multiplier` of 1 an isolated leader steps down within 0.5
+/// s, and a follower detects the loss after 1 to 2 s. An election follows.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(6);
 /// Nomad gives up on a request that finds no leader after its RPC hold timeout, 5 s.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -39,7 +39,7 @@ impl Binder<'_> {
             let reserved = path == "nomad" || path.starts_with("nomad/") || path.starts_with('/');
             if path.is_empty() || path.len() > PATH_CHARS_MAX || !path.chars().all(fits) || reserved {
                 self.diagnostics
-                    .error(&variable.place, format!("`{path}` is no path of a variable of its own"))
+                    .error(&variable.place, format!("`{path}` is not a valid path for the probe's variable"))
                     .help(
                         "such as `pointsman`: letters, digits, `-`, `_`, `~` and `/`, and not below `nomad/`",
                     );

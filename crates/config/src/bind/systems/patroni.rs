@@ -9,8 +9,8 @@ use crate::model::{ClusterKind, Endpoint, PatroniOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// With Patroni's own `ttl` of 30 s and `loop_wait` of 10 s a lease runs out, and another takes
-/// over, within this.
+/// With Patroni's default `ttl` of 30 s and `loop_wait` of 10 s, the lease expires and another member takes over within
+/// this time.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(45);
 
 impl Binder<'_> {

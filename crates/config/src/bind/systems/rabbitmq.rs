@@ -9,8 +9,8 @@ use crate::model::{ClusterKind, Credential, Endpoint, RabbitmqOptions, RabbitmqP
 use crate::read::Placed;
 use crate::spec;
 
-/// A queue elects a new leader within 5 s at default timings; nodes that are cut off are noticed
-/// once questions about their queues time out (captured: after 5 to 9 s).
+/// A queue elects a new leader within 5 s at default timings. Isolated nodes are detected when requests about their
+/// queues time out (captured: after 5 to 9 s).
 const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
 /// RabbitMQ never gives up on a confirmation; it takes as long as an election if there is one.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);
@@ -27,14 +27,14 @@ impl Binder<'_> {
         own: spec::Rabbitmq,
         place: SourceSpan,
     ) {
-        // The management API takes from 1.5 to 9 s while nodes are unreachable (captured): that is
-        // when its answer matters, so it gets all the time there is.
+        // The management API takes 1.5 to 9 s while nodes are unreachable (captured). Its answer matters most then, so
+        // the default timeout is the whole interval.
         frame.timeout = frame
             .timeout
             .or(Some(spec::Span(frame.interval.map_or(self.defaults.interval, |interval| interval.0))));
         let mut access = self.access(own.tls);
         access.credential = Some(Credential::Basic { user: own.user, password: self.secret(own.password) });
-        self.beginnings(&own.queues);
+        self.validate_patterns(&own.queues);
         let publish = own.publish.map(|publish| {
             let vhost = publish.vhost.as_ref();
             for name in [Some(&publish.queue), vhost].into_iter().flatten() {
@@ -66,13 +66,13 @@ impl Binder<'_> {
         });
     }
 
-    /// Names of parts, or the beginnings of names with a `*` at the end.
-    pub(in crate::bind) fn beginnings(&mut self, patterns: &[Placed<String>]) {
+    /// Validates patterns: each is a name, or a prefix followed by `*`.
+    pub(in crate::bind) fn validate_patterns(&mut self, patterns: &[Placed<String>]) {
         for pattern in patterns {
             if pattern.value.strip_suffix('*').unwrap_or(&pattern.value).contains('*') {
                 self.diagnostics
-                    .error(&pattern.place, format!("`{}` has a `*` that is not its end", pattern.value))
-                    .help("a name, or the beginning of names and a `*`");
+                    .error(&pattern.place, format!("`{}` may have a `*` only at its end", pattern.value))
+                    .help("write a name, or a prefix followed by `*`");
             }
         }
     }

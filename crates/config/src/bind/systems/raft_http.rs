@@ -1,4 +1,4 @@
-//! Any system that elects a leader and tells of it in JSON over HTTP.
+//! Any system that elects a leader and reports it in JSON over HTTP.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::model::{
 use crate::read::Placed;
 use crate::spec;
 
-/// Of systems that we know nothing of: as with those that take their time.
+/// The system is unknown, so the default suits systems with slow elections.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -28,7 +28,7 @@ impl Binder<'_> {
             &frame,
             &place,
             LINEARIZABLE_TIMEOUT,
-            "give it what the system itself takes to give up, and a second",
+            "use the system's own timeout plus one second",
         );
         let mut access = self.access(own.tls);
         access.credential = own.token.map(|token| Credential::Bearer(self.secret(token)));

@@ -9,8 +9,8 @@ use crate::model::{ClusterKind, Endpoint, RedisLogin, RedisSentinelOptions, Redi
 use crate::read::Placed;
 use crate::spec;
 
-/// With `down-after-milliseconds` as Redis has it, Sentinels take a master for down after 30 s;
-/// most set 5 s or less. A failover itself takes some 2 s, and 10 s more for the old master.
+/// Sentinels consider a master down after `down-after-milliseconds`: 30 s by default, but most installations set 5 s or
+/// less. The failover takes about 2 s, and reconfiguring the old master another 10 s.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(10);
 
 impl Binder<'_> {
@@ -36,8 +36,7 @@ impl Binder<'_> {
 
     pub(super) fn redis_login(&mut self, login: spec::RedisLogin) -> RedisLogin {
         if let (Some(user), None) = (&login.user, &login.password) {
-            self.diagnostics
-                .error(&user.place, "a user of Redis logs in with a password: give `password` too");
+            self.diagnostics.error(&user.place, "a Redis `user` needs a password: give `password` too");
         }
         RedisLogin {
             user: login.user.map(|user| user.value),
@@ -61,7 +60,7 @@ impl Binder<'_> {
         Some(Endpoint::Redis(RedisTarget { address, sentinel }))
     }
 
-    /// Every group needs Sentinels, three at the best, and servers.
+    /// Checks that every group has servers and Sentinels, preferably three or five Sentinels.
     fn count_sentinels(&mut self, name: &Placed<String>, place: &SourceSpan) {
         let Some(cluster) = self.clusters.id(&name.value) else { return };
         for group in self.clusters[cluster].groups.clone() {
@@ -73,7 +72,7 @@ impl Binder<'_> {
                 (0, _) | (_, 0) => {
                     self.diagnostics
                         .error(place, format!("`{group}` has {sentinels} Sentinels and {servers} servers"))
-                        .help("list both: \"sentinel://…\" those that vote, \"redis://…\" those that have the data");
+                        .help("list both: \"sentinel://…\" for the voters and \"redis://…\" for the data servers");
                 }
                 (n, _) if n < 3 || n % 2 == 0 => {
                     self.diagnostics

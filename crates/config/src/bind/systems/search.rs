@@ -9,9 +9,8 @@ use crate::model::{ClusterKind, Credential, Endpoint, SearchDialect, SearchOptio
 use crate::read::Placed;
 use crate::spec;
 
-/// A leader that has gone silent is given up after three checks of 10 s, and the first state that
-/// its successor publishes waits another 30 s for it (seen with OpenSearch 2.19: until then the
-/// new leader itself says that there is none).
+/// An unresponsive leader is dropped after three checks of 10 s, and the first state that its successor publishes waits
+/// another 30 s for it. Until then even the new leader reports that there is none (seen with OpenSearch 2.19).
 const TIME_TO_TRUTH: Duration = Duration::from_secs(75);
 /// For a change of the state to be published, on a busy leader too.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -40,19 +39,21 @@ impl Binder<'_> {
             (None, None, Some(key)) => Some(Credential::ApiKey(self.secret(key))),
             (None, None, None) => None,
             _ => {
-                self.diagnostics
-                    .error(&name.place, "either both `user` and `password`, or `api_key`, or none of them");
+                self.diagnostics.error(
+                    &name.place,
+                    "set either both `user` and `password`, or `api_key`, or none of them",
+                );
                 None
             }
         };
-        self.beginnings(&own.indices);
+        self.validate_patterns(&own.indices);
         if let Some(index) = &own.proof_index {
-            // What an index may be called, and nothing that means more than one.
+            // Accept only the name of a single index, not a pattern or a list.
             let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
             let begins = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '.';
             if !index.value.starts_with(begins) || !index.value.chars().all(plain) {
                 self.diagnostics
-                    .error(&index.place, format!("`{}` is no name of an index", index.value))
+                    .error(&index.place, format!("`{}` is not a valid index name", index.value))
                     .help("lower-case letters, digits, `-`, `_` and `.`; it is one index, not a pattern");
             }
         }

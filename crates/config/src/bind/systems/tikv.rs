@@ -9,13 +9,13 @@ use crate::model::{ClusterKind, Endpoint, EtcdOptions, TikvOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// A PD elects within 3 s (`lease`, `election-interval`), and 500 ms ticks of its etcd go before that.
+/// PD elects a leader within 3 s (`lease`, `election-interval`), after the 500 ms ticks of its embedded etcd.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
 /// Its etcd gives up on a read that finds no quorum after 7 s and more.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// From 8.2 on PD waits 3 s for a leader before it says that there is none.
-const HEARS_OF_NO_LEADER: Duration = Duration::from_secs(4);
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Binder<'_> {
     pub(in super::super) fn tikv(
@@ -25,10 +25,10 @@ impl Binder<'_> {
         own: spec::Tikv,
         place: SourceSpan,
     ) {
-        // Not longer than the read of its etcd may take, which is held against it.
+        // The default must not exceed `linearizable_timeout`, which is validated against it.
         let interval = frame.interval.map_or(self.defaults.interval, |interval| interval.0);
         let bound = own.linearizable_timeout.as_ref().map_or(interval, |read| interval.min(read.value.0));
-        let timeout = self.defaults.timeout.min(interval).max(HEARS_OF_NO_LEADER.min(bound));
+        let timeout = self.defaults.timeout.min(interval).max(NO_LEADER_TIMEOUT.min(bound));
         frame.timeout = frame.timeout.or(Some(spec::Span(timeout)));
         let linearizable_timeout = self.linearizable_timeout(
             own.linearizable_timeout,

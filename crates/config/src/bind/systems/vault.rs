@@ -9,9 +9,8 @@ use crate::model::{ClusterKind, Endpoint, VaultOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// A standby gives the active node up after two heartbeats of 5 s that failed, and tells so with the
-/// next one (seen with 1.21: 11 s); then an election, for which the default
-/// `performance_multiplier` of 5 allows some seconds.
+/// A standby drops the active node after two failed heartbeats of 5 s, and reports that with the next one (seen with
+/// 1.21: 11 s). The election that follows takes a few seconds at the default `performance_multiplier` of 5.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(20);
 /// For a write that is passed on to the active node.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);

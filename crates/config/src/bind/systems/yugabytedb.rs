@@ -9,8 +9,8 @@ use crate::model::{ClusterKind, Endpoint, YugabytedbOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// A leader's lease lasts 2 s, and followers elect another after 3 s without word from it; a master
-/// that asks others for their roles waits for those that hang.
+/// A leader's lease lasts 2 s, and followers start an election after 3 s without a heartbeat. A master that queries the
+/// roles of the others waits for unresponsive ones.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(12);
 
 impl Binder<'_> {
@@ -21,7 +21,7 @@ impl Binder<'_> {
         own: spec::Yugabytedb,
         place: SourceSpan,
     ) {
-        // The list of masters waits for those that hang: that is when it matters.
+        // The list of masters is slow while a master hangs, and its answer matters most then.
         frame.timeout = frame
             .timeout
             .or(Some(spec::Span(frame.interval.map_or(self.defaults.interval, |interval| interval.0))));

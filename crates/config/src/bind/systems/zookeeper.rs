@@ -9,9 +9,9 @@ use crate::model::{ClusterKind, Endpoint, ZooKeeperOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// A leader that is cut off goes on saying so for `syncLimit` × `tickTime`: 10 s by default.
+/// An isolated leader reports itself as leader for `syncLimit` × `tickTime`: 10 s by default.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(12);
-/// A session that was asked of it hangs for as long.
+/// A session request to an isolated leader hangs for the same time.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Binder<'_> {

@@ -11,12 +11,12 @@ pub struct Access {
     pub ca: Option<PathBuf>,
     /// Client certificate and key, as PEM files.
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// Credential that is sent in addition. Plans do not keep it: what they contain has its login elsewhere.
+    /// An additional credential. Plans do not store it, because their logins are stored separately.
     #[serde(skip)]
     pub credential: Option<Credential>,
 }
 
-/// What an HTTP server is shown. Secrets are read each time they are used.
+/// A credential for an HTTP server. Secrets are read each time they are used.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Credential {
     /// A token (RFC 6750 §2.1).

@@ -86,7 +86,7 @@ pub struct NatsOptions {
     pub linearizable_timeout: Duration,
     /// Where the linearizable probe publishes to; without it there is no such probe.
     pub publish: Option<NatsPublish>,
-    /// How many replicated streams may be lost; without it they are not looked at.
+    /// How many replicated streams may be lost; without it streams are not checked.
     pub streams_lost_max: Option<LostMax>,
 }
 

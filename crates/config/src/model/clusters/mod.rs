@@ -43,7 +43,7 @@ pub struct Cluster {
     pub time_to_truth: Duration,
     /// What to conclude of a group whose voters are all silent while lower layers pass.
     pub silent_means: SilentMeans,
-    /// How far a region may be behind where the cluster stands in its `replication` layer.
+    /// How far a region may be behind if the cluster is in its `replication` layer.
     pub lag: Option<LagBound>,
     /// Where the configuration declares it.
     pub place: SourceSpan,
@@ -116,9 +116,9 @@ pub enum ClusterKind {
 pub struct Failover {
     /// What it does when the old writer cannot be reached to be fenced.
     pub unreachable_writer: UnreachableWriter,
-    /// How much may be lost without asking an operator …
+    /// How much data may be lost without an operator's approval.
     pub maximum_lag: MaximumLag,
-    /// … and the unit that the log is counted in.
+    /// The unit in which the log is measured.
     pub unit: LagUnit,
     /// The server's setting that limits how long a standby waits for a silent writer; 60 s by default.
     pub receiver_timeout: &'static str,
@@ -145,7 +145,7 @@ impl ClusterKind {
         Some(Failover { unreachable_writer, maximum_lag, unit: self.lag()?, receiver_timeout })
     }
 
-    /// Whether it is PostgreSQL under one Patroni cluster over all regions, which replaces a lost writer by itself.
+    /// Whether it is PostgreSQL under one Patroni cluster over all regions, which replaces a lost writer automatically.
     pub fn is_spanning_patroni(&self) -> bool {
         matches!(self, Self::Postgres(own) if own.patroni.as_ref().is_some_and(|rest| rest.spans_regions))
     }

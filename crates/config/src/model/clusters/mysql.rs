@@ -46,7 +46,7 @@ pub struct MysqlOptions {
     pub unreachable_writer: UnreachableWriter,
     /// How much a promotion may lose without asking an operator, in transactions.
     pub maximum_lag: MaximumLag,
-    /// A user of the applications: that its writes are refused proves a fence.
+    /// An application user. A refused write by this user proves that a fence works.
     pub proof: Option<MysqlUser>,
     /// The user as which an old writer replicates from the new one.
     pub replication: Option<MysqlUser>,

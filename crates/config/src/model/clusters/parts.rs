@@ -19,8 +19,8 @@ impl LostMax {
     }
 }
 
-/// Parts that were forgotten on a member long gone must not move traffic; the loss of a member that matters costs far
-/// more than this share.
+/// Orphaned parts on a member that was removed long ago must not move traffic. The loss of an active member affects far
+/// more than 10% of the parts.
 impl Default for LostMax {
     fn default() -> Self {
         Self::Percent(10)

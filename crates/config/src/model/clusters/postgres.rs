@@ -67,8 +67,8 @@ impl MaximumLag {
     }
 }
 
-/// The bytes are those of Patroni's `maximum_lag_on_failover`. Small writes take hours to add up to that much, so time
-/// is bounded as well: a standby that is behind by more than a restart takes has a broken replication.
+/// The size is Patroni's default `maximum_lag_on_failover`. Small writes take hours to reach that size, so time is
+/// bounded too: if a standby lags by more than the duration of a restart, its replication is broken.
 impl Default for MaximumLag {
     fn default() -> Self {
         Self { log: 1 << 20, time: Duration::from_secs(10) }

@@ -22,9 +22,9 @@ pub struct Profile<'a> {
     pub parts: Option<(&'static str, LostMax)>,
     /// Time allowed for the probe that only a member with a quorum can answer; `None` if there is no such probe.
     pub linearizable_timeout: Option<Duration>,
-    /// How long the system itself takes to miss members that fall silent, where that comes before the time to truth.
+    /// How long the system takes to detect unresponsive members, if that delay precedes the time to truth.
     pub misses_silence: Option<&'static str>,
-    /// Whether all regions may reach it by the same endpoint, which finds the way to the data by itself.
+    /// Whether all regions may share one endpoint, which routes requests to the data.
     pub has_one_endpoint: bool,
 }
 
@@ -58,7 +58,7 @@ pub enum Voters<'a> {
     Members,
     /// Every member at first; once a leader reports its voters, they may turn out to be other machines.
     PerhapsElsewhere,
-    /// Every member, and in each group so many arbitrators, which cannot be probed.
+    /// Every member, plus this many arbitrators per group, which cannot be probed.
     WithArbitrators(usize),
     /// Every member apart from these.
     Without(&'a [HostPort]),
@@ -237,7 +237,7 @@ impl ClusterKind {
                 parts: None,
                 linearizable_timeout: None,
                 misses_silence: Some(
-                    "Sentinels miss them after `down-after-milliseconds`, 30s as Redis has it",
+                    "Sentinels detect the loss after `down-after-milliseconds`, 30s by default",
                 ),
                 has_one_endpoint: false,
             },

@@ -1,4 +1,4 @@
-//! Checks that probe nothing: the target, or an Alertmanager, reports to us.
+//! Passive checks: the target or an Alertmanager sends reports to Pointsman.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::model::{Alertmanager, AlertmanagerCheck, CheckKind, LabelMatcher, Lab
 use crate::read::{Entries, Placed};
 use crate::spec;
 
-/// The intervals that may be given for a route of Alertmanager, which itself takes any.
+/// The accepted range of a route's intervals. Alertmanager itself has no limits.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Alertmanager's own default of `group_interval`.
@@ -26,13 +26,13 @@ impl Binder<'_> {
         shared: &spec::Schedule,
         place: &SourceSpan,
     ) -> Option<PushCheck> {
-        self.is_told(scope, shared, place);
-        self.word(&own.name, "a target that reports itself");
+        self.reject_probe_settings(scope, shared, place);
+        self.validate_name(&own.name, "a push check");
         let name = own.name.value;
         let is_taken = |kind: &CheckKind| matches!(kind, CheckKind::Push(other) if other.name == name);
         if self.checks.iter().any(|(_, check)| is_taken(&check.kind)) {
             self.diagnostics
-                .error(&own.name.place, format!("two targets report themselves as `{name}`"))
+                .error(&own.name.place, format!("two push checks are named `{name}`"))
                 .help("reports go to /v1/push/NAME: each needs a name of its own");
         }
         let (ttl, least, most) = (own.ttl.value.0, PushCheck::TTL_MIN, PushCheck::TTL_MAX);
@@ -44,14 +44,14 @@ impl Binder<'_> {
         Some(PushCheck { token: self.secret(own.token), name, ttl, silence: own.silence })
     }
 
-    /// Reads the Alertmanagers that report to us. Returns the name of each with its place.
+    /// Reads `alertmanagers`. Returns their names with their locations.
     pub(in crate::bind) fn alertmanagers(
         &mut self,
         specs: Entries<spec::Alertmanager>,
     ) -> Vec<Placed<String>> {
         let mut named = Vec::new();
         for (name, spec) in specs.0 {
-            self.word(&name, "an Alertmanager");
+            self.validate_name(&name, "an Alertmanager");
             let mut interval = |span: &Placed<spec::Span>, key: &str| {
                 if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&span.value.0) {
                     let (least, most) = (show_span(INTERVAL_MIN), show_span(INTERVAL_MAX));
@@ -71,7 +71,7 @@ impl Binder<'_> {
     }
 
     /// Warns of Alertmanagers that no check uses.
-    pub(in crate::bind) fn idle_alertmanagers(&mut self, named: &[Placed<String>]) {
+    pub(in crate::bind) fn warn_of_unused_alertmanagers(&mut self, named: &[Placed<String>]) {
         for name in named {
             let uses =
                 |kind: &CheckKind| matches!(kind, CheckKind::Alertmanager(own) if own.from == name.value);
@@ -93,7 +93,7 @@ impl Binder<'_> {
         shared: &spec::Schedule,
         place: &SourceSpan,
     ) -> Option<AlertmanagerCheck> {
-        self.is_told(scope, shared, place);
+        self.reject_probe_settings(scope, shared, place);
         let found = self.alertmanagers.contains_key(&own.from.value).then_some(());
         if found.is_none() && !self.declared.contains(&("alertmanagers", own.from.value.clone())) {
             let meant = nearest(&own.from.value, self.alertmanagers.keys().map(String::as_str));
@@ -115,33 +115,33 @@ impl Binder<'_> {
                 }
             }
         }
-        let sound = matchers.len() == own.matchers.value.len();
-        if sound && matchers.iter().all(|matcher| matcher.holds(&BTreeMap::new())) {
+        let is_valid = matchers.len() == own.matchers.value.len();
+        if is_valid && matchers.iter().all(|matcher| matcher.holds(&BTreeMap::new())) {
             self.diagnostics
                 .error(
                     &own.matchers.place,
-                    "these matchers hold for every alert, for one that always fires too",
+                    "these matchers match every alert, including alerts that always fire",
                 )
                 .help("name the alerts that mean a failure, such as 'alertname=\"RegionDown\"'");
         }
         found?;
-        sound.then_some(AlertmanagerCheck { from: own.from.value, matchers })
+        is_valid.then_some(AlertmanagerCheck { from: own.from.value, matchers })
     }
 
-    /// Reports what makes no sense for a check that probes nothing.
-    fn is_told(&mut self, scope: CheckScope<'_>, shared: &spec::Schedule, place: &SourceSpan) {
+    /// Rejects settings that do not apply to a passive check.
+    fn reject_probe_settings(&mut self, scope: CheckScope<'_>, shared: &spec::Schedule, place: &SourceSpan) {
         if scope.region.is_none() {
             self.diagnostics
                 .error(
                     place,
-                    "a check that only receives reports is no anchor: it shows that others reach us, not that we reach them",
+                    "a check that only receives reports cannot be an anchor: it does not show that this site can reach others",
                 )
-                .help("name a check of a target outside");
+                .help("use a check of a target outside all regions");
         }
         for (given, key) in [(shared.timeout.is_some(), "timeout"), (shared.source.is_some(), "source")] {
             if given {
                 self.diagnostics
-                    .error(place, format!("`{key}` means nothing here: this check sends no probes"));
+                    .error(place, format!("`{key}` has no effect here: this check sends no probes"));
             }
         }
     }
@@ -164,7 +164,7 @@ fn matcher(text: &str) -> Result<LabelMatcher, String> {
     let (value, wanted, is_regex) = found.ok_or("there is no =, !=, =~ or !~ in it")?;
     let value = match value.starts_with('"') {
         // Escapes are read as in JSON, which has all that people use.
-        true => serde_json::from_str(value).map_err(|_| "its quotes or escapes are not sound")?,
+        true => serde_json::from_str(value).map_err(|_| "invalid quotes or escapes")?,
         false => value.to_owned(),
     };
     let test = match is_regex {
@@ -183,14 +183,14 @@ mod tests {
 
     use crate::{Environment, parse};
 
-    fn said(layers: &str, more: &str) -> String {
-        let around =
+    fn messages(layers: &str, more: &str) -> String {
+        let environment =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
             "version: 1\nmode: observe\nsite: {{name: x}}\nlisten: {{dns: [\"127.0.0.1:53\"]}}\n{more}regions:\n  \
              west: {{layers: {{service: {layers}}}}}\n"
         );
-        match parse(&SourceText::new("c.yaml", text), &around) {
+        match parse(&SourceText::new("c.yaml", text), &environment) {
             Ok((config, _)) => config.checks.names().map(ToString::to_string).collect::<Vec<_>>().join(" "),
             Err(diagnostics) => diagnostics.render(false),
         }
@@ -199,22 +199,22 @@ mod tests {
     #[test]
     fn a_reporter_has_a_name_a_token_and_a_ttl() {
         let push = |more: &str| format!("{{push: {{name: a, token: {{env: T}}, ttl: 30s{more}}}}}");
-        assert_eq!(said(&format!("[{}]", push("")), ""), "west/service/a");
+        assert_eq!(messages(&format!("[{}]", push("")), ""), "west/service/a");
         let anchor = format!("self_check: {{anchors: [{}]}}\n", push(""));
-        for (layers, more, words) in [
-            (format!("[{}, {}]", push(""), push("")), "", "two targets report themselves as `a`"),
-            (format!("[{}]", push(", timeout: 1s")), "", "`timeout` means nothing"),
-            (format!("[{}]", push(", source: 192.0.2.1")), "", "`source` means nothing"),
+        for (layers, more, message) in [
+            (format!("[{}, {}]", push(""), push("")), "", "two push checks are named `a`"),
+            (format!("[{}]", push(", timeout: 1s")), "", "`timeout` has no effect"),
+            (format!("[{}]", push(", source: 192.0.2.1")), "", "`source` has no effect"),
             (format!("[{}]", push(", silence: pass")), "", "unknown kind `pass`"),
             ("[{push: {name: a, token: {env: T}, ttl: 0s}}]".to_owned(), "", "not between 1s and 24h"),
             ("[{push: {name: a, token: {env: T}, ttl: 2d}}]".to_owned(), "", "not between 1s and 24h"),
             ("[{push: {name: a/b, token: {env: T}, ttl: 9s}}]".to_owned(), "", "`a/b` cannot name"),
             ("[{push: {name: a, token: hunter2, ttl: 9s}}]".to_owned(), "", "error"),
             ("[{push: {name: a, ttl: 9s}}]".to_owned(), "", "`token` is missing"),
-            ("[]".to_owned(), anchor.as_str(), "is no anchor"),
+            ("[]".to_owned(), anchor.as_str(), "cannot be an anchor"),
         ] {
-            let said = said(&layers, more);
-            assert!(said.contains(words), "{layers}: {said}");
+            let messages = messages(&layers, more);
+            assert!(messages.contains(message), "{layers}: {messages}");
         }
     }
 
@@ -246,16 +246,16 @@ mod tests {
             format!("[{{alertmanager: {{from: {from}, matchers: {matchers}}}}}]")
         };
         let good = check("prod", "[alertname=Down, 'region=~\"west|w.*\"']");
-        assert_eq!(said(&good, named), "west/service/alertmanager");
-        for (layers, more, words) in [
+        assert_eq!(messages(&good, named), "west/service/alertmanager");
+        for (layers, more, message) in [
             (check("prof", "[alertname=Down]"), named, "did you mean `prod`?"),
             (check("prod", "[alertname]"), named, "`alertname` is not a matcher"),
-            (check("prod", "['x!=\"1\"']"), named, "hold for every alert"),
-            (check("prod", "[]"), named, "hold for every alert"),
+            (check("prod", "['x!=\"1\"']"), named, "match every alert"),
+            (check("prod", "[]"), named, "match every alert"),
             (good.clone(), &named.replace("1m", "500ms"), "`repeat_interval` is not between 1s and 168h"),
         ] {
-            let said = said(&layers, more);
-            assert!(said.contains(words), "{layers}: {said}");
+            let messages = messages(&layers, more);
+            assert!(messages.contains(message), "{layers}: {messages}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that probe nothing: the target, or an Alertmanager, reports to us.
+//! Passive checks: the target or an Alertmanager sends reports to Pointsman.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,8 +30,8 @@ impl PushCheck {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Silence {
-    /// The target counts as not measured. The program that reports may have died and not the
-    /// target, its token may have changed, or its way here may be closed: we cannot ask back.
+    /// The target's health is unknown. The reporting program may have died, its token may have changed, or its network
+    /// path may be blocked, and Pointsman cannot tell which.
     #[default]
     Unknown,
     /// The check fails, unless this site may be the reason for the silence.
@@ -45,7 +45,7 @@ pub struct Alertmanager {
     pub token: SecretRef,
     /// How often it repeats alerts that still fire: `repeat_interval` of the route that leads here.
     pub repeat_interval: Duration,
-    /// How often it looks whether a group of alerts has changed: `group_interval` of that route.
+    /// How often it checks whether a group of alerts has changed: `group_interval` of that route.
     pub group_interval: Duration,
 }
 
