@@ -614,7 +614,7 @@ fn mistakes_are_shown_with_their_places() {
     assert!(!said.succeeded());
     for (place, words) in [
         ("5:13", "the identity has 0 octets, but must have 1 to 64"),
-        ("5:29", "this has 70 octets"),
+        ("5:29", "the identity has 70 octets"),
         ("6:36", "a cookie secret cannot be combined with `handling: off`"),
         ("6:69", "100 is not between 512 and 1232"),
         ("7:36", "0 is not between 1 and 1000000"),

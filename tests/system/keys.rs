@@ -219,10 +219,10 @@ fn a_signed_zone_stays_signed_with_its_keys() {
     let (state, kept) = (directory.join("keys.json"), directory.join("kept"));
     std::fs::rename(&state, &kept).unwrap();
     until("that loss to be told", PATIENCE, || {
-        trouble(&daemon).is_some_and(|why| why.contains("put keys.json back"))
+        trouble(&daemon).is_some_and(|why| why.contains("restore keys.json from a backup"))
     });
-    refused(&daemon, &["reload"], "put keys.json back");
-    refused(&daemon, &["check"], "put keys.json back");
+    refused(&daemon, &["reload"], "restore keys.json from a backup");
+    refused(&daemon, &["check"], "restore keys.json from a backup");
     same(&daemon);
     std::fs::write(&state, "{\"keys\": []}").unwrap();
     refused(&daemon, &["reload"], "put that directory back");
