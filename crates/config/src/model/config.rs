@@ -51,7 +51,7 @@ pub struct Config {
     pub groups: Named<GroupId, Group>,
     /// Regions: failure domains that serve users.
     pub regions: Named<RegionId, Region>,
-    /// Alertmanagers that send us their alerts, by name.
+    /// Alertmanagers that send alerts to Pointsman, by name.
     pub alertmanagers: BTreeMap<String, Alertmanager>,
     /// All checks: of regions, of services, and anchors. A check is named `region/layer/kind`, with `service/` before
     /// it if it is a service's own; an anchor `self_check/kind`.

@@ -38,7 +38,7 @@ pub enum Silence {
     Fail,
 }
 
-/// An Alertmanager that sends us its alerts.
+/// An Alertmanager that sends alerts to Pointsman.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Alertmanager {
     /// The token that its notifications must carry.
