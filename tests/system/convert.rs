@@ -52,6 +52,10 @@ plugins => {
   weighted => {
     lot => { service_types => web, a => [ 127.0.0.21, 10 ], b => [ 127.0.0.22, 30 ] }
     even => { multi => true, service_types => web, a => [ 127.0.0.21, 10 ], b => [ 127.0.0.22, 10 ] }
+    groups => {
+      service_types => web
+      one => { a => [ 127.0.0.21, 10 ], b => [ 127.0.0.22, 10 ] }, two => { c => [ 127.0.0.23, 20 ] }
+    }
     names => { a => [ a.example.net., 1 ], b => [ b.example.net., 2 ] }
   }
   metafo => { resources => {
@@ -86,6 +90,7 @@ half 60/5 DYNA multifo!half
 any 60/5 DYNA multifo!any
 lot 60/5 DYNA weighted!lot
 even 60/5 DYNA weighted!even
+groups 60/5 DYNA weighted!groups
 names 60/5 DYNC weighted!names
 www 60/5 DYNA metafo!www
     MX 10 ns1
@@ -95,7 +100,7 @@ near 60/5 DYNA geoip!near
 $INCLUDE more/names more
 ";
 const INCLUDED: &str = "$TTL 77\nx A 192.0.2.1\ny.@Z A 192.0.2.2\npair 60/5 DYNA simplefo!pair\n";
-const NAMES: [&str; 18] = [
+const NAMES: [&str; 19] = [
     "ns1",
     "fixed",
     "null",
@@ -106,6 +111,7 @@ const NAMES: [&str; 18] = [
     "any",
     "lot",
     "even",
+    "groups",
     "names",
     "www",
     "us",
@@ -195,7 +201,7 @@ fn answer(server: SocketAddr, name: &str, rtype: RecordType, network: Option<&[u
 fn answers(server: SocketAddr) -> Vec<(String, BTreeSet<Option<String>>)> {
     let mut all = Vec::new();
     for name in NAMES {
-        let draws = if ["lot", "names"].contains(&name) { DRAWS } else { 1 };
+        let draws = if ["lot", "groups", "names"].contains(&name) { DRAWS } else { 1 };
         let networks = NETWORKS.into_iter().filter(|_| name == "near").map(Some);
         for rtype in [RecordType::A, RecordType::AAAA, RecordType::MX] {
             for network in std::iter::once(None).chain(networks.clone()) {
@@ -334,6 +340,41 @@ fn clients_are_routed_by_location_as_in_gdnsd() {
     pair.daemon.stop();
 }
 
+#[test]
+fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
+    let scratch = Scratch::new("gdnsd-admin-state");
+    let config = "options => { listen => DNS, run_dir => HOME/run, state_dir => HOME/state }
+        plugins => {
+            multifo => { all => [ 192.0.2.1, 192.0.2.2, 192.0.2.3 ] }
+            metafo => { resources => {
+                www => { datacenters => [ eu, us ], dcmap => { eu => 192.0.2.4, us => 192.0.2.5 } }
+                api => { datacenters => [ eu, us ], dcmap => { eu => 192.0.2.4, us => 192.0.2.5 } }
+            } }
+        }";
+    let zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\n\
+                all 60 DYNA multifo!all\nwww 60 DYNA metafo!www\napi 60 DYNA metafo!api\n";
+    let state = "192.0.2.2/* => DOWN\n*/eu => DOWN\nmetafo/api/eu => UP\n";
+    let files = [("config", config), ("zones/example.com", zone), ("state/admin_state", state)];
+    let Some(mut pair) = Pair::start(&scratch, &files) else { return };
+
+    let program = binary().get_program().to_owned();
+    let path = format!("{}:/usr/bin:/bin", Path::new(&program).parent().unwrap().display());
+    let mut script = Command::new("/bin/sh");
+    script.arg(pair.daemon.directory().join("admin_state.sh")).arg("-c").arg(pair.daemon.config());
+    let said: Said = script.env("PATH", path).output().unwrap().into();
+    assert!(said.succeeded(), "{said}");
+    for (name, records) in
+        [("all", "A 192.0.2.1, A 192.0.2.3"), ("www", "A 192.0.2.5"), ("api", "A 192.0.2.4")]
+    {
+        for server in [pair.theirs, pair.daemon.dns()] {
+            until(&format!("{server} to answer {name} with {records}"), PATIENCE, || {
+                answer(server, name, RecordType::A, None) == Some(format!("NOERROR {records}"))
+            });
+        }
+    }
+    pair.daemon.stop();
+}
+
 /// Options without a counterpart, a state file, and thresholds of several kinds.
 const UNUSUAL: &str = r#"
 options => {
@@ -351,7 +392,7 @@ plugins => {
   simplefo => { gone => { service_types => never, primary => 192.0.2.1, secondary => 192.0.2.2 } }
   weighted => {
     uneven => { multi => true, a => [ 192.0.2.1, 5 ], b => [ 192.0.2.2, 7 ] }
-    groups => { one => { a => [ 192.0.2.1, 1 ] } }
+    groups => { one => { a => [ 192.0.2.1, 1 ], b => [ 192.0.2.2, 2 ] } }
   }
   metafo => { resources => {
     lb => { service_types => [ www, xmpp ], datacenters => [ a, b, c ], dcmap => {
@@ -446,8 +487,8 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
                 ("the file is read at each `interval`", "pointsman.yaml"),
                 ("`up_thresh` counts addresses by the first of their service types alone", "pointsman.yaml"),
                 ("`reflect` has no counterpart", "zones/example.com"),
-                ("a group's weight is that of its members that are up", "zones/example.com"),
-                ("`multi` answers each address as often as its weight says", "zones/example.com"),
+                ("in a group with unequal weights", "pointsman.yaml"),
+                ("with `multi` and unequal weights", "pointsman.yaml"),
             ],
         ),
         (

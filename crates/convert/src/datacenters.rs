@@ -2,6 +2,7 @@
 
 use pointsman_base::{Diagnostics, SourceSpan, nearest};
 
+use super::admin_state::AdminState;
 use super::error::{Read, invalid, no_counterpart};
 use super::geo::{GeoMap, Order};
 use super::groups::{self, Settings, Use};
@@ -35,6 +36,7 @@ pub struct Resources<'c> {
     pub plugins: &'c Map,
     pub types: &'c ServiceTypes,
     pub maps: &'c [GeoMap],
+    pub admin_state: &'c AdminState,
 }
 
 /// What a DYNA or DYNC record refers to.
@@ -91,7 +93,7 @@ impl<'c> Resources<'c> {
             let value = find(config, name, plugin, place)?;
             let used = datacenter.unwrap_or(Use { name, resource: None });
             let settings = Settings::default().within(config)?;
-            let plan = groups::plan(plugin, value, settings, self.types, used, notes)?;
+            let plan = groups::plan(plugin, value, settings, self.types, self.admin_state, used, notes)?;
             return Ok(Answer { plan, ecs: true });
         }
         if !["metafo", "geoip"].contains(&plugin) {
@@ -166,6 +168,15 @@ impl<'c> Resources<'c> {
             let mut plan = self.datacenter(choice, entry, used, depth, notes)?;
             if let (Plan::Place(place), Some(map)) = (&mut plan, map) {
                 place.location = map.coordinates.get(*name).cloned();
+            }
+            let plugin = if map.is_some() { "geoip" } else { "metafo" };
+            // An entry for the resource takes precedence over one for its map.
+            let forced = |owner: &str| self.admin_state.get(&format!("{plugin}/{owner}/{name}"));
+            match forced(choice.name).or_else(|| forced(&map?.name)) {
+                // gdnsd still omits the failed addresses of a datacenter that is forced UP. Forced regions would not.
+                Some(up) if !up.is_down && !matches!(plan, Plan::Place(_)) => self.admin_state.ignore(up),
+                Some(forced) => plan.force(forced),
+                None => {}
             }
             parts.push(plan);
         }
@@ -270,9 +281,9 @@ impl<'c> Resources<'c> {
                 let entries = map.entries.iter().filter(|entry| entry.key != "plugin").cloned();
                 let value =
                     Value { place: value.place.clone(), kind: Kind::Map(Map { entries: entries.collect() }) };
-                groups::plan(plugin, &value, choice.settings, self.types, used, notes)
+                groups::plan(plugin, &value, choice.settings, self.types, self.admin_state, used, notes)
             }
-            _ => groups::plan("multifo", value, choice.settings, self.types, used, notes),
+            _ => groups::plan("multifo", value, choice.settings, self.types, self.admin_state, used, notes),
         }
     }
 

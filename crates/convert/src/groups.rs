@@ -2,9 +2,10 @@
 
 use pointsman_base::Diagnostics;
 
+use super::admin_state::AdminState;
 use super::error::{Read, invalid, no_counterpart};
 use super::monitors::ServiceTypes;
-use super::plan::{Checks, Place, Plan, Quorum, as_one};
+use super::plan::{Checks, Override, Place, Plan, Quorum, as_one};
 use super::target::Target;
 use super::vscf::{Kind, Map, Value};
 
@@ -47,6 +48,10 @@ struct Member {
     target: Target,
     weight: u64,
     checks: Vec<String>,
+    /// The label of its group, in a `weighted` resource with groups.
+    group: Option<String>,
+    /// For each service type, the state that `admin_state` forces, and whether the type probes anything.
+    forced: Vec<(Option<Override>, bool)>,
 }
 
 /// Where a resource is used, which determines the names of its regions.
@@ -95,10 +100,12 @@ pub fn plan<'c>(
     value: &'c Value,
     settings: Settings<'c>,
     types: &ServiceTypes,
+    admin_state: &AdminState,
     used: Use<'_>,
     notes: &mut Diagnostics,
 ) -> Read<Plan> {
-    let one = |value: &'c Value, settings: Settings<'c>| family(plugin, value, settings, types);
+    let mut one =
+        |value: &'c Value, settings: Settings<'c>| family(plugin, value, settings, types, admin_state, notes);
     let families = match &value.kind {
         Kind::Map(map) if map.get("addrs_v4").is_some() || map.get("addrs_v6").is_some() => {
             let settings = settings.within(map)?;
@@ -120,11 +127,18 @@ pub fn plan<'c>(
             "write the service by hand: `weighted` over regions, each with `a` and `aaaa`",
         );
     }
-    Ok(together(&families, value, used, notes))
+    Ok(together(&families, value, admin_state, used, notes))
 }
 
 /// Reads the members of one family.
-fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &ServiceTypes) -> Read<Family> {
+fn family<'c>(
+    plugin: &str,
+    value: &'c Value,
+    outer: Settings<'c>,
+    types: &ServiceTypes,
+    admin_state: &AdminState,
+    notes: &mut Diagnostics,
+) -> Read<Family> {
     let settings = if let Kind::Map(map) = &value.kind { outer.within(map)? } else { outer };
     let labelled: Vec<(String, &Value)> = match &value.kind {
         Kind::Map(map) => {
@@ -133,8 +147,21 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
         }
         _ => value.list().iter().enumerate().map(|(n, value)| ((n + 1).to_string(), value)).collect(),
     };
-    let mut members = Vec::new();
+    let mut flattened = Vec::new();
     for (label, value) in labelled {
+        match (plugin, &value.kind) {
+            ("weighted", Kind::Map(group)) if !group.entries.is_empty() => {
+                let entries = group.entries.iter();
+                flattened.extend(
+                    entries
+                        .map(|entry| (format!("{label}.{}", entry.key), Some(label.clone()), &entry.value)),
+                );
+            }
+            _ => flattened.push((label, None, value)),
+        }
+    }
+    let mut members = Vec::new();
+    for (label, group, value) in flattened {
         let (target, weight) = match (plugin, &value.kind) {
             ("weighted", Kind::List(pair)) if pair.len() == 2 => match pair[1].text()?.parse() {
                 Ok(weight) if (1..=WEIGHT_MAX).contains(&weight) => (&pair[0], weight),
@@ -153,13 +180,6 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
                     );
                 }
             },
-            ("weighted", Kind::Map(_)) => {
-                return no_counterpart(
-                    &value.place,
-                    "a group's weight is that of its members that are up, which no policy of Pointsman does",
-                    "write the service by hand: `weighted` with `all` inside, each with a fixed weight",
-                );
-            }
             ("weighted", _) => {
                 return invalid(&value.place, "a weight is missing", "write `label => [ address, weight ]`");
             }
@@ -170,13 +190,28 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
             Some(names) => types.checks(names, &target)?,
             None => Vec::new(),
         };
-        members.push(Member { label, target, weight, checks });
+        if group.is_some() && matches!(target, Target::Name(_)) {
+            return invalid(
+                &value.place,
+                "a group can contain only addresses",
+                "list the names without groups",
+            );
+        }
+        let state = |service_type: &str| admin_state.get(&format!("{target}/{service_type}"));
+        let forced = match settings.service_types {
+            _ if settings.ignore_health => Vec::new(),
+            None => vec![(state("up"), false)],
+            Some(names) => {
+                let part = |name: &Value| Ok((state(name.text()?), !types.checks(name, &target)?.is_empty()));
+                names.list().iter().map(part).collect::<Read<_>>()?
+            }
+        };
+        members.push(Member { label, target, weight, checks, group, forced });
     }
     let total = members.iter().map(|member| member.weight).sum();
     let Some(first) = members.first() else {
         return invalid(&value.place, "this resource lists no addresses", "add some, or remove it");
     };
-    let even = members.iter().all(|member| member.weight == first.weight);
     let is_name = matches!(first.target, Target::Name(_));
     let (pick, needed) = match plugin {
         "simplefo" => {
@@ -193,13 +228,8 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
             members.sort_by(|one, other| one.label.cmp(&other.label));
             (Pick::First, 1)
         }
-        "weighted" if !settings.multi || is_name => (Pick::Weighted, settings.needed(total)?),
-        "weighted" if !even => {
-            return no_counterpart(
-                &value.place,
-                "`multi` answers each address as often as its weight says, which no policy of Pointsman does",
-                "write the service by hand: `all` for all that are up, or `weighted` for one of them",
-            );
+        "weighted" => {
+            (pick_weighted(&mut members, settings.multi && !is_name, value, notes), settings.needed(total)?)
         }
         _ => (Pick::All, settings.needed(total)?),
     };
@@ -207,12 +237,27 @@ fn family<'c>(plugin: &str, value: &'c Value, outer: Settings<'c>, types: &Servi
 }
 
 /// Combines the families of a resource into one plan.
-fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagnostics) -> Plan {
+fn together(
+    families: &[Family],
+    value: &Value,
+    admin_state: &AdminState,
+    used: Use<'_>,
+    notes: &mut Diagnostics,
+) -> Plan {
     let is_datacenter = used.resource.is_some();
-    let place = |group: &str, name: String, checks: Checks, answers: Vec<Target>| {
-        let resource = used.resource.unwrap_or_default().to_owned();
-        Plan::Place(Place { name, group: group.to_owned(), resource, checks, location: None, answers })
-    };
+    let place =
+        |group: &str, name: String, checks: Checks, answers: Vec<Target>, forced: Option<Override>| {
+            let resource = used.resource.unwrap_or_default().to_owned();
+            Plan::Place(Place {
+                name,
+                group: group.to_owned(),
+                resource,
+                checks,
+                location: None,
+                answers,
+                forced,
+            })
+        };
     let singles = || families.iter().map(|family| &family.members[0]);
     let is_one = families.iter().all(|family| family.members.len() == 1);
     // One address of each family: the datacenter is up if both are.
@@ -220,7 +265,14 @@ fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagn
         let mut own: Vec<String> = Vec::new();
         singles().for_each(|member| own.extend(member.checks.clone()));
         let answers = singles().map(|member| member.target.clone()).collect();
-        return place(used.name, used.name.to_owned(), Checks { own, shared: Vec::new() }, answers);
+        let forced: Vec<_> = singles().flat_map(|member| member.forced.clone()).collect();
+        return place(
+            used.name,
+            used.name.to_owned(),
+            Checks { own, shared: Vec::new() },
+            answers,
+            admin_state.combine(&forced),
+        );
     }
     let quorums: Vec<Option<Quorum>> = families
         .iter()
@@ -243,16 +295,19 @@ fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagn
                 };
                 counts.then(|| quorum.clone())
             });
-            (
-                member.weight,
-                place(&group, name, Checks { own, shared: shared.collect() }, vec![member.target.clone()]),
-            )
+            // The addresses of a weighted group are merged only with each other.
+            let group = match (&member.group, family.pick) {
+                (Some(own), Pick::Weighted) => format!("{group}.{own}"),
+                _ => group.clone(),
+            };
+            let checks = Checks { own, shared: shared.collect() };
+            place(&group, name, checks, vec![member.target.clone()], admin_state.combine(&member.forced))
         });
         match family.pick {
             // `all` cannot contain `weighted`, not even with a single part.
-            Pick::Weighted if family.members.len() > 1 => Plan::Weighted(members.collect()),
-            Pick::First => Plan::First(members.map(|(_, plan)| plan).collect()),
-            Pick::All | Pick::Weighted => as_one(members.map(|(_, plan)| plan).collect()),
+            Pick::Weighted if family.members.len() > 1 => weighted(&family.members, members),
+            Pick::First => Plan::First(members.collect()),
+            Pick::All | Pick::Weighted => as_one(members.collect()),
         }
     });
     let mut plans: Vec<Plan> = plans.collect();
@@ -261,6 +316,89 @@ fn together(families: &[Family], value: &Value, used: Use<'_>, notes: &mut Diagn
         (_, true) => Plan::All(plans),
         (_, false) => Plan::All(plans.into_iter().map(Plan::with_last_resort).collect()),
     }
+}
+
+/// The members of a group, if they have equal weights. gdnsd then always answers them together.
+fn even_group<'m>(members: &'m [Member], of: &Member) -> Option<Vec<&'m Member>> {
+    let group: Vec<_> = members.iter().filter(|member| member.group == of.group).collect();
+    (of.group.is_some() && group.iter().all(|member| member.weight == of.weight)).then_some(group)
+}
+
+/// A weighted choice among the plans of these members. A group of equal weights is one part with their total weight.
+fn weighted(members: &[Member], plans: impl Iterator<Item = Plan>) -> Plan {
+    let mut parts: Vec<(u64, Vec<Plan>)> = Vec::new();
+    for (n, (member, plan)) in members.iter().zip(plans).enumerate() {
+        match parts.last_mut() {
+            Some((weight, plans))
+                if members[n - 1].group == member.group && even_group(members, member).is_some() =>
+            {
+                *weight += member.weight;
+                plans.push(plan);
+            }
+            _ => parts.push((member.weight, vec![plan])),
+        }
+    }
+    // The total weight of a group can exceed the limit.
+    let divisor = parts.iter().map(|(weight, _)| weight.div_ceil(WEIGHT_MAX)).max().unwrap_or(1);
+    let parts = parts.into_iter().map(|(weight, mut plans)| {
+        (weight.div_ceil(divisor), if plans.len() == 1 { plans.remove(0) } else { as_one(plans) })
+    });
+    Plan::Weighted(parts.collect())
+}
+
+/// Chooses the policy that is nearest to a `weighted` resource, and warns of the differences. Where no policy is exact,
+/// each address keeps its share of the answered addresses while all are up, so that the load does not shift.
+fn pick_weighted(members: &mut [Member], multi: bool, value: &Value, notes: &mut Diagnostics) -> Pick {
+    let is_even = members.iter().all(|member| member.weight == members[0].weight);
+    let is_shared = |member: &Member| {
+        member.group.is_some() && members.iter().filter(|other| other.group == member.group).count() > 1
+    };
+    let is_one_group =
+        members[0].group.is_some() && members.iter().all(|member| member.group == members[0].group);
+    let mut warn = |message: &str, help: &str| {
+        notes.warn(&value.place, message).help(help);
+    };
+    if multi && !is_one_group && is_even {
+        if members.iter().any(is_shared) {
+            warn(
+                "with `multi`, gdnsd answers at most one address of each group; Pointsman answers all addresses that are up",
+                "to limit the size of answers, write `several` with a `count` over a `weighted` policy",
+            );
+        }
+        return Pick::All;
+    }
+    if multi {
+        if !is_one_group {
+            warn(
+                "with `multi` and unequal weights, gdnsd answers several addresses at once; Pointsman answers one, chosen by weight",
+                "for several addresses per answer, put the `weighted` policy inside `several`",
+            );
+        }
+        members.iter_mut().for_each(|member| member.group = None);
+        return Pick::Weighted;
+    }
+    if is_one_group && is_even {
+        return Pick::All;
+    }
+    if members.iter().any(|member| member.group.is_some() && even_group(members, member).is_none()) {
+        warn(
+            "in a group with unequal weights, gdnsd answers several addresses at once; Pointsman answers one, chosen by weight",
+            "to have a group's addresses answered together, give them equal weights and convert again",
+        );
+    }
+    let is_monitored = |member: &Member| {
+        !member.checks.is_empty() || member.forced.iter().any(|(forced, _)| forced.is_some())
+    };
+    if members
+        .iter()
+        .any(|member| is_shared(member) && is_monitored(member) && even_group(members, member).is_some())
+    {
+        warn(
+            "a group keeps its full weight while any of its addresses is up; gdnsd subtracts the addresses that are down",
+            "if the remaining addresses cannot carry the group's share, list the addresses without groups and convert again",
+        );
+    }
+    Pick::Weighted
 }
 
 impl Family {

@@ -6,12 +6,14 @@
 //!                  plugins ─ groups, datacenters, geo ─► plans ─┤
 //! zones/ ─ zones ─► DYNA, DYNC ─ services ──────────────────────┘
 //!              └──► all other records ────────────────────────────────────► zones/
+//! admin_state ─► overrides of regions ────────────────────────────────────► admin_state.sh
 //! ```
 //!
 //! gdnsd monitors addresses, and Pointsman monitors regions; `plan` maps one to the other. Every difference in
 //! behaviour is reported as a warning among the [`Diagnostics`] and as a comment in the new files. An error means that
 //! the input is invalid. The crate reads only through [`Files`], and writes nothing.
 
+mod admin_state;
 mod datacenters;
 mod error;
 mod files;
@@ -32,7 +34,7 @@ use std::path::{Path, PathBuf};
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 
-use error::{Read, invalid};
+use error::invalid;
 pub use files::Files;
 use vscf::{Map, Value};
 
@@ -62,7 +64,8 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
     let plugins = config.get("plugins").map(Value::map).transpose()?.unwrap_or(&none);
     let of_plugins = datacenters::check_plugins(plugins)?;
     let maps = geo::maps(files, &home.join("geoip"), plugins)?;
-    let resources = datacenters::Resources { plugins, types: &types, maps: &maps };
+    let admin_state = admin_state::AdminState::read(files, config.get("options"))?;
+    let resources = datacenters::Resources { plugins, types: &types, maps: &maps, admin_state: &admin_state };
     let mut services = services::Services::new(&resources);
     let zones_home = home.join("zones");
     let mut zones = zones::Zones { files, home: &zones_home, ttls: &options.ttls, texts: BTreeMap::new() };
@@ -87,42 +90,25 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
         notes.extend(more.clone());
     }
     notes.extend(services.left_out.clone());
-    notes.extend(forced_states(files, config.get("options"))?);
+    let regions = write::regions(&services.all);
+    let forced = regions.iter().filter_map(|(place, name)| Some((name.as_str(), place.forced?)));
+    let (of_admin_state, script) = admin_state.convert(&forced.collect::<Vec<_>>());
+    notes.extend(of_admin_state.clone());
     let config = write::Config {
         home,
         site,
         options: &options,
         types: &types,
         plugins: &of_plugins,
+        admin_state: &of_admin_state,
         maps: &maps,
         services: &services.all,
         zones: &apexes,
     };
     let mut new = config.files();
     new.extend(texts.into_iter().map(|(path, text)| (Path::new("zones").join(path), text)));
+    new.extend(script.map(|script| (PathBuf::from(admin_state::SCRIPT), script.into_bytes())));
     Ok(Converted { files: new, notes: notes.sorted(), counts })
-}
-
-/// A warning for each state that gdnsd's `admin_state` forces. Orders are no part of a configuration, so without one
-/// a datacenter that was taken out would get clients again.
-fn forced_states(files: &dyn Files, options: Option<&Value>) -> Read<Diagnostics> {
-    let directory = options.map(Value::map).transpose()?.and_then(|options| options.get("state_dir"));
-    let path = Path::new(directory.map_or(Ok("/var/lib/gdnsd"), Value::text)?).join("admin_state");
-    let mut notes = Diagnostics::default();
-    if !files.exists(&path) {
-        return Ok(notes);
-    }
-    for entry in &vscf::read(files, &path)?.entries {
-        let state = entry.value.text()?;
-        let order = if state.to_ascii_uppercase().starts_with("DOWN") { "drain" } else { "force" };
-        notes
-            .warn(
-                &entry.place,
-                format!("`{}` is forced {state} in gdnsd, and not in the new configuration", entry.key),
-            )
-            .help(format!("before you delegate the zone, run `pointsman region {order}` for its regions"));
-    }
-    Ok(notes)
 }
 
 #[cfg(test)]

@@ -19,6 +19,17 @@ pub struct Place {
     /// Latitude and longitude, for policies that select by distance.
     pub location: Option<(String, String)>,
     pub answers: Vec<Target>,
+    /// The state that `admin_state` forces. Places that differ in it become separate regions, so that an override
+    /// affects only the resources that it affects in gdnsd.
+    pub forced: Option<Override>,
+}
+
+/// A state that gdnsd's `admin_state` forces.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Override {
+    /// The index of the entry in that file.
+    pub entry: usize,
+    pub is_down: bool,
 }
 
 /// The checks that determine a region's health.
@@ -63,12 +74,19 @@ pub enum AllDown {
 const RECORDS_MAX: usize = 32;
 
 impl Place {
+    fn is_always_up(&self) -> bool {
+        self.checks == Checks::default() && !self.forced.is_some_and(|forced| forced.is_down)
+    }
+
     fn unchecked(&self) -> Self {
-        match self.checks == Checks::default() {
+        match self.is_always_up() {
             true => self.clone(),
-            false => {
-                Self { name: format!("{}.unchecked", self.name), checks: Checks::default(), ..self.clone() }
-            }
+            false => Self {
+                name: format!("{}.unchecked", self.name),
+                checks: Checks::default(),
+                forced: None,
+                ..self.clone()
+            },
         }
     }
 }
@@ -76,7 +94,7 @@ impl Place {
 /// Merges places without checks that are always answered together into one place.
 pub fn as_one(plans: Vec<Plan>) -> Plan {
     let places = plans.iter().map(|plan| match plan {
-        Plan::Place(place) if place.checks == Checks::default() => Some(place),
+        Plan::Place(place) if place.is_always_up() => Some(place),
         _ => None,
     });
     match places.collect::<Option<Vec<_>>>().as_deref() {
@@ -129,13 +147,27 @@ impl Plan {
         }
     }
 
+    /// Sets the forced state of all places.
+    pub fn force(&mut self, forced: Override) {
+        match self {
+            Self::Place(place) => place.forced = Some(forced),
+            Self::First(parts) | Self::All(parts) => parts.iter_mut().for_each(|part| part.force(forced)),
+            Self::Weighted(parts) => parts.iter_mut().for_each(|(_, part)| part.force(forced)),
+            Self::Nearest(places) => places.iter_mut().for_each(|place| place.forced = Some(forced)),
+            Self::Geo(rules, default) => {
+                rules.iter_mut().for_each(|(_, plan)| plan.force(forced));
+                default.force(forced);
+            }
+        }
+    }
+
     /// Whether the plan has an answer even if all checks fail.
     fn always_answers(&self) -> bool {
         match self {
-            Self::Place(place) => place.checks == Checks::default(),
+            Self::Place(place) => place.is_always_up(),
             Self::First(parts) | Self::All(parts) => parts.iter().any(Self::always_answers),
             Self::Weighted(parts) => parts.iter().any(|(_, part)| part.always_answers()),
-            Self::Nearest(places) => places.iter().any(|place| place.checks == Checks::default()),
+            Self::Nearest(places) => places.iter().any(|place| place.is_always_up()),
             Self::Geo(rules, default) => {
                 default.always_answers() && rules.iter().all(|(_, plan)| plan.always_answers())
             }

@@ -149,3 +149,91 @@ text TXT \"a;b\" x.@Z
     assert_eq!(text, format!("$TTL 86400\n{ZONE}{expected}"));
     assert_eq!(converted(plugins, records, "zones/d/more"), "$TTL 7\nx.sub.example.com. A 192.0.2.2\n");
 }
+
+#[test]
+fn weighted_groups_keep_the_share_of_each_address() {
+    let (a, b, c) = ("a => [ 192.0.2.1, 2 ]", "b => [ 192.0.2.2, 2 ]", "c => [ 192.0.2.3, 1 ]");
+    for (resource, policy, note) in [
+        (
+            format!("g => {{ {a}, {b} }}, h => {{ {c} }}"),
+            "{weighted: [{weight: 4, to: x.g}, {weight: 1, to: x.h.c}]}",
+            None,
+        ),
+        (
+            format!("service_types => web, g => {{ {a}, {b} }}, h => {{ {c} }}"),
+            "{failover: [{weighted: [{weight: 4, to: {all: [x.g.a, x.g.b]}}, {weight: 1, to: x.h.c}]}, \
+             {weighted: [{weight: 4, to: x.g.unchecked}, {weight: 1, to: x.h.c.unchecked}]}]}",
+            Some("a group keeps its full weight"),
+        ),
+        (
+            format!("g => {{ {a}, {c} }}"),
+            "{weighted: [{weight: 2, to: x.g.a}, {weight: 1, to: x.g.c}]}",
+            Some("in a group with unequal weights"),
+        ),
+        (format!("service_types => web, g => {{ {a}, {b} }}"), "{all: [x.g.a, x.g.b]}", None),
+        (format!("multi => true, g => {{ {a} }}, h => {{ {b} }}"), "x", None),
+        (
+            format!("multi => true, g => {{ {a}, {b} }}, h => {{ {a} }}"),
+            "x",
+            Some("one address of each group"),
+        ),
+        (
+            format!("multi => true, g => {{ {a}, {b} }}, h => {{ {c} }}"),
+            "{weighted: [{weight: 2, to: x.g.a}, {weight: 2, to: x.g.b}, {weight: 1, to: x.h.c}]}",
+            Some("with `multi` and unequal weights"),
+        ),
+        (
+            format!("g => {{ a => [ 192.0.2.1, 900000 ], b => [ 192.0.2.2, 900000 ] }}, h => {{ {b} }}"),
+            "{weighted: [{weight: 900000, to: x.g}, {weight: 1, to: x.h.b}]}",
+            None,
+        ),
+    ] {
+        let plugins = format!("weighted => {{ x => {{ {resource} }} }}");
+        let text = converted(&plugins, "www 60 DYNA weighted!x\n", "pointsman.yaml");
+        assert!(text.contains(&format!("policy: {policy}\n")), "{resource}: {text}");
+        let found = text.lines().find(|line| line.starts_with("    # g/config"));
+        assert_eq!(found.is_some(), note.is_some(), "{resource}: {text}");
+        assert!(text.contains(note.unwrap_or_default()), "{resource}: {text}");
+    }
+}
+
+#[test]
+fn admin_state_becomes_commands_for_the_matching_regions() {
+    let config = "options => { state_dir => s }
+        service_types => { web => { plugin => http_status }, ssh => { plugin => tcp_connect, port => 22 } }
+        plugins => {
+            multifo => { plain => { a => 192.0.2.1, b => 192.0.2.2 } }
+            simplefo => { pair => { service_types => [ web, ssh ], primary => 192.0.2.3, secondary => 192.0.2.4 } }
+            geoip => { service_types => web, maps => { m => { datacenters => [ eu, us ] } }, resources => {
+                one => { map => m, dcmap => { eu => 192.0.2.5, us => [ 192.0.2.6, 192.0.2.7 ] } }
+                two => { map => m, dcmap => { eu => 192.0.2.8, us => 192.0.2.9 } }
+            } }
+            metafo => { resources => { outer => {
+                datacenters => [ in, out ], dcmap => { in => %geoip!two, out => 192.0.2.10 }
+            } } }
+        }";
+    let records = "a DYNA multifo!plain\nb DYNA simplefo!pair\nc DYNA geoip!one\nd DYNA geoip!two\ne DYNA metafo!outer\n";
+    let zone = format!("{ZONE}{records}");
+    for (state, commands, note) in [
+        ("192.0.2.1/up => DOWN", "drain plain.a", "`pointsman region drain plain.a --expires 72h"),
+        ("192.0.2.3/ssh => down/30", "drain pair.primary", "expires after 72h"),
+        ("\"192.0.2.[3-4]/*\" => UP, 192.0.2.4/web => DOWN", "force pair.primary, drain pair.secondary", ""),
+        ("192.0.2.3/ssh => UP", "", "only for some checks"),
+        ("geoip/two/eu => UP, geoip/m/eu => DOWN", "force two.eu, drain one.eu", ""),
+        ("*/one/us => DOWN", "drain us.1, drain us.2", ""),
+        ("geoip/one/us => UP", "", "a datacenter of several regions"),
+        // The regions that `geoip!two` uses directly keep serving.
+        ("metafo/outer/in => DOWN", "drain two.eu-2, drain two.us-2", ""),
+        ("*/nowhere => DOWN", "", "needs no command"),
+    ] {
+        let files = [("g/config", config), ("g/zones/example.com", &zone), ("s/admin_state", state)];
+        let converted = gdnsd(&Texts(&files), Path::new("g"), "a").unwrap_or_else(|why| panic!("{why}"));
+        let script = converted.files.get(Path::new("admin_state.sh")).cloned().unwrap_or_default();
+        let script = String::from_utf8(script).unwrap();
+        let found = script
+            .lines()
+            .filter_map(|line| line.strip_prefix("pointsman \"$@\" region ")?.split(" --").next());
+        assert_eq!(found.collect::<Vec<_>>().join(", "), commands, "{state}");
+        assert!(converted.notes.to_string().contains(note), "{state}: {}", converted.notes);
+    }
+}

@@ -322,14 +322,37 @@ fn has_wildcard(path: &Path) -> bool {
     path.to_string_lossy().contains(['*', '?', '['])
 }
 
-/// Whether a name matches a pattern with `*` and `?`.
-fn matches(pattern: &[u8], name: &[u8]) -> bool {
+/// Whether a name matches a shell pattern with `*`, `?` and `[…]`. `*` also matches slashes.
+pub fn matches(pattern: &[u8], name: &[u8]) -> bool {
     match (pattern, name) {
         ([], []) => true,
         ([b'*', rest @ ..], _) => matches(rest, name) || (!name.is_empty() && matches(pattern, &name[1..])),
         ([b'?', rest @ ..], [_, more @ ..]) => matches(rest, more),
+        ([b'[', rest @ ..], [octet, more @ ..]) if rest.contains(&b']') => {
+            let end = rest.iter().position(|octet| *octet == b']').unwrap_or_default();
+            is_in_class(&rest[..end], *octet) && matches(&rest[end + 1..], more)
+        }
         ([one, rest @ ..], [other, more @ ..]) => one == other && matches(rest, more),
         _ => false,
+    }
+}
+
+/// Whether an octet matches the inside of a bracket expression, such as `a-c` or `!12`.
+fn is_in_class(class: &[u8], octet: u8) -> bool {
+    let (is_negated, mut rest) = match class {
+        [b'!' | b'^', rest @ ..] => (true, rest),
+        _ => (false, class),
+    };
+    loop {
+        let (range, more) = match rest {
+            [] => return is_negated,
+            [first, b'-', last, more @ ..] => (*first..=*last, more),
+            [one, more @ ..] => (*one..=*one, more),
+        };
+        if range.contains(&octet) {
+            return !is_negated;
+        }
+        rest = more;
     }
 }
 

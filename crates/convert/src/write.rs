@@ -23,6 +23,8 @@ pub struct Config<'c> {
     pub types: &'c ServiceTypes,
     /// Notes on settings of plugins.
     pub plugins: &'c Diagnostics,
+    /// Notes on the entries of `admin_state`.
+    pub admin_state: &'c Diagnostics,
     pub maps: &'c [GeoMap],
     pub services: &'c [Service],
     /// The apex and the file of each zone.
@@ -66,6 +68,7 @@ impl Config<'_> {
             let _ = writeln!(out, "  - {{name: {}, file: {}}}", scalar(&plain(apex)), scalar(&file));
         }
         self.geo(lists, &mut out);
+        out.push_str(&comments(self.admin_state, ""));
         let regions = regions(self.services);
         if !regions.is_empty() {
             let _ =
@@ -125,7 +128,7 @@ impl Config<'_> {
 }
 
 /// Gives each place a name. Where places of several resources share one, the resource comes first.
-fn regions(services: &[Service]) -> Regions<'_> {
+pub fn regions(services: &[Service]) -> Regions<'_> {
     let places: BTreeSet<&Place> = services.iter().flat_map(|service| service.policy.places()).collect();
     let mut count: BTreeMap<&str, usize> = BTreeMap::new();
     places.iter().for_each(|place| *count.entry(&place.name).or_default() += 1);
