@@ -16,9 +16,9 @@ use pointsman_wire::{AskEdns, Message, Name, RecordType, ask_by_edns};
 use crate::common::daemon::{Daemon, Said, binary, pointsman};
 use crate::common::{Program, Scratch, find, now, ports, until};
 
-/// gdnsd looks every 2 s; the rest is for slow machines.
+/// gdnsd probes every 2 s; the rest is for slow machines.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Answers that are drawn by lot are asked for so often, to see all of them.
+/// Queries per name with weighted random answers, enough to see every answer.
 const DRAWS: usize = 24;
 /// The option code of the client subnet.
 const SUBNET: u16 = 8;
@@ -52,6 +52,10 @@ plugins => {
   weighted => {
     lot => { service_types => web, a => [ 127.0.0.21, 10 ], b => [ 127.0.0.22, 30 ] }
     even => { multi => true, service_types => web, a => [ 127.0.0.21, 10 ], b => [ 127.0.0.22, 10 ] }
+    groups => {
+      service_types => web
+      one => { a => [ 127.0.0.21, 10 ], b => [ 127.0.0.22, 10 ] }, two => { c => [ 127.0.0.23, 20 ] }
+    }
     names => { a => [ a.example.net., 1 ], b => [ b.example.net., 2 ] }
   }
   metafo => { resources => {
@@ -86,6 +90,7 @@ half 60/5 DYNA multifo!half
 any 60/5 DYNA multifo!any
 lot 60/5 DYNA weighted!lot
 even 60/5 DYNA weighted!even
+groups 60/5 DYNA weighted!groups
 names 60/5 DYNC weighted!names
 www 60/5 DYNA metafo!www
     MX 10 ns1
@@ -95,7 +100,7 @@ near 60/5 DYNA geoip!near
 $INCLUDE more/names more
 ";
 const INCLUDED: &str = "$TTL 77\nx A 192.0.2.1\ny.@Z A 192.0.2.2\npair 60/5 DYNA simplefo!pair\n";
-const NAMES: [&str; 18] = [
+const NAMES: [&str; 19] = [
     "ns1",
     "fixed",
     "null",
@@ -106,6 +111,7 @@ const NAMES: [&str; 18] = [
     "any",
     "lot",
     "even",
+    "groups",
     "names",
     "www",
     "us",
@@ -195,7 +201,7 @@ fn answer(server: SocketAddr, name: &str, rtype: RecordType, network: Option<&[u
 fn answers(server: SocketAddr) -> Vec<(String, BTreeSet<Option<String>>)> {
     let mut all = Vec::new();
     for name in NAMES {
-        let draws = if ["lot", "names"].contains(&name) { DRAWS } else { 1 };
+        let draws = if ["lot", "groups", "names"].contains(&name) { DRAWS } else { 1 };
         let networks = NETWORKS.into_iter().filter(|_| name == "near").map(Some);
         for rtype in [RecordType::A, RecordType::AAAA, RecordType::MX] {
             for network in std::iter::once(None).chain(networks.clone()) {
@@ -268,7 +274,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
         ([true, true, true], "127.0.0.21"),
     ] {
         webs.iter().zip(works).for_each(|(web, works)| web.works.store(works, Ordering::Relaxed));
-        // Both have looked at every server since.
+        // Wait until both have probed every server again.
         std::thread::sleep(Duration::from_secs(3));
         let start = now();
         loop {
@@ -286,7 +292,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
 }
 
 #[test]
-fn clients_are_led_by_place_as_gdnsd_leads_them() {
+fn clients_are_routed_by_location_as_in_gdnsd() {
     let scratch = Scratch::new("gdnsd-world");
     // Nothing is monitored, so that nothing is probed either.
     let config =
@@ -330,11 +336,46 @@ fn clients_are_led_by_place_as_gdnsd_leads_them() {
             seen.insert(theirs);
         }
     }
-    assert!(seen.len() > 6, "clients are led to different places: {seen:?}");
+    assert!(seen.len() > 6, "clients are sent to different places: {seen:?}");
     pair.daemon.stop();
 }
 
-/// Options without a counterpart, a file of states, and thresholds of several kinds.
+#[test]
+fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
+    let scratch = Scratch::new("gdnsd-admin-state");
+    let config = "options => { listen => DNS, run_dir => HOME/run, state_dir => HOME/state }
+        plugins => {
+            multifo => { all => [ 192.0.2.1, 192.0.2.2, 192.0.2.3 ] }
+            metafo => { resources => {
+                www => { datacenters => [ eu, us ], dcmap => { eu => 192.0.2.4, us => 192.0.2.5 } }
+                api => { datacenters => [ eu, us ], dcmap => { eu => 192.0.2.4, us => 192.0.2.5 } }
+            } }
+        }";
+    let zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\n\
+                all 60 DYNA multifo!all\nwww 60 DYNA metafo!www\napi 60 DYNA metafo!api\n";
+    let state = "192.0.2.2/* => DOWN\n*/eu => DOWN\nmetafo/api/eu => UP\n";
+    let files = [("config", config), ("zones/example.com", zone), ("state/admin_state", state)];
+    let Some(mut pair) = Pair::start(&scratch, &files) else { return };
+
+    let program = binary().get_program().to_owned();
+    let path = format!("{}:/usr/bin:/bin", Path::new(&program).parent().unwrap().display());
+    let mut script = Command::new("/bin/sh");
+    script.arg(pair.daemon.directory().join("admin_state.sh")).arg("-c").arg(pair.daemon.config());
+    let said: Said = script.env("PATH", path).output().unwrap().into();
+    assert!(said.succeeded(), "{said}");
+    for (name, records) in
+        [("all", "A 192.0.2.1, A 192.0.2.3"), ("www", "A 192.0.2.5"), ("api", "A 192.0.2.4")]
+    {
+        for server in [pair.theirs, pair.daemon.dns()] {
+            until(&format!("{server} to answer {name} with {records}"), PATIENCE, || {
+                answer(server, name, RecordType::A, None) == Some(format!("NOERROR {records}"))
+            });
+        }
+    }
+    pair.daemon.stop();
+}
+
+/// Options without a counterpart, a state file, and thresholds of several kinds.
 const UNUSUAL: &str = r#"
 options => {
   listen => { 127.0.0.1 => { tcp_timeout => 15 }, 127.0.0.1:5335 => { tcp_proxy => true } }
@@ -351,7 +392,7 @@ plugins => {
   simplefo => { gone => { service_types => never, primary => 192.0.2.1, secondary => 192.0.2.2 } }
   weighted => {
     uneven => { multi => true, a => [ 192.0.2.1, 5 ], b => [ 192.0.2.2, 7 ] }
-    groups => { one => { a => [ 192.0.2.1, 1 ] } }
+    groups => { one => { a => [ 192.0.2.1, 1 ], b => [ 192.0.2.2, 2 ] } }
   }
   metafo => { resources => {
     lb => { service_types => [ www, xmpp ], datacenters => [ a, b, c ], dcmap => {
@@ -446,8 +487,8 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
                 ("the file is read at each `interval`", "pointsman.yaml"),
                 ("`up_thresh` counts addresses by the first of their service types alone", "pointsman.yaml"),
                 ("`reflect` has no counterpart", "zones/example.com"),
-                ("a group's weight is that of its members that are up", "zones/example.com"),
-                ("`multi` answers each address as often as its weight says", "zones/example.com"),
+                ("in a group with unequal weights", "pointsman.yaml"),
+                ("with `multi` and unequal weights", "pointsman.yaml"),
             ],
         ),
         (
@@ -457,7 +498,7 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
                 ("zones/example.com", WORLD_ZONE),
             ],
             &[
-                ("`Dallas` is no country or widest part of one", "pointsman.yaml"),
+                ("`Dallas` is not a country or a top-level subdivision", "pointsman.yaml"),
                 ("gdnsd gives these clients no address", "pointsman.yaml"),
                 ("`nearest` chooses among single regions", "zones/example.com"),
             ],
@@ -481,8 +522,8 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
 }
 
 #[test]
-fn mistakes_are_told_with_their_place_and_a_cure() {
-    for (config, place, cure) in [
+fn errors_have_a_location_and_a_hint() {
+    for (config, place, hint) in [
         ("options => {\n  listen => any", "config:1:12", "add the missing `}`"),
         ("$include{nothing}", "config:1:1", "put the file there, or correct its path"),
         ("options => {}\nplugins => { simplefoo => {} }", "config:2:14", "did you mean `simplefo`?"),
@@ -505,7 +546,7 @@ fn mistakes_are_told_with_their_place_and_a_cure() {
         );
         let said = convert(&home, &new);
         assert_eq!(said.code, Some(1), "{said}");
-        assert!(said.err.contains(place) && said.err.contains(cure), "{config}: {said}");
+        assert!(said.err.contains(place) && said.err.contains(hint), "{config}: {said}");
         assert!(!new.exists(), "nothing is written");
     }
 }

@@ -1,4 +1,4 @@
-//! Puts the configuration of another server in Pointsman's words: that of gdnsd 3.
+//! Converts a gdnsd 3 configuration to a Pointsman configuration.
 //!
 //! ```text
 //! config ─ vscf ─► options ─────────────────────────────────────┐
@@ -6,65 +6,56 @@
 //!                  plugins ─ groups, datacenters, geo ─► plans ─┤
 //! zones/ ─ zones ─► DYNA, DYNC ─ services ──────────────────────┘
 //!              └──► all other records ────────────────────────────────────► zones/
+//! admin_state ─► overrides of regions ────────────────────────────────────► admin_state.sh
 //! ```
 //!
-//! gdnsd monitors addresses, Pointsman regions. `plan` says how one becomes the other. What has no counterpart is never
-//! guessed at: a note says so on standard error and in the new files. Such a note is a warning among [`Diagnostics`]; an
-//! error is a mistake that gdnsd would refuse as well.
+//! gdnsd monitors addresses, and Pointsman monitors regions; `plan` maps one to the other. Every difference in
+//! behaviour is reported as a warning among the [`Diagnostics`] and as a comment in the new files. An error means that
+//! the input is invalid. The crate reads only through [`Files`], and writes nothing.
 
+mod admin_state;
 mod datacenters;
+mod error;
+mod files;
 mod geo;
 mod groups;
 mod monitors;
 mod options;
 mod plan;
 mod services;
+mod target;
 mod vscf;
 mod write;
+mod yaml;
 mod zones;
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText};
+
+use error::invalid;
+pub use files::Files;
 use vscf::{Map, Value};
-
-type Read<T> = Result<T, Diagnostics>;
-
-/// Where the files of a configuration come from.
-pub trait Files {
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// Why it cannot be read.
-    fn read(&self, path: &Path) -> Result<Arc<SourceText>, String>;
-    /// The files in a directory, in order, without hidden ones and directories; `None` if it is no directory.
-    fn list(&self, path: &Path) -> Option<Vec<PathBuf>>;
-    /// Whether there is such a file.
-    fn exists(&self, path: &Path) -> bool;
-}
 
 /// A converted configuration.
 #[derive(Debug)]
 pub struct Converted {
     /// The new files by their relative paths; `pointsman.yaml` is one of them.
     pub files: BTreeMap<PathBuf, Vec<u8>>,
-    /// What behaves otherwise than before, and names that are not answered any more.
+    /// Warnings about differences in behaviour, and about names that are no longer answered.
     pub notes: Diagnostics,
-    /// How many services and zones there are, and names that are left out.
+    /// The numbers of services, of zones, and of names that are left out.
     pub counts: [usize; 3],
 }
 
-/// Converts gdnsd's configuration in a directory. `site`: what the new site is called.
+/// Converts gdnsd's configuration in a directory. `site` is the name of the new site.
 ///
 /// # Errors
-/// The first mistake in the configuration.
+/// The first error in the configuration.
 pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Diagnostics> {
     let path = home.join("config");
-    // gdnsd does without this file as well.
+    // The file is optional in gdnsd too.
     let config = if files.exists(&path) { vscf::read(files, &path)? } else { Map::default() };
     config.only(&["options", "service_types", "plugins"], "gdnsd")?;
     let options = options::Options::read(config.get("options"))?;
@@ -73,7 +64,8 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
     let plugins = config.get("plugins").map(Value::map).transpose()?.unwrap_or(&none);
     let of_plugins = datacenters::check_plugins(plugins)?;
     let maps = geo::maps(files, &home.join("geoip"), plugins)?;
-    let resources = datacenters::Resources { plugins, types: &types, maps: &maps };
+    let admin_state = admin_state::AdminState::read(files, config.get("options"))?;
+    let resources = datacenters::Resources { plugins, types: &types, maps: &maps, admin_state: &admin_state };
     let mut services = services::Services::new(&resources);
     let zones_home = home.join("zones");
     let mut zones = zones::Zones { files, home: &zones_home, ttls: &options.ttls, texts: BTreeMap::new() };
@@ -83,7 +75,11 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
     }
     if apexes.is_empty() {
         let place = SourceSpan::whole(&SourceText::new(zones_home.display().to_string(), ""));
-        return wrong(&place, "there are no zone files", "name the directory that has `config` and `zones/`");
+        return invalid(
+            &place,
+            "there are no zone files",
+            "name the directory that has `config` and `zones/`",
+        );
     }
     let texts = zones.texts;
     let counts = [services.all.len(), apexes.len(), services.left_out.iter().len()];
@@ -94,90 +90,25 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
         notes.extend(more.clone());
     }
     notes.extend(services.left_out.clone());
-    notes.extend(forced_states(files, config.get("options"))?);
+    let regions = write::regions(&services.all);
+    let forced = regions.iter().filter_map(|(place, name)| Some((name.as_str(), place.forced?)));
+    let (of_admin_state, script) = admin_state.convert(&forced.collect::<Vec<_>>());
+    notes.extend(of_admin_state.clone());
     let config = write::Config {
         home,
         site,
         options: &options,
         types: &types,
         plugins: &of_plugins,
+        admin_state: &of_admin_state,
         maps: &maps,
         services: &services.all,
         zones: &apexes,
     };
     let mut new = config.files();
     new.extend(texts.into_iter().map(|(path, text)| (Path::new("zones").join(path), text)));
+    new.extend(script.map(|script| (PathBuf::from(admin_state::SCRIPT), script.into_bytes())));
     Ok(Converted { files: new, notes: notes.sorted(), counts })
-}
-
-/// A warning for each state that gdnsd's `admin_state` forces. Orders are no part of a configuration, so without one
-/// a datacenter that was taken out would get clients again.
-fn forced_states(files: &dyn Files, options: Option<&Value>) -> Read<Diagnostics> {
-    let directory = options.map(Value::map).transpose()?.and_then(|options| options.get("state_dir"));
-    let path = Path::new(directory.map_or(Ok("/var/lib/gdnsd"), Value::text)?).join("admin_state");
-    let mut notes = Diagnostics::default();
-    if !files.exists(&path) {
-        return Ok(notes);
-    }
-    for entry in &vscf::read(files, &path)?.entries {
-        let state = entry.value.text()?;
-        let order = if state.to_ascii_uppercase().starts_with("DOWN") { "drain" } else { "force" };
-        notes
-            .warn(
-                &entry.place,
-                format!("`{}` is forced {state} in gdnsd, and not in the new configuration", entry.key),
-            )
-            .help(format!("before you delegate the zone, run `pointsman region {order}` for its regions"));
-    }
-    Ok(notes)
-}
-
-/// What a resource answers with.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Target {
-    Address(IpAddr),
-    /// A name, with its final dot.
-    Name(String),
-}
-
-impl Target {
-    fn parse(value: &Value) -> Read<Self> {
-        let text = value.text()?;
-        Ok(match text.parse() {
-            Ok(address) => Self::Address(address),
-            Err(_) if text.contains(':') || pointsman_wire::Name::parse(text).is_err() => {
-                return wrong(
-                    &value.place,
-                    format!("`{text}` is neither an address nor a name"),
-                    "correct it first",
-                );
-            }
-            Err(_) => Self::Name(format!("{}.", text.trim_end_matches('.'))),
-        })
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Address(address) => address.fmt(f),
-            Self::Name(name) => f.write_str(name),
-        }
-    }
-}
-
-/// A mistake of the configuration, with its cure.
-fn wrong<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
-    let mut diagnostics = Diagnostics::default();
-    diagnostics.error(place, words).help(help);
-    Err(diagnostics)
-}
-
-/// Something that Pointsman cannot do, and what to do instead. The names that need it are left out.
-fn no_counterpart<T>(place: &SourceSpan, words: impl Into<String>, help: impl Into<String>) -> Read<T> {
-    let mut diagnostics = Diagnostics::default();
-    diagnostics.warn(place, words).help(help);
-    Err(diagnostics)
 }
 
 #[cfg(test)]

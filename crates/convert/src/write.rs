@@ -1,24 +1,21 @@
 //! Writes `pointsman.yaml` and the lists of networks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{Display, Write as _};
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use pointsman_base::Diagnostics;
 use pointsman_wire::Name;
 
-use super::Target;
 use super::geo::GeoMap;
 use super::monitors::ServiceTypes;
 use super::options::Options;
 use super::plan::{AllDown, Place, Plan, Quorum};
 use super::services::Service;
+use super::target::Target;
+use super::yaml::{NAME_MAX, list, name, scalar};
 
-/// Longest name of a region or a service.
-const NAME_MAX: usize = 63;
-
-/// All that is written.
+/// The input of the writer.
 pub struct Config<'c> {
     pub home: &'c Path,
     pub site: &'c str,
@@ -26,6 +23,8 @@ pub struct Config<'c> {
     pub types: &'c ServiceTypes,
     /// Notes on settings of plugins.
     pub plugins: &'c Diagnostics,
+    /// Notes on the entries of `admin_state`.
+    pub admin_state: &'c Diagnostics,
     pub maps: &'c [GeoMap],
     pub services: &'c [Service],
     /// The apex and the file of each zone.
@@ -43,7 +42,7 @@ impl Config<'_> {
         for map in self.maps.iter().filter(|map| !map.networks.is_empty()) {
             let path = format!("networks/{}.txt", name(&map.name));
             files.insert(PathBuf::from(&path), map.networks.clone().into_bytes());
-            lists.push(word(&path));
+            lists.push(scalar(&path));
         }
         files.insert(PathBuf::from("pointsman.yaml"), self.yaml(&lists).into_bytes());
         files
@@ -52,11 +51,11 @@ impl Config<'_> {
     fn yaml(&self, lists: &[String]) -> String {
         let Options { listen, dns, notes, .. } = self.options;
         let mut out = format!(
-            "# Converted from gdnsd's configuration in {}. docs/migrating.md explains the regions.\n\
+            "# Converted from gdnsd's configuration in {}. docs/how-to/migrate-from-gdnsd.md explains the regions.\n\
              version: 1\nmode: answer\nsite: {{name: {}}}\n{}listen:\n  dns: {}\n  \
              # http: \"127.0.0.1:8053\"      # status, metrics and health of the daemon\n",
             self.home.display(),
-            word(&name(self.site)),
+            scalar(&name(self.site)),
             comments(notes, ""),
             list(listen),
         );
@@ -66,9 +65,10 @@ impl Config<'_> {
         out.push_str("zones:\n");
         for (apex, path) in self.zones {
             let file = format!("zones/{}", path.file_name().unwrap_or_default().to_string_lossy());
-            let _ = writeln!(out, "  - {{name: {}, file: {}}}", word(&plain(apex)), word(&file));
+            let _ = writeln!(out, "  - {{name: {}, file: {}}}", scalar(&plain(apex)), scalar(&file));
         }
         self.geo(lists, &mut out);
+        out.push_str(&comments(self.admin_state, ""));
         let regions = regions(self.services);
         if !regions.is_empty() {
             let _ =
@@ -88,7 +88,7 @@ impl Config<'_> {
 
     fn geo(&self, lists: &[String], out: &mut String) {
         let databases: BTreeSet<_> = self.maps.iter().filter_map(|map| map.database.as_ref()).collect();
-        let databases: Vec<_> = databases.iter().map(|path| word(&path.display().to_string())).collect();
+        let databases: Vec<_> = databases.iter().map(|path| scalar(&path.display().to_string())).collect();
         if databases.is_empty() && lists.is_empty() {
             return;
         }
@@ -97,21 +97,21 @@ impl Config<'_> {
     }
 
     fn service(&self, name: &str, service: &Service, regions: &Regions<'_>, out: &mut String) {
-        let names = service.names.iter().map(|name| word(&plain(name)));
+        let names = service.names.iter().map(|name| scalar(&plain(name)));
         let Service { resource, policy, ttl: (min, max), by_alias, .. } = service;
         let _ = write!(
             out,
             "  {}:  # {resource}\n{}    names: {}\n    policy:{}\n    answers:\n",
-            word(name),
+            scalar(name),
             comments(&service.notes, "    "),
             list(names),
             self::policy(policy, regions),
         );
-        let mut told = BTreeSet::new();
+        let mut written = BTreeSet::new();
         for place in policy.places() {
             let region = &regions[place];
-            if told.insert(region) {
-                let _ = writeln!(out, "      {}: {{{}}}", word(region), answers(&place.answers, *by_alias));
+            if written.insert(region) {
+                let _ = writeln!(out, "      {}: {{{}}}", scalar(region), answers(&place.answers, *by_alias));
             }
         }
         let all_down = match service.all_down {
@@ -119,7 +119,7 @@ impl Config<'_> {
             AllDown::ServeAll => "serve_all",
         };
         let _ = writeln!(out, "    ttl: {{min: {min}s, max: {max}s}}\n    all_down: {all_down}");
-        // gdnsd leads clients back as soon as an address is up.
+        // gdnsd sends clients back as soon as an address is up.
         out.push_str("    failback: {auto: {after: 0s}}\n");
         if !(service.ecs && self.options.ecs) {
             out.push_str("    ecs: false\n");
@@ -128,7 +128,7 @@ impl Config<'_> {
 }
 
 /// Gives each place a name. Where places of several resources share one, the resource comes first.
-fn regions(services: &[Service]) -> Regions<'_> {
+pub fn regions(services: &[Service]) -> Regions<'_> {
     let places: BTreeSet<&Place> = services.iter().flat_map(|service| service.policy.places()).collect();
     let mut count: BTreeMap<&str, usize> = BTreeMap::new();
     places.iter().for_each(|place| *count.entry(&place.name).or_default() += 1);
@@ -146,17 +146,17 @@ fn regions(services: &[Service]) -> Regions<'_> {
 fn free(wanted: &str, taken: &mut BTreeSet<String>) -> String {
     let numbered = (2..).map(|number| format!("{}-{number}", &wanted[..wanted.len().min(NAME_MAX - 6)]));
     let free = std::iter::once(wanted.to_owned()).chain(numbered).find(|name| !taken.contains(name));
-    let free = free.expect("there are numbers enough");
+    let free = free.expect("the numbers are unlimited");
     taken.insert(free.clone());
     free
 }
 
 fn region(name: &str, place: &Place, out: &mut String) {
     if place.location.is_none() && place.checks.own.is_empty() && place.checks.shared.is_empty() {
-        let _ = writeln!(out, "  {}: {{}}", word(name));
+        let _ = writeln!(out, "  {}: {{}}", scalar(name));
         return;
     }
-    let _ = writeln!(out, "  {}:", word(name));
+    let _ = writeln!(out, "  {}:", scalar(name));
     if let Some((latitude, longitude)) = &place.location {
         let _ = writeln!(out, "    location: {{latitude: {latitude}, longitude: {longitude}}}");
     }
@@ -193,7 +193,7 @@ fn in_yaml(plan: &Plan, regions: &Regions<'_>) -> String {
         list(parts.into_iter().filter(|part| seen.insert(part.clone())))
     };
     match plan {
-        Plan::Place(place) => word(&regions[place]),
+        Plan::Place(place) => scalar(&regions[place]),
         Plan::First(all) => {
             let all = all.iter().flat_map(|part| {
                 if let Plan::First(inner) = part { inner } else { std::slice::from_ref(part) }
@@ -206,14 +206,14 @@ fn in_yaml(plan: &Plan, regions: &Regions<'_>) -> String {
             });
             format!("{{all: {}}}", parts(all.map(|part| in_yaml(part, regions)).collect()))
         }
-        Plan::Lot(all) => {
+        Plan::Weighted(all) => {
             let all = all
                 .iter()
                 .map(|(weight, part)| format!("{{weight: {weight}, to: {}}}", in_yaml(part, regions)));
             format!("{{weighted: {}}}", list(all))
         }
         Plan::Nearest(places) => {
-            format!("{{nearest: {}}}", list(places.iter().map(|place| word(&regions[place]))))
+            format!("{{nearest: {}}}", list(places.iter().map(|place| scalar(&regions[place]))))
         }
         Plan::Geo(rules, default) => {
             let rules = rules.iter().map(|(who, plan)| format!("{{{who}, to: {}}}", in_yaml(plan, regions)));
@@ -222,18 +222,18 @@ fn in_yaml(plan: &Plan, regions: &Regions<'_>) -> String {
     }
 }
 
-/// `by_alias`: a name stands for its addresses.
+/// With `by_alias`, a name is written as `alias` instead of `cname`.
 fn answers(targets: &[Target], by_alias: bool) -> String {
     let mut sets: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for target in targets {
         match target {
             Target::Address(address) => {
                 let rtype = if address.is_ipv4() { "a" } else { "aaaa" };
-                sets.entry(rtype).or_default().push(word(&address.to_string()));
+                sets.entry(rtype).or_default().push(scalar(&address.to_string()));
             }
             Target::Name(name) => {
                 let key = if by_alias { "alias" } else { "cname" };
-                return format!("{key}: {}", word(name));
+                return format!("{key}: {}", scalar(name));
             }
         }
     }
@@ -241,7 +241,7 @@ fn answers(targets: &[Target], by_alias: bool) -> String {
     sets.join(", ")
 }
 
-/// Notes as comments, one in a line.
+/// Formats warnings as comments, one per line.
 fn comments(notes: &Diagnostics, indent: &str) -> String {
     notes.iter().map(|note| format!("{indent}# {note}\n")).collect()
 }
@@ -250,33 +250,4 @@ fn comments(notes: &Diagnostics, indent: &str) -> String {
 fn plain(name: &Name) -> String {
     let text = name.to_string();
     if name.is_root() { text } else { text.trim_end_matches('.').to_owned() }
-}
-
-/// A text as the name of a region, a service or a site.
-pub fn name(text: &str) -> String {
-    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    text.chars().map(|c| if fits(c) { c } else { '-' }).take(NAME_MAX).collect()
-}
-
-/// A text as a scalar in YAML, in quotes if it could be read as anything else.
-pub fn word(text: &str) -> String {
-    const MEANINGS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
-    let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/'))
-        && !MEANINGS.contains(&text.to_ascii_lowercase().as_str());
-    match is_plain || text.parse::<Ipv4Addr>().is_ok() {
-        true => text.to_owned(),
-        false => serde_json::Value::from(text).to_string(),
-    }
-}
-
-/// A list in YAML; its items are written already.
-pub fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
-    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
-    format!("[{}]", items.join(", "))
-}
-
-/// The host part of a URL.
-pub fn host(address: &str) -> String {
-    if address.parse::<Ipv6Addr>().is_ok() { format!("[{address}]") } else { address.to_owned() }
 }
