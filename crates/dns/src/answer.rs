@@ -1,9 +1,8 @@
 //! Answers one message: the function that all transports call.
 
-use std::net::IpAddr;
-
 use pointsman_config::{CookieHandling, RateLimit};
 use pointsman_table::Table;
+use pointsman_transfer::{Checked, check};
 use pointsman_wire::{Class, Edns, Fault, Opcode, Query, Question, Rcode, RecordType};
 
 use super::chaos::identity;
@@ -11,62 +10,16 @@ use super::cookie::{CookieStatus, greet};
 use super::counts::{Counter, Counts};
 use super::explain::Explanation;
 use super::limit::{Kind, RrlAction};
+use super::message::{Ending, Packer};
 use super::opt::Opt;
-use super::reply::{PLAIN_UDP_PAYLOAD, Reply, UDP_PAYLOAD};
-use super::resolve::{Stop, resolve};
+use super::reply::Reply;
+use super::resolve::resolve;
+use super::stop::Stop;
+use super::transfer::head;
+use super::transport::{Asker, PLAIN_UDP_PAYLOAD, Transport, UDP_PAYLOAD};
 use super::update::is_update;
 use super::worker_state::WorkerState;
-use super::{transfer, tsig, update};
-
-/// Where a query came from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Asker {
-    /// The client's address.
-    pub client: IpAddr,
-    /// The transport that the query came over.
-    pub transport: Transport,
-}
-
-/// The transport of a message. It determines how long the answer may be, and whether third parties can read
-/// it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Transport {
-    /// UDP: one datagram per message.
-    Udp,
-    /// TCP: a stream, in which each message is preceded by its length (RFC 7766).
-    Tcp,
-    /// DNS over TLS, with messages as over TCP (RFC 7858).
-    Tls,
-    /// DNS over HTTPS: one HTTP request per query (RFC 8484).
-    Https,
-    /// DNS over QUIC: one stream per query (RFC 9250).
-    Quic,
-}
-
-impl Transport {
-    /// Whether the messages are unreadable for third parties. Only then does it help to hide their length by
-    /// padding (RFC 7830).
-    pub fn is_encrypted(self) -> bool {
-        matches!(self, Self::Tls | Self::Https | Self::Quic)
-    }
-
-    /// Whether the transport proves the client's address, so that it cannot be forged.
-    pub fn is_connected(self) -> bool {
-        self != Self::Udp
-    }
-
-    /// The counter for messages over this transport.
-    #[inline]
-    pub fn counter(self) -> Counter {
-        match self {
-            Self::Udp => Counter::Udp,
-            Self::Tcp => Counter::Tcp,
-            Self::Tls => Counter::Tls,
-            Self::Https => Counter::Https,
-            Self::Quic => Counter::Quic,
-        }
-    }
-}
+use super::{transfer, update};
 
 /// Answers a message; `None` if it gets no answer. The answer is written to the start of `out`. It is never
 /// longer than the client accepts, nor than `out`.
@@ -90,7 +43,7 @@ pub fn answer(
 }
 
 #[inline]
-pub(super) fn reply(
+fn reply(
     message: &[u8],
     out: &mut [u8],
     table: &Table,
@@ -107,7 +60,7 @@ pub(super) fn reply(
         {
             difference(message, &query, out, table, asker, worker)
         }
-        Ok(query) if query.has_tsig => tsig::answer(message, &query, out, table, asker, worker),
+        Ok(query) if query.has_tsig => answer_signed(message, &query, out, table, asker, worker),
         Ok(Query { question, edns, .. }) => {
             let (mut reply, standing) =
                 start(message, question.octets, edns.as_ref(), out, table, asker, worker)?;
@@ -196,7 +149,7 @@ fn difference(
 
 /// Makes a truncated reply in place of the answer, so that the client asks again over TCP.
 #[cold]
-pub(super) fn slip(
+fn slip(
     message: &[u8],
     query: &Query<'_>,
     out: &mut [u8],
@@ -344,7 +297,7 @@ fn limited<'t>(table: &'t Table, asker: &Asker, standing: CookieStatus) -> Optio
 
 /// Applies the rate limit to an answer and counts the outcome. To be called once per answer.
 #[inline]
-pub(super) fn judge(
+fn judge(
     about: (Kind, u32),
     table: &Table,
     asker: &Asker,
@@ -363,7 +316,7 @@ pub(super) fn judge(
 
 /// Longest answer that the client accepts (RFC 6891 §6.2.3: a payload size below 512 counts as 512).
 #[inline]
-pub(super) fn limit(transport: Transport, edns: Option<&Edns<'_>>) -> usize {
+fn limit(transport: Transport, edns: Option<&Edns<'_>>) -> usize {
     match (transport, edns) {
         (Transport::Udp, Some(edns)) => usize::from(edns.payload.clamp(PLAIN_UDP_PAYLOAD, UDP_PAYLOAD)),
         (Transport::Udp, None) => usize::from(PLAIN_UDP_PAYLOAD),
@@ -413,4 +366,50 @@ fn refusal(question: &Question<'_>) -> Option<(Rcode, Option<Explanation>)> {
         // We are authoritative for class IN only; class `ANY` would ask for all classes (RFC 1035 §3.2.5).
         _ => Some((Rcode::REFUSED, Some(Explanation::NotAuthoritative))),
     }
+}
+
+/// Answers a query that has a TSIG record (RFC 8945 §5): checks the signature, answers the query like any other, and
+/// signs the answer. A client without a valid key gets only an error. Such queries are rare, and allocate.
+#[cold]
+#[inline(never)]
+fn answer_signed(
+    message: &[u8],
+    query: &Query<'_>,
+    out: &mut [u8],
+    table: &Table,
+    asker: &Asker,
+    worker: &mut WorkerState,
+) -> Option<usize> {
+    let now = u64::from(worker.now);
+    let room = limit(asker.transport, query.edns.as_ref()).min(out.len());
+    let checked = check(message, table.zones().keys(), now);
+    let answer = match checked {
+        Checked::Good(mut signature) => {
+            // The answer must leave room for our own signature.
+            let room = room.checked_sub(signature.signer.octets())?;
+            let len = reply(&signature.request, out.get_mut(..room)?, table, asker, worker)?;
+            let mut answer = out.get(..len)?.to_vec();
+            // The answer gets the ID that the message came with, which may differ from the one that was
+            // signed (RFC 8945 §5.2).
+            answer.first_chunk_mut::<2>()?.copy_from_slice(message.get(..2)?);
+            signature.signer.sign(&mut answer, now);
+            answer
+        }
+        refused => {
+            let rcode = if matches!(refused, Checked::Malformed) { Rcode::FORMERR } else { Rcode::NOTAUTH };
+            let mut packer = Packer::new(&head(message, &query.question), room);
+            packer.set_rcode(rcode);
+            match judge((Kind::Error, 0), table, asker, CookieStatus::Stranger, worker) {
+                RrlAction::Send => {}
+                RrlAction::Slip => return slip(message, query, out, table, asker, worker),
+                RrlAction::Drop => return None,
+            }
+            let mut answer = packer.finish(Ending::to(query.edns.as_ref(), false), 0);
+            refused.refusal(&mut answer, now);
+            worker.counts.add_rcode(rcode);
+            answer
+        }
+    };
+    out.get_mut(..answer.len())?.copy_from_slice(&answer);
+    Some(answer.len())
 }

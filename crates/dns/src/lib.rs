@@ -8,7 +8,8 @@
 //! transfers to secondary servers ([`open`]) are streams of messages (`transfer`).
 
 mod answer;
-mod beside;
+mod transport;
+mod additional;
 mod chaos;
 mod cookie;
 mod counts;
@@ -20,16 +21,17 @@ mod online_signer;
 mod opt;
 mod reply;
 mod resolve;
-mod seal;
+mod walk;
+mod stop;
+mod dnssec;
 mod transfer;
-mod tsig;
 mod update;
 
-pub use answer::{Asker, Transport, answer};
+pub use answer::answer;
 pub use counts::{COUNTERS, Counter, Counts};
 pub use limit::Limiter;
 pub use online_signer::OnlineSigner;
-pub use reply::{PLAIN_UDP_PAYLOAD, UDP_PAYLOAD};
 pub use transfer::{Opened, Outgoing, Refused, asks_for_zone, open};
+pub use transport::{Asker, Transport, UDP_PAYLOAD};
 pub use update::{is_update, update_reply, update_zone};
 pub use worker_state::WorkerState;

@@ -5,7 +5,7 @@ use pointsman_transfer::Record;
 use pointsman_wire::{Edns, Field, HEADER_OCTETS, Rcode, RecordType, is_at_or_under, option_code};
 
 use super::opt::PADDING_BLOCK;
-use super::reply::UDP_PAYLOAD;
+use super::transport::UDP_PAYLOAD;
 
 /// Length of an OPT record without options.
 const OPT_OCTETS: usize = 11;

@@ -12,7 +12,7 @@ use pointsman_table::{Canonical, Set, SignedZone, push_record};
 use pointsman_wire::RecordType;
 
 use super::counts::{Counter, Counts};
-use super::resolve::Stop;
+use super::stop::Stop;
 
 /// Signatures that a thread may make per second, unless configured otherwise. On a processor of 2020 they
 /// take a fifth of that second.

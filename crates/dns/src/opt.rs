@@ -5,7 +5,7 @@ use pointsman_wire::{ClientSubnet, Edns, Rcode, RecordType, Writer, option_code}
 
 use super::cookie::COOKIE_OCTETS;
 use super::explain::Explanation;
-use super::reply::UDP_PAYLOAD;
+use super::transport::UDP_PAYLOAD;
 
 /// Length of an OPT record without options.
 const BARE_OCTETS: usize = 11;

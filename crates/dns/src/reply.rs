@@ -9,12 +9,6 @@ use super::explain::Explanation;
 use super::limit::Kind;
 use super::opt::Opt;
 
-/// Largest UDP message that we send or accept. It crosses every IPv6 path without being fragmented (RFC 9715
-/// §3, DNS flag day 2020).
-pub const UDP_PAYLOAD: u16 = 1232;
-/// Largest UDP message without EDNS (RFC 1035 §2.3.4).
-pub const PLAIN_UDP_PAYLOAD: u16 = 512;
-
 const QR: u16 = 1 << 15;
 const AA: u16 = 1 << 10;
 const TC: u16 = 1 << 9;

@@ -1,40 +1,21 @@
 //! Finds the records that answer a question (RFC 1034 §4.3.2).
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
-use fastrand::Rng;
 use pointsman_base::ServiceId;
 use pointsman_config::RateLimit;
-use pointsman_table::{Answers, Client, Drawn, Found, Node, Set, SetId, Signed, Table, Variant};
+use pointsman_table::{Answers, Client, Drawn, Found, Node, Set, SetId, Table, Variant};
 use pointsman_wire::{NAME_OCTETS_MAX, Question, Rcode, RecordType, is_at_or_under};
 
-use super::beside::Origin;
-use super::counts::{Counter, Counts};
+use super::additional::Origin;
+use super::counts::Counter;
+use super::dnssec::Denied;
 use super::explain::Explanation;
-use super::limit::{Kind, Limiter};
-use super::online_signer::OnlineSigner;
+use super::limit::Kind;
 use super::reply::{Owner, Reply, Section};
-use super::seal::Denied;
+use super::stop::{Outcome, Stop};
+use super::walk::{LINKS_MAX, Walk};
 use super::worker_state::WorkerState;
-
-/// Links of a CNAME chain that are followed. Resolvers ask for the rest themselves.
-const LINKS_MAX: usize = 8;
-
-/// Why an answer could not be completed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Stop {
-    /// A required part does not fit; the reply is truncated.
-    Truncated,
-    /// The budget for signatures is used up for this second.
-    Overdrawn,
-    /// The rate limit would withhold the answer, so nothing is signed for it.
-    Withheld,
-    /// A signature is missing, and an unsigned answer must not be sent.
-    Unsigned,
-}
-
-pub(super) type Outcome = Result<(), Stop>;
 
 /// Fills a reply. `limit` is the rate limit that applies to the client, if there is one.
 #[inline]
@@ -74,33 +55,6 @@ pub(super) fn resolve(
         dnames: [0; LINKS_MAX],
     };
     walk.follow()
-}
-
-/// The state of an answer while a chain of CNAMEs is followed.
-pub(super) struct Walk<'w, 'a, 't> {
-    pub(super) reply: &'w mut Reply<'a>,
-    pub(super) table: &'t Table,
-    pub(super) client: Client,
-    /// By these the client sees views of zones; empty for most clients.
-    pub(super) labels: &'t [Arc<str>],
-    /// How many bits of the client's network the answer depends on so far.
-    pub(super) scope: u8,
-    pub(super) rng: &'w mut Rng,
-    pub(super) counts: &'w mut Counts,
-    pub(super) signer: &'w mut OnlineSigner,
-    /// The rate limit that applies to the client, and the current time; `None` if it is not limited.
-    limit: Option<(&'w Limiter, &'w RateLimit, u32)>,
-    /// The signatures of the zones; `None` if there are none, or if the client does not want them.
-    pub(super) signed: Option<&'t Signed>,
-    pub(super) rtype: RecordType,
-    /// The name that is being answered, in lower case …
-    pub(super) name: &'w mut [u8; NAME_OCTETS_MAX],
-    /// … and where it is in the reply.
-    pub(super) owner: Owner,
-    /// Links of the chain followed so far.
-    links: usize,
-    /// Nodes whose DNAME record is already in the reply.
-    dnames: [usize; LINKS_MAX],
 }
 
 impl<'t> Walk<'_, '_, 't> {

@@ -13,9 +13,8 @@ use pointsman_wire::{
     Class, Edns, HEADER_OCTETS, NAME_OCTETS_MAX, Query, Question, Rcode, RecordType, ShowName, name_len,
 };
 
-use super::answer::Asker;
 use super::message::{Ending, Packer};
-use super::reply::{PLAIN_UDP_PAYLOAD, UDP_PAYLOAD};
+use super::transport::{Asker, PLAIN_UDP_PAYLOAD, UDP_PAYLOAD};
 
 /// Size up to which the messages of a transfer over a stream are filled. A longer record gets a message of
 /// its own.

@@ -18,7 +18,7 @@ use super::runs::Runs;
 use super::world::{Database, Interned, Layer};
 
 /// Longest label, in characters.
-pub const LABEL_MAX: usize = 63;
+pub(crate) const LABEL_MAX: usize = 63;
 
 /// Reads a list of networks.
 ///

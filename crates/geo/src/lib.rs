@@ -24,7 +24,7 @@ mod tests;
 mod trie;
 mod world;
 
-pub use cidr::{LABEL_MAX, parse_networks};
+pub use cidr::parse_networks;
 pub use classes::{CLASSES_MAX, Class, Classes, ClassesError};
 pub use facts::{Code, Facts, Subdivision};
 pub use mmdb::{MmdbError, read_mmdb};

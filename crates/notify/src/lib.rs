@@ -39,8 +39,6 @@ const TRIES_MAX: u32 = 6;
 const FIRST_WAIT: Duration = Duration::from_secs(2);
 /// Zones of which one server is notified at the same time: each takes a socket until the server answers.
 const AT_ONCE_MAX: usize = 64;
-/// Room for one answer: a header, a question, perhaps a record and a signature.
-const ANSWER_OCTETS_MAX: usize = 1232;
 
 /// Counters of outcomes, see [`Notifier::counts`].
 #[derive(Debug, Default)]
@@ -253,7 +251,7 @@ impl NotifyJob {
             }
         };
         socket.send(&request).await.map_err(silent)?;
-        let mut answer = [0; ANSWER_OCTETS_MAX];
+        let mut answer = [0; message::ANSWER_OCTETS_MAX];
         loop {
             let len = socket.recv(&mut answer).await.map_err(silent)?;
             let answer = &answer[..len];

@@ -3,7 +3,8 @@
 use pointsman_transfer::{Records, Serial};
 use pointsman_wire::{AskEdns, Class, HEADER_OCTETS, Message, Name, Opcode, Rcode, RecordType, ask_by_edns};
 
-use super::ANSWER_OCTETS_MAX;
+/// Room for one answer: a header, a question, perhaps a record and a signature.
+pub(super) const ANSWER_OCTETS_MAX: usize = 1232;
 
 const QR: u8 = 0x80;
 const AA: u8 = 0x04;

@@ -116,7 +116,7 @@ impl Batch {
     /// Has equal replies sent as one, if the kernel supports that. An older kernel ignores the control
     /// message and would send the replies glued together, so support is checked first, by the socket option
     /// and by the release: some kernels too old for it were seen to accept the option.
-    pub fn join_alike(&mut self, socket: impl AsFd) {
+    pub(crate) fn join_alike(&mut self, socket: impl AsFd) {
         let release = rustix::system::uname();
         self.together = knows_segments(&release.release().to_string_lossy())
             && set_option(socket, libc::SOL_UDP, libc::UDP_SEGMENT, 0).is_ok();
@@ -134,7 +134,7 @@ impl Batch {
     ///
     /// # Errors
     /// Those of recvmmsg(2). `WouldBlock` if there is no message.
-    pub fn receive_waiting(&mut self, socket: impl AsFd) -> io::Result<usize> {
+    pub(crate) fn receive_waiting(&mut self, socket: impl AsFd) -> io::Result<usize> {
         self.take(socket, libc::MSG_DONTWAIT)
     }
 
@@ -496,7 +496,7 @@ pub fn tell_destination(socket: impl AsFd, ipv6: bool) -> io::Result<()> {
 ///
 /// # Errors
 /// Those of setsockopt(2).
-pub fn ignore_path_mtu(socket: impl AsFd, ipv6: bool) -> io::Result<()> {
+pub(crate) fn ignore_path_mtu(socket: impl AsFd, ipv6: bool) -> io::Result<()> {
     match ipv6 {
         true => set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, libc::IPV6_PMTUDISC_OMIT),
         false => set_option(socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, libc::IP_PMTUDISC_OMIT),

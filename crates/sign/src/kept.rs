@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ring::digest::{Context, SHA256, digest};
 
-use super::rrset::{SKEW, Validity};
+use super::validity::{SKEW, Validity};
 use super::{SIGNATURE_OCTETS, Signature, SignatureTimes, SigningKey};
 
 /// How much of a SHA-256 digest is used: more than enough to tell the sets of a zone apart.

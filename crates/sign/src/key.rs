@@ -14,7 +14,7 @@ use ring::signature::{
 pub const SIGNATURE_OCTETS: usize = 64;
 /// The digest type of every DS and CDS record made here: SHA-256 (RFC 4509), which every validator must
 /// support (RFC 8624 §3.3).
-pub const DIGEST_SHA256: u8 = 2;
+pub(crate) const DIGEST_SHA256: u8 = 2;
 /// The only value of the protocol field (RFC 4034 §2.1.2).
 const PROTOCOL: u8 = 3;
 
@@ -309,7 +309,7 @@ impl fmt::Debug for SigningKey {
 }
 
 /// The key tag of a DNSKEY's RDATA (RFC 4034 appendix B).
-pub fn key_tag(dnskey: &[u8]) -> u16 {
+pub(crate) fn key_tag(dnskey: &[u8]) -> u16 {
     let sum: u32 = dnskey
         .chunks(2)
         .map(|pair| u32::from(pair[0]) << 8 | pair.get(1).copied().map_or(0, u32::from))

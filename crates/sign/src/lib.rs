@@ -16,6 +16,7 @@ mod parent;
 mod policy;
 mod rollover;
 mod rrset;
+mod validity;
 mod shared;
 #[cfg(test)]
 mod tests;
@@ -23,15 +24,14 @@ mod view;
 mod zone_keys;
 
 pub use kept::{Kept, Made};
-pub use key::{
-    Algorithm, DIGEST_SHA256, Flags, KeyError, Pkcs8, SIGNATURE_OCTETS, Signature, SigningKey, key_tag,
-};
+pub use key::{Algorithm, Flags, KeyError, Pkcs8, SIGNATURE_OCTETS, Signature, SigningKey};
 pub use life::{KEPT_AFTER_REMOVAL, KeyRecord, KeyState, Life, Refused, Turn, Unsign, Wait, WaitFor};
 pub use nsec::{NXNAME_BITMAP, push_bitmap, push_nsec};
 pub use parent::{ParentSays, ParentView};
 pub use policy::{KeyPolicy, Layout, Lifetimes, Role, Timing};
 pub use rollover::KeyRing;
-pub use rrset::{Account, SetName, Signer, Validity};
+pub use rrset::{Account, SetName, Signer};
 pub use shared::{KeyBundle, KeyCipher, KeyMark, KeySync, SharedKeys};
+pub use validity::{SignatureTimes, Validity};
 pub use view::{KeyView, ZoneView};
-pub use zone_keys::{KeyUse, SignatureTimes, ZoneKeys, ZoneKeysError};
+pub use zone_keys::{KeyUse, ZoneKeys, ZoneKeysError};

@@ -7,51 +7,16 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use pointsman_base::Timestamp;
 use pointsman_wire::{Class, RecordType, is_wildcard, label_count};
 
 use super::kept::{Kept, Made, digest_of};
-use super::{Signature, SignatureTimes, ZoneKeys};
+use super::validity::{SKEW, Validity};
+use super::{Signature, ZoneKeys};
 
-/// Signatures are valid from this many seconds before they are made: clocks of validators are wrong by as
-/// much, and more often by whole hours than by less (RFC 6781 §4.4.2 asks for some margin).
-pub(super) const SKEW: u32 = 3600;
-/// Signatures that are made together expire at different times within the last of this many parts of their
-/// validity: a validator with a wrong clock does not lose the whole zone at once.
-pub(super) const JITTER_PARTS: u32 = 20;
 /// Length of an RRSIG's RDATA before the signer's name (RFC 4034 §3.1).
 const HEAD: usize = 18;
 /// Position of the expiration and the inception in the RDATA.
 const TIMES: Range<usize> = 8..16;
-
-/// When signatures are valid, in seconds since 1970 modulo 2³² (RFC 4034 §3.1.5).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Validity {
-    /// Begin of the validity.
-    pub inception: u32,
-    /// End of the validity.
-    pub expiration: u32,
-}
-
-impl Validity {
-    /// Validity of signatures that are made now.
-    pub fn from(now: Timestamp, times: SignatureTimes) -> Self {
-        let now = now.as_second() as u32;
-        let span = u32::try_from(times.validity.as_secs()).unwrap_or(u32::MAX).min(i32::MAX as u32);
-        Self { inception: now.wrapping_sub(SKEW), expiration: now.wrapping_add(span) }
-    }
-
-    /// The same validity, but both ends are earlier by a span that depends on `seed`.
-    #[must_use]
-    fn jittered(self, seed: u64) -> Self {
-        let span = self.expiration.wrapping_sub(self.inception).saturating_sub(SKEW);
-        let early = (seed >> 32) as u32 % (span / JITTER_PARTS).max(1);
-        Self {
-            inception: self.inception.wrapping_sub(early),
-            expiration: self.expiration.wrapping_sub(early),
-        }
-    }
-}
 
 /// Identifies a set of records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -173,6 +138,8 @@ impl Signer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::SignatureTimes;
+    use pointsman_base::Timestamp;
 
     /// Signatures are already valid for validators whose clocks are an hour behind. None is valid for longer
     /// than configured, or expires before it is renewed.

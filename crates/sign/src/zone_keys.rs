@@ -1,11 +1,10 @@
 //! What a signer needs to know of a zone's keys at one moment.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use pointsman_wire::Name;
 
-use super::rrset::JITTER_PARTS;
+use super::validity::SignatureTimes;
 use super::{Algorithm, SigningKey};
 
 /// CDS and CDNSKEY records that ask the parent to remove every DS (RFC 8078 §4, erratum 5049).
@@ -25,32 +24,6 @@ pub struct KeyUse {
     pub signs_zone: bool,
     /// The parent is asked to point at it, by CDS and CDNSKEY.
     pub for_parent: bool,
-}
-
-/// How long signatures are valid, and when they are renewed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SignatureTimes {
-    /// Time from the making of a signature to its expiration.
-    pub validity: Duration,
-    /// A signature that expires sooner than this is renewed.
-    pub refresh: Duration,
-}
-
-impl SignatureTimes {
-    /// How long after they were made signatures are renewed: when the first of them to expire has
-    /// [`SignatureTimes::refresh`] left.
-    pub fn renewed_after(&self) -> Duration {
-        let first_ends = self.validity.saturating_sub(self.validity / JITTER_PARTS);
-        first_ends.saturating_sub(self.refresh)
-    }
-}
-
-impl Default for SignatureTimes {
-    /// Two weeks, renewed five days before the end: a weekend and more to repair what broke.
-    fn default() -> Self {
-        const DAY: u64 = 24 * 3600;
-        Self { validity: Duration::from_secs(14 * DAY), refresh: Duration::from_secs(5 * DAY) }
-    }
 }
 
 /// A zone's keys at one moment, as a signer takes them. At least one signs the DNSKEY set, and at least one

@@ -11,8 +11,9 @@ use pointsman_update::{Rrset, Updates, ZoneUpdates};
 use pointsman_wire::{RecordType, is_at_or_under, is_wildcard, parent};
 
 use super::build_zone::{alias_record, negative};
+use super::conflict::Conflict;
 use super::image::{AliasIndex, Image};
-use super::merge::{Conflict, Merged};
+use super::merge::Merged;
 use super::node::{Flags, Node, add_flags, link_service, push_whole};
 use super::views::ViewNode;
 use super::zone::{Changed, ZoneImage};

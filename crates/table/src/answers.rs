@@ -24,12 +24,11 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use pointsman_base::Prefix;
-use pointsman_config::{Service, StickyPrefix};
-use pointsman_region::{Audience, Choice};
+use pointsman_config::StickyPrefix;
+use pointsman_region::Audience;
 use pointsman_wire::RecordType;
 
 use super::buckets::{BUCKETS, bucket_of};
-use super::compile::Compiler;
 use super::set::Set;
 
 pub(super) const HEAD: usize = 6 * 4;
@@ -100,11 +99,6 @@ impl<'t> Variant<'t> {
 }
 
 impl Answers {
-    /// Encodes the answers of a service for this choice, with a [`Compiler`] that is used only once.
-    pub fn compile(service: &Service, audience: &Arc<Audience>, choice: &Choice) -> Answers {
-        Compiler::default().answers(service, audience, choice)
-    }
-
     pub(super) fn new(octets: Arc<[u8]>, audience: Option<Arc<Audience>>) -> Self {
         Self { octets, audience }
     }
@@ -166,7 +160,8 @@ impl Answers {
     }
 
     /// Whether both are the same piece of memory, not merely equal.
-    pub fn is_shared_with(&self, other: &Self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.octets, &other.octets)
     }
 

@@ -10,7 +10,8 @@ use pointsman_wire::{Name, NameIndex, RecordType, ShowName, hash_name, parent};
 use pointsman_zone::Zone;
 
 use super::build_zone::{ServiceName, apex_place, compile, given_types};
-use super::image::{AliasIndex, Found, Image, Layout, ServiceRules, ZoneRules};
+use super::found::Found;
+use super::image::{AliasIndex, Image, Layout, ServiceRules, ZoneRules};
 use super::node::{Flags, SERVICE_NAMES_MAX, SERVICES_MAX};
 use super::zone::ZoneImage;
 

@@ -13,11 +13,12 @@ use pointsman_wire::{
 use pointsman_zone::{Owner, Zone, ZoneView};
 
 use super::contents::sets_of;
-use super::image::{AliasRecord, Layout};
+use super::found::AliasRecord;
+use super::image::Layout;
 use super::node::{Flags, Node, TYPES_MAX, add_flags, fill_entry, link_service, push_node};
 use super::set::Encoder;
-use super::views::{ViewNames, ViewNode};
-use super::zone::{FileImage, ZoneImage};
+use super::views::ViewNode;
+use super::zone::{FileImage, ViewNames, ZoneImage};
 
 /// Nodes are identified by the offset where they start, with 32 bits.
 const OCTETS_MAX: usize = u32::MAX as usize;

@@ -60,6 +60,13 @@ impl Compiler {
     }
 }
 
+impl Answers {
+    /// Encodes the answers of a service for this choice, with a [`Compiler`] that is used only once.
+    pub fn compile(service: &Service, audience: &Arc<Audience>, choice: &Choice) -> Answers {
+        Compiler::default().answers(service, audience, choice)
+    }
+}
+
 /// The answers of one service while they are encoded.
 struct Encoding<'s> {
     buckets: &'s mut Buckets,

@@ -9,8 +9,9 @@ use pointsman_update::Rrset;
 use pointsman_wire::{Cursor, Name, RecordType, ShowName, expand_rdata};
 use pointsman_zone::{self as zone, Zone};
 
-use super::image::{AliasRecord, Found, Image};
-use super::merge::Conflict;
+use super::conflict::Conflict;
+use super::found::{AliasRecord, Found};
+use super::image::Image;
 use super::node::Node;
 use super::set::{FRAME, QUESTION_AT, Set};
 use super::zone::ZoneImage;

@@ -12,8 +12,8 @@ use pointsman_base::{Index as _, ServiceId};
 use pointsman_update::{Updates, ZoneUpdates};
 use pointsman_wire::{Name, NameIndex, RecordType, hash_name, parent, suffixes};
 
-use super::node::{Flags, Node, zone_tag};
-use super::set::Set;
+use super::found::{AliasRecord, Apex, Found};
+use super::node::{Flags, Node};
 use super::zone::ZoneImage;
 
 /// All names of all zones. An image is shared by all tables until a zone is reloaded or updated.
@@ -62,56 +62,6 @@ pub(super) struct AliasIndex {
     first: Vec<u32>,
     /// The targets of these records and of services that lie in our own zones, each with its zone.
     pub(super) local_targets: Vec<(u16, Name)>,
-}
-
-/// An ALIAS record of a zone: its name is answered with the addresses of another one. They change while the
-/// image stays, so that a service answers them: services after those of the configuration, one for each record.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AliasRecord {
-    /// The name that has the record.
-    pub name: Name,
-    /// The name whose addresses are answered.
-    pub target: Name,
-    /// How long caches may keep them at most, in seconds.
-    pub ttl: u32,
-    /// The zone that has the record.
-    pub zone: u16,
-}
-
-/// The result of looking up a name.
-#[derive(Clone, Copy, Debug)]
-pub enum Found<'t> {
-    /// The name exists, or a wildcard answers for it.
-    Node(Node<'t>),
-    /// It is at or below this delegation.
-    Cut(Node<'t>),
-    /// It is below this name, which has a DNAME record.
-    Dname(Node<'t>),
-    /// It does not exist in this zone.
-    Missing(Apex<'t>),
-    /// It lies in a zone of ours that could not be loaded.
-    Vacant,
-    /// It lies in none of our zones.
-    Elsewhere,
-}
-
-/// A zone, with what negative answers need.
-#[derive(Clone, Copy, Debug)]
-pub struct Apex<'t> {
-    /// Its number among the zones of the image.
-    pub zone: u16,
-    /// Length of the apex's name.
-    pub len: usize,
-    /// Its SOA record with the TTL of negative answers, min(TTL, MINIMUM) (RFC 2308 §3).
-    pub negative: Set<'t>,
-}
-
-impl Apex<'_> {
-    /// A number for the zone, see [`Node::tag`].
-    #[inline]
-    pub fn tag(&self) -> u32 {
-        zone_tag(self.zone)
-    }
 }
 
 impl Layout {

@@ -14,12 +14,13 @@ use pointsman_config::{Records, Service};
 use pointsman_region::{Audience, Choice, Pick};
 use pointsman_sign::{Account, Kept, SetName, Signer, Validity, ZoneKeys, push_bitmap, push_nsec};
 use pointsman_transfer::{Records as RecordList, Serial, soa_with_serial};
-use pointsman_wire::{NameMap, RecordType, expand_rdata};
+use pointsman_wire::{NameMap, RecordType};
 
 use super::answers::Answers;
+use super::canonical::Canonical;
 use super::image::Image;
 use super::node::{Flags, Node};
-use super::set::{QUESTION_AT, Set};
+use super::set::Set;
 use super::signed::{BlockWriter, FileSignatures, Kind, Part, SetDigest, Signed, SignedZone};
 use super::union::{UnionSigner, original_ttl, unions};
 use super::zone::Changed;
@@ -451,46 +452,5 @@ impl<'a> Work<'a> {
         signer.sign(&zone.keys, name, std::iter::once(&nsec[..]), zone.validity, |head, signature| {
             block.record(RecordType::RRSIG, name.ttl, &[head, signature]);
         });
-    }
-}
-
-/// The data of a set's records, in canonical form and order. It is reused for its buffers.
-#[derive(Debug, Default)]
-pub struct Canonical {
-    /// The set in a message behind its owner's name, so that compressed names in it can be read.
-    message: Vec<u8>,
-    data: Vec<u8>,
-    spans: Vec<(usize, usize)>,
-}
-
-impl Canonical {
-    /// Loads a set that was encoded for `owner`.
-    pub fn take(&mut self, owner: &[u8], set: &Set<'_>) {
-        let Self { message, data, spans } = self;
-        message.clear();
-        data.clear();
-        spans.clear();
-        message.resize(QUESTION_AT, 0);
-        message.extend_from_slice(owner);
-        message.extend([0; 4]);
-        let base = message.len();
-        message.extend_from_slice(set.records);
-        for (at, len) in set.data_spans() {
-            let start = data.len();
-            if expand_rdata(set.rtype, message, base + at, len, data).is_none() {
-                // The data does not have the form of its type, which RFC 3597 allows in zone files: use it
-                // unchanged.
-                data.truncate(start);
-                data.extend_from_slice(set.records.get(at..at + len).unwrap_or_default());
-            }
-            spans.push((start, data.len()));
-        }
-        spans.sort_unstable_by(|a, b| data[a.0..a.1].cmp(&data[b.0..b.1]));
-    }
-
-    /// The data in canonical order. There are no duplicates (RFC 4034 §6.3), because no set contains a record
-    /// twice.
-    pub fn rdatas(&self) -> impl Iterator<Item = &[u8]> {
-        self.spans.iter().map(|(start, end)| &self.data[*start..*end])
     }
 }

@@ -15,9 +15,9 @@ use pointsman_wire::RecordType;
 use ring::digest::{Context, SHA256};
 
 use super::answers::{Answers, SetId};
+use super::canonical::Canonical;
 use super::image::Image;
 use super::set::{Set, push_record};
-use super::sign::Canonical;
 use super::signed::{BlockWriter, Kind, Part, SetDigest, Signed, SignedZone};
 
 /// How many sets are remembered beyond those signed in advance: at 150 octets each, 15 MB. When there are

@@ -12,21 +12,14 @@ use std::sync::Arc;
 use pointsman_base::{Index as _, Prefix, ServiceId};
 use pointsman_geo::{Classes, ClassesError, World};
 use pointsman_update::Rrset;
-use pointsman_wire::{NAME_OCTETS_MAX, NameIndex, RecordType};
+use pointsman_wire::RecordType;
 use pointsman_zone::{Owner, ZoneView};
 
-use super::image::{Found, Image, Layout};
+use super::found::Found;
+use super::image::{Image, Layout};
 use super::node::{Flags, Node, add_flags, link_service, push_whole};
 use super::set::Set;
 use super::zone::ZoneImage;
-
-/// The nodes of a view.
-pub(super) struct ViewNames {
-    /// What the zone's files say.
-    pub(super) view: ZoneView,
-    /// The names with a node of their own.
-    pub(super) index: NameIndex,
-}
 
 /// Which clients see which views.
 #[derive(Debug)]
@@ -152,13 +145,4 @@ impl Image {
         let is_address = |set: Set<'_>| matches!(set.rtype, RecordType::A | RecordType::AAAA);
         (!is_common && own.sets().any(is_address)).then_some(own)
     }
-}
-
-/// The name of the wildcard below a name, written to `out`; `None` if it would be too long.
-pub(super) fn wildcard_below<'o>(encloser: &[u8], out: &'o mut [u8; NAME_OCTETS_MAX]) -> Option<&'o [u8]> {
-    let name = out.get_mut(..encloser.len() + 2)?;
-    let (star, rest) = name.split_first_chunk_mut()?;
-    *star = *b"\x01*";
-    rest.copy_from_slice(encloser);
-    Some(name)
 }

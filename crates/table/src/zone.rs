@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use pointsman_update::ZoneUpdates;
 use pointsman_wire::{NAME_OCTETS_MAX, Name, NameIndex, NameMap, RecordType, hash_name, suffixes};
+use pointsman_zone::ZoneView;
 
-use super::image::{AliasRecord, Apex, Found};
-use super::merge::Conflict;
+use super::conflict::Conflict;
+use super::found::{AliasRecord, Apex, Found};
 use super::node::{Flags, Node};
 use super::set::Set;
-use super::views::{ViewNames, wildcard_below};
 
 /// Most labels that a name can have, with the root.
 const LABELS_MAX: usize = 128;
@@ -191,4 +191,21 @@ impl ZoneImage {
     pub(super) fn alias_position(&self, name: &[u8]) -> Option<usize> {
         self.aliases.binary_search_by(|alias| alias.name.as_wire().cmp(name)).ok()
     }
+}
+
+/// The nodes of a view.
+pub(super) struct ViewNames {
+    /// What the zone's files say.
+    pub(super) view: ZoneView,
+    /// The names with a node of their own.
+    pub(super) index: NameIndex,
+}
+
+/// The name of the wildcard below a name, written to `out`; `None` if it would be too long.
+fn wildcard_below<'o>(encloser: &[u8], out: &'o mut [u8; NAME_OCTETS_MAX]) -> Option<&'o [u8]> {
+    let name = out.get_mut(..encloser.len() + 2)?;
+    let (star, rest) = name.split_first_chunk_mut()?;
+    *star = *b"\x01*";
+    rest.copy_from_slice(encloser);
+    Some(name)
 }

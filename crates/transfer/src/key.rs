@@ -58,7 +58,7 @@ impl Key {
     }
 
     /// Length of its signatures in octets.
-    pub fn mac_octets(&self) -> usize {
+    pub(crate) fn mac_octets(&self) -> usize {
         match &self.secret {
             Secret::Md5(_) => 16,
             Secret::Sha(key) => key.algorithm().digest_algorithm().output_len(),

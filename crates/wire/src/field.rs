@@ -254,7 +254,7 @@ pub fn expand_rdata(
 /// Reads a name in a message and appends it uncompressed, with upper and lower case as it is. Returns how
 /// many octets the name takes at `at`. Pointers must point backwards, so that reading always ends (RFC 1035
 /// §4.1.4: "a prior occurrence").
-pub fn expand_name(message: &[u8], at: usize, out: &mut Vec<u8>) -> Option<usize> {
+pub(crate) fn expand_name(message: &[u8], at: usize, out: &mut Vec<u8>) -> Option<usize> {
     let start = out.len();
     let (mut here, mut taken) = (at, None);
     // Each pointer must lead to before the start of the labels that were read last.

@@ -3,18 +3,6 @@
 
 use super::raw::suffixes;
 
-/// Replaces the text at the end of `out` that starts at `from` by its A-label: `bücher` becomes
-/// `xn--bcher-kva`. If the octets are no such text, they stay as they are.
-pub(super) fn fold(out: &mut Vec<u8>, from: usize) {
-    let text = std::str::from_utf8(&out[from..]).ok();
-    let label = text.and_then(|text| idna::domain_to_ascii(text).ok());
-    // Some characters beyond ASCII are converted to dots, which a label cannot contain.
-    if let Some(label) = label.filter(|label| !label.is_empty() && !label.contains('.')) {
-        out.truncate(from);
-        out.extend_from_slice(label.as_bytes());
-    }
-}
-
 /// A name as people write it, such as `bücher.example.`; `None` if that is the same as in queries.
 pub fn to_unicode(name: &[u8]) -> Option<String> {
     let labels = suffixes(name).filter_map(|suffix| {

@@ -35,20 +35,20 @@ mod writer;
 
 pub use code::{Class, Opcode, Rcode, RecordType};
 pub use encoding::from_hex;
-pub use field::{Field, expand_name, expand_rdata, split_rdata};
+pub use field::{Field, expand_rdata, split_rdata};
 pub use hash::hash_name;
 pub use idn::to_unicode;
 pub use index::NameIndex;
 pub use message::{AskEdns, Message, Opt, Record, ask, ask_by_edns};
-pub use name::{LABEL_OCTETS_MAX, Labels, NAME_OCTETS_MAX, Name, NameError, write_label};
+pub use name::{Labels, Name};
 pub use name_map::{Cursor, NameMap};
 pub use option::{CLIENT_COOKIE_OCTETS, ClientSubnet, Cookie, Malformed, Options, option_code};
 pub use query::{Edns, Fault, HEADER_OCTETS, Query, Question};
 pub use raw::{
-    ShowName, append_name, is_at_or_under, is_wildcard, label_count, name_len, parent, shared_suffix,
-    suffixes,
+    LABEL_OCTETS_MAX, NAME_OCTETS_MAX, NameError, ShowName, append_name, is_at_or_under, is_wildcard,
+    label_count, name_len, parent, suffixes,
 };
-pub use rdata::{RDATA_OCTETS_MAX, ShowRdata, parse_rdata};
+pub use rdata::{ShowRdata, parse_rdata};
 pub use tsig::{MalformedTsig, Tsig};
 pub use types::{read_bitmap, write_bitmap};
 pub use words::{Word, WordKind, Words, decimal, seconds};

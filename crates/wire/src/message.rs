@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use super::field::expand_name;
 use super::query::HEADER_OCTETS;
-use super::{Class, Name, Opcode, Rcode, RecordType, ShowName, ShowRdata, expand_name, expand_rdata};
+use super::{Class, Name, Opcode, Rcode, RecordType, ShowName, ShowRdata, expand_rdata};
 
 /// A parsed message.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,40 +4,12 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-use super::raw::{self, append_labels};
-
-/// Longest domain name in wire form (RFC 1035 §2.3.4).
-pub const NAME_OCTETS_MAX: usize = 255;
-/// Longest label (RFC 1035 §2.3.4).
-pub const LABEL_OCTETS_MAX: usize = 63;
+use super::raw::{self, LABEL_OCTETS_MAX, NAME_OCTETS_MAX, NameError, append_labels};
 
 /// An absolute domain name. Upper-case letters are converted to lower case (RFC 4343), so that equality,
 /// order and hash are those of the DNS.
 #[derive(Clone)]
 pub struct Name(Box<[u8]>);
-
-/// Why a text is not a domain name.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NameError {
-    /// The text is empty.
-    #[error("a name cannot be empty; the root is `.`")]
-    Empty,
-    /// Two dots in a row, or a dot at the start.
-    #[error("a label cannot be empty")]
-    EmptyLabel,
-    /// Over 63 octets.
-    #[error("a label is longer than {LABEL_OCTETS_MAX} octets")]
-    LabelTooLong,
-    /// Over 255 octets in all.
-    #[error("the name is longer than {NAME_OCTETS_MAX} octets")]
-    NameTooLong,
-    /// A `\` that no character or valid number follows.
-    #[error("`\\` must be followed by a character or by three digits up to 255")]
-    BadEscape,
-    /// Wire form that is not a name.
-    #[error("not a name in wire form")]
-    BadWire,
-}
 
 impl Name {
     /// The root, `.`
@@ -169,18 +141,6 @@ impl PartialOrd for Name {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
-}
-
-/// Writes one label as zone files do, escaping what would not read back (RFC 1035 §5.1).
-pub fn write_label(label: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
-    for &octet in label {
-        match octet {
-            b'.' | b'\\' | b'"' | b';' | b'(' | b')' | b'@' | b'$' => write!(f, "\\{}", octet as char)?,
-            b'!'..=b'~' => f.write_char(octet as char)?,
-            _ => write!(f, "\\{octet:03}")?,
-        }
-    }
-    Ok(())
 }
 
 impl fmt::Display for Name {

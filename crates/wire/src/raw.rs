@@ -6,7 +6,34 @@
 
 use std::fmt;
 
-use super::{LABEL_OCTETS_MAX, NAME_OCTETS_MAX, NameError, idn, write_label};
+/// Longest domain name in wire form (RFC 1035 §2.3.4).
+pub const NAME_OCTETS_MAX: usize = 255;
+
+/// Longest label (RFC 1035 §2.3.4).
+pub const LABEL_OCTETS_MAX: usize = 63;
+
+/// Why a text is not a domain name.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum NameError {
+    /// The text is empty.
+    #[error("a name cannot be empty; the root is `.`")]
+    Empty,
+    /// Two dots in a row, or a dot at the start.
+    #[error("a label cannot be empty")]
+    EmptyLabel,
+    /// Over 63 octets.
+    #[error("a label is longer than {LABEL_OCTETS_MAX} octets")]
+    LabelTooLong,
+    /// Over 255 octets in all.
+    #[error("the name is longer than {NAME_OCTETS_MAX} octets")]
+    NameTooLong,
+    /// A `\` that no character or valid number follows.
+    #[error("`\\` must be followed by a character or by three digits up to 255")]
+    BadEscape,
+    /// Wire form that is not a name.
+    #[error("not a name in wire form")]
+    BadWire,
+}
 
 /// Reads a name as a zone file writes it, and appends its wire form in lower case. The name is relative to
 /// `origin` unless it ends in a dot; `@` is the origin itself. After an error, what was appended is
@@ -59,7 +86,7 @@ pub(super) fn append_labels(text: &[u8], out: &mut Vec<u8>) -> Result<bool, Name
             }
         };
         if !is_escaped && !out[length_at + 1..].is_ascii() {
-            idn::fold(out, length_at + 1);
+            fold_to_a_label(out, length_at + 1);
         }
         match out.len() - length_at - 1 {
             0 => return Err(NameError::EmptyLabel),
@@ -130,20 +157,6 @@ pub fn is_at_or_under(name: &[u8], ancestor: &[u8]) -> bool {
     name.ends_with(ancestor) && suffixes(name).any(|suffix| suffix.len() == ancestor.len())
 }
 
-/// Length of the longest name that both end in; 1 if that is the root.
-pub fn shared_suffix(a: &[u8], b: &[u8]) -> usize {
-    let mut b_rest = b;
-    for suffix in suffixes(a) {
-        while b_rest.len() > suffix.len() {
-            b_rest = parent(b_rest).unwrap_or_default();
-        }
-        if b_rest == suffix {
-            return suffix.len();
-        }
-    }
-    1
-}
-
 /// Whether the first label is `*` (RFC 4592 §2.1.1).
 pub fn is_wildcard(name: &[u8]) -> bool {
     name.starts_with(b"\x01*")
@@ -167,6 +180,30 @@ impl fmt::Display for ShowName<'_> {
         }
         Ok(())
     }
+}
+
+/// Replaces the text at the end of `out` that starts at `from` by its A-label: `bücher` becomes
+/// `xn--bcher-kva`. If the octets are no such text, they stay as they are.
+fn fold_to_a_label(out: &mut Vec<u8>, from: usize) {
+    let text = std::str::from_utf8(&out[from..]).ok();
+    let label = text.and_then(|text| idna::domain_to_ascii(text).ok());
+    // Some characters beyond ASCII are converted to dots, which a label cannot contain.
+    if let Some(label) = label.filter(|label| !label.is_empty() && !label.contains('.')) {
+        out.truncate(from);
+        out.extend_from_slice(label.as_bytes());
+    }
+}
+
+/// Writes one label as zone files do, escaping what would not read back (RFC 1035 §5.1).
+pub(crate) fn write_label(label: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
+    for &octet in label {
+        match octet {
+            b'.' | b'\\' | b'"' | b';' | b'(' | b')' | b'@' | b'$' => write!(f, "\\{}", octet as char)?,
+            b'!'..=b'~' => f.write_char(octet as char)?,
+            _ => write!(f, "\\{octet:03}")?,
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -212,14 +249,8 @@ mod tests {
     }
 
     #[test]
-    fn finds_what_two_names_share() {
-        let shared = |a: &str, b: &str| shared_suffix(&wire(a), &wire(b));
-        assert_eq!(shared("a.b.c.", "x.b.c."), 5);
-        assert_eq!(shared("b.c.", "x.y.b.c."), 5);
-        assert_eq!(shared("x.y.b.c.", "b.c."), 5);
-        assert_eq!(shared("a.", "b."), 1);
+    fn ancestors_match_whole_labels() {
         // The octets match, the labels do not.
-        assert_eq!(shared_suffix(b"\x03x\x01c\x00", b"\x01c\x00"), 1);
         assert!(!is_at_or_under(b"\x03x\x01c\x00", b"\x01c\x00"));
         assert!(is_at_or_under(&wire("a.b."), &wire("b.")));
         assert!(is_at_or_under(&wire("a.b."), &wire(".")));

@@ -19,7 +19,7 @@ use super::words::{Word, WordKind, Words, seconds};
 use super::{RecordType, gateway, location, prefixes, svcb};
 
 /// Longest RDATA (RFC 1035 §3.2.1).
-pub const RDATA_OCTETS_MAX: usize = 65_535;
+pub(crate) const RDATA_OCTETS_MAX: usize = 65_535;
 
 /// Reads an RDATA as a master file writes it, and appends its wire form, with names uncompressed and in lower
 /// case. The generic form `\# length hex` is accepted for every type; if the type is known, the octets must

@@ -2,8 +2,9 @@
 //!
 //! Whether a signature is valid is checked elsewhere (`transfer::signature`).
 
+use super::field::expand_name;
 use super::query::{HEADER_OCTETS, skip_name};
-use super::{Class, RecordType, expand_name};
+use super::{Class, RecordType};
 
 /// Length of a record's type, class, TTL and data length, which follow its owner.
 const FRAME_OCTETS: usize = 10;

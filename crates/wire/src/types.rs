@@ -31,7 +31,7 @@ pub fn read_bitmap(bitmap: &[u8]) -> impl Iterator<Item = RecordType> {
 
 /// Whether these octets are a valid bitmap: windows in order, each with 1 to 32 octets, of which the last is
 /// not 0.
-pub fn is_bitmap(octets: &[u8]) -> bool {
+pub(crate) fn is_bitmap(octets: &[u8]) -> bool {
     let mut last = None;
     let mut len = 0;
     for (window, bits) in windows(octets) {

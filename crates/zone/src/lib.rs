@@ -6,7 +6,7 @@
 
 mod characters;
 mod check;
-mod cures;
+mod hints;
 mod generate;
 mod group;
 mod lex;

@@ -10,9 +10,9 @@ use pointsman_wire::{
 };
 
 use super::characters::{MisleadingCharacter, undisguised};
-use super::cures;
 use super::generate::{Range, fill};
 use super::group::Gathered;
+use super::hints;
 use super::lex::Lexer;
 use super::notes::ZoneFindings;
 
@@ -205,7 +205,7 @@ impl<'i> Reader<'i> {
         let mut word = first;
         let rtype = loop {
             if word.kind == WordKind::Plain {
-                if cures::is_age(word.text) {
+                if hints::is_age(word.text) {
                     word = next(lexer, "a type")?;
                     continue;
                 }
@@ -381,8 +381,8 @@ fn begins_no_data(word: &[u8]) -> bool {
     let is_data = word.first().is_some_and(u8::is_ascii_digit)
         || Class::parse(word).is_some()
         || type_named(word).is_some()
-        || cures::is_age(word);
-    !is_data && cures::of_type(&String::from_utf8_lossy(word)).is_none()
+        || hints::is_age(word);
+    !is_data && hints::of_type(&String::from_utf8_lossy(word)).is_none()
 }
 
 fn next<'a>(lexer: &mut Lexer<'a>, what: &str) -> Result<Word<'a>, Wrong> {
@@ -428,7 +428,7 @@ fn record_type(word: Word<'_>) -> Result<RecordType, Wrong> {
         Some(rtype) => Ok(rtype),
         None => {
             let shown = word.shown();
-            if let Some((what, cure)) = cures::of_type(&shown) {
+            if let Some((what, cure)) = hints::of_type(&shown) {
                 return wrong(format!("`{shown}` is {what}"), cure);
             }
             let near = nearest(&shown.to_ascii_uppercase(), RecordType::mnemonics())

@@ -10,10 +10,9 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use pointsman_dns::Transport;
+use pointsman_base::Timestamp;
+use pointsman_dns::{Asker, Transport};
 use prost::Message as _;
-
-use super::Copied;
 
 /// How long the receiver may take for anything.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -65,6 +64,15 @@ struct Message {
     response_time_nsec: Option<u32>,
     #[prost(bytes = "vec", optional, tag = "14")]
     response_message: Option<Vec<u8>>,
+}
+
+/// An answer, and what it answers.
+#[derive(Debug)]
+pub(super) struct Copied {
+    pub(super) query: Vec<u8>,
+    pub(super) answer: Vec<u8>,
+    pub(super) asker: Asker,
+    pub(super) at: Timestamp,
 }
 
 /// A stream to a receiver that has accepted it.

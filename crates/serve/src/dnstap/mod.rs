@@ -14,27 +14,17 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use pointsman_base::Timestamp;
 use pointsman_config::Dnstap;
 use pointsman_dns::{Asker, Counter, Counts};
 use pointsman_io::Clock;
 use pointsman_table::Table;
 
-use self::frames::Frames;
+use self::frames::{Copied, Frames};
 
 /// Copies that may wait for the thread that writes them.
 const WAITING_MAX: usize = 1024;
 /// How often to look for a receiver that is not there.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-
-/// An answer, and what it answers.
-#[derive(Debug)]
-struct Copied {
-    query: Vec<u8>,
-    answer: Vec<u8>,
-    asker: Asker,
-    at: Timestamp,
-}
 
 /// One thread's way to the receiver.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use pointsman_table::{Answers, Drawn, Node, Set, Variant};
 use pointsman_wire::{NAME_OCTETS_MAX, RecordType};
 
 use super::reply::{Owner, Section};
-use super::resolve::Walk;
+use super::walk::Walk;
 
 /// Number of targets that records are added for. Records of more targets would not fit anyway.
 const TARGETS_MAX: usize = 16;

@@ -9,7 +9,8 @@ use pointsman_wire::{RecordType, is_wildcard, name_len};
 
 use super::online_signer::{Claim, Sealed};
 use super::reply::{Owner, Reply, Section};
-use super::resolve::{Outcome, Stop, Walk};
+use super::stop::{Outcome, Stop};
+use super::walk::Walk;
 
 /// What does not exist.
 #[derive(Clone, Copy, Debug)]

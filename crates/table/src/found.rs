@@ -1,0 +1,56 @@
+//! The results of looking up a name.
+
+use pointsman_wire::Name;
+
+use super::node::{Node, zone_tag};
+use super::set::Set;
+
+/// An ALIAS record of a zone: its name is answered with the addresses of another one. They change while the
+/// image stays, so that a service answers them: services after those of the configuration, one for each record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AliasRecord {
+    /// The name that has the record.
+    pub name: Name,
+    /// The name whose addresses are answered.
+    pub target: Name,
+    /// How long caches may keep them at most, in seconds.
+    pub ttl: u32,
+    /// The zone that has the record.
+    pub zone: u16,
+}
+
+/// The result of looking up a name.
+#[derive(Clone, Copy, Debug)]
+pub enum Found<'t> {
+    /// The name exists, or a wildcard answers for it.
+    Node(Node<'t>),
+    /// It is at or below this delegation.
+    Cut(Node<'t>),
+    /// It is below this name, which has a DNAME record.
+    Dname(Node<'t>),
+    /// It does not exist in this zone.
+    Missing(Apex<'t>),
+    /// It lies in a zone of ours that could not be loaded.
+    Vacant,
+    /// It lies in none of our zones.
+    Elsewhere,
+}
+
+/// A zone, with what negative answers need.
+#[derive(Clone, Copy, Debug)]
+pub struct Apex<'t> {
+    /// Its number among the zones of the image.
+    pub zone: u16,
+    /// Length of the apex's name.
+    pub len: usize,
+    /// Its SOA record with the TTL of negative answers, min(TTL, MINIMUM) (RFC 2308 §3).
+    pub negative: Set<'t>,
+}
+
+impl Apex<'_> {
+    /// A number for the zone, see [`Node::tag`].
+    #[inline]
+    pub fn tag(&self) -> u32 {
+        zone_tag(self.zone)
+    }
+}
