@@ -8,7 +8,7 @@
 //!
 //! `cargo bench --bench checks -- [tcp] [http] [--rounds N] [--seconds S] [--install]`
 #![allow(clippy::print_stdout, reason = "a bench prints what it measured")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,12 +1,12 @@
-//! How soon workflows start when one region fails that all of them leave, and what queries notice of that.
+//! How quickly workflows start when a region that they all watch fails, and how that affects query latency.
 //!
-//! One daemon has a workflow for each of many services. Each workflow sends a request to a server in this process, which
-//! notes when the first one of each has come. Meanwhile one client asks for names, one query after the other.
+//! One daemon has a workflow for each of many services. Each workflow sends a request to a server in this process,
+//! which records the arrival of each workflow's first request. Meanwhile one client sends queries sequentially.
 //!
 //! `cargo bench --bench executions -- [WORKFLOWS]`
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -22,7 +22,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 mod common;
 
 const WORKFLOWS: usize = 5000;
-/// Time for which the region must be lost before anything starts; taken off what is printed.
+/// The hold-down before workflows start. It is subtracted from the results.
 const HOLD: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(120);
 /// For how long queries are measured before the region fails.
@@ -35,7 +35,7 @@ fn main() {
     let workflows: usize = wanted.unwrap_or(WORKFLOWS);
     let heard = Heard::default();
     let hook = listen(&heard);
-    // The region is well while this accepts connections.
+    // The region is healthy while this listener accepts connections.
     let region = TcpListener::bind("127.0.0.1:0").unwrap();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let daemon = Daemon::start(workflows, hook, [&region, &other].map(|at| at.local_addr().unwrap()));
@@ -78,7 +78,7 @@ fn main() {
     println!("\nFrom the region's failure, which takes up to 1 s to be noticed; its hold-down is taken off.");
 }
 
-/// A server that notes who has called. Its address.
+/// Starts a server that records its callers, and returns its address.
 fn listen(heard: &Heard) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, heard) = (listener.local_addr().unwrap(), Arc::clone(heard));
@@ -188,7 +188,7 @@ impl Daemon {
             );
             std::thread::sleep(Duration::from_millis(50));
         }
-        // Both regions have been seen to serve once they were checked.
+        // Wait until the checks have found both regions healthy.
         std::thread::sleep(Duration::from_secs(2));
         assert!(TcpStream::connect(other).is_ok());
         daemon

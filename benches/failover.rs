@@ -6,8 +6,8 @@
 //! all first web servers die together, at a different point of the check intervals: gdnsd and PowerDNS check
 //! all names at once, Pointsman spreads the checks.
 //!
-//! Web servers have addresses of their own in a network namespace (which requires root), because Pointsman
-//! believes that a target is silent only while a target at another address answers.
+//! Web servers have addresses of their own in a network namespace (which requires root), because Pointsman counts a
+//! timeout as a failure only while a target at another address answers.
 //!
 //! `refused`: the process is killed, and its port closed. `silent`: the process is frozen, and the kernel
 //! still accepts connections for it. PowerDNS acts on one failure, gdnsd and Pointsman on two.
@@ -15,7 +15,7 @@
 //! `cargo bench --bench failover -- [refused] [silent] [--rounds N] [--install]`
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
 use std::fmt::Write as _;
 use std::fs;

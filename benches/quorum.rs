@@ -7,7 +7,7 @@
 //!
 //! `cargo bench --bench quorum -- [SYSTEM…] [--rounds N]`
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 #![allow(dead_code, reason = "the clusters are those of the tests")]
 
 #[path = "../tests/common/mod.rs"]

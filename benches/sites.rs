@@ -1,19 +1,19 @@
-//! What it costs that several sites agree: real daemons and a real etcd of three members, all on this machine.
+//! The cost of coordinating several sites, with real daemons and a real etcd of three members, all on this machine.
 //!
-//! - *order*: from a drain that is given at a site that does not lead, until its answer, which says that all sites have
-//!   it.
-//! - *first dispatch*: from the refusal of a region's port to the first answer that a workflow has moved, hold-down
-//!   taken off.
-//! - *takeover*: from the death of the site that leads until another one says that it leads, lease taken off.
+//! - *order*: from a drain at a follower site until the response confirms that all sites have it.
+//! - *first dispatch*: from the refusal of a region's port to the first answer that a workflow has moved, minus the
+//!   hold-down.
+//! - *takeover*: from the death of the leader site until another site reports leadership, minus the lease.
 //!
-//! Then what a large configuration costs etcd, which all sites tell what they see: the writes and the octets sent for a
-//! drain and its release, and for a region that is lost. Of more sites than this machine can run, only the connections
-//! are real: each site writes a report as long as those of the daemons before, and is done when it has those of all.
+//! The second part measures the load on etcd with a large configuration: the writes and bytes sent for a drain and its
+//! release, and for the loss of a region. Above the number of daemons that one machine can run, only the connections
+//! are real: each simulated site writes a report of the size that the daemons wrote, and finishes when it has read all
+//! reports.
 //!
 //! `cargo bench --bench sites -- [SITES …]`; needs `etcd` and `etcdctl` (Debian's etcd-server and etcd-client).
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
 use std::collections::HashSet;
 use std::fs;
@@ -40,15 +40,15 @@ const SENT: &str = "etcd_network_client_grpc_sent_bytes_total ";
 const LEASE: Duration = Duration::from_secs(5);
 const HOLD: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(180);
-/// Most sites that are run as daemons.
+/// Maximum number of sites that run as real daemons.
 const DAEMONS_MAX: usize = 20;
 const SMALL: Size = Size { regions: 2, services: 1, look_every: Duration::from_millis(5) };
-/// Reading its status takes longer than what is waited for.
+/// Polled less often, because reading this status takes longer than the event being measured.
 const LARGE: Size = Size { regions: 50, services: 10_000, look_every: Duration::from_secs(1) };
-/// For how long a world is left alone before and after something that is measured.
+/// Settling time before and after each measurement.
 const SETTLES: Duration = Duration::from_secs(5);
 
-/// How much the sites have to do.
+/// The size of the configuration.
 #[derive(Clone, Copy)]
 struct Size {
     regions: usize,
@@ -101,8 +101,8 @@ fn costs(wanted: &[usize]) {
     println!("\nA site's report has {report} octets.");
 }
 
-/// Connects this many sites to an etcd and lets each write a report of this length. Returns after how many seconds all
-/// have those of all, and how many megabytes etcd has sent.
+/// Connects `sites` simulated sites to etcd, each of which writes a report of `report` bytes. Returns the seconds
+/// until every site has all reports, and the megabytes that etcd has sent.
 fn connections(sites: usize, report: usize) -> (f64, f64) {
     let world = World::start(0, SMALL);
     pointsman_sys::name_site("s0".to_owned());
@@ -254,7 +254,7 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
         self.sites[site] = Some(spawn(command, &self.directory.join(format!("s{site}.log"))));
     }
 
-    /// What something costs etcd, in words, and its own result.
+    /// Runs `act`, and returns a description of the load on etcd together with the result of `act`.
     fn cost(&mut self, act: impl FnOnce(&mut Self) -> f64) -> (String, f64) {
         std::thread::sleep(SETTLES);
         let (revision, sent) = (self.revision(), self.sent());
@@ -281,7 +281,7 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
         answer.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
     }
 
-    /// Gives a drain and a release at a site that does not lead; returns how long the drain took.
+    /// Drains and releases a region at a follower site. Returns how long the drain took.
     fn order(&mut self) -> f64 {
         let site = (self.leader().unwrap() + 1) % self.sites.len();
         let expires = pointsman_base::Timestamp::now() + Duration::from_secs(600);
@@ -311,7 +311,7 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
         verdict.elapsed().saturating_sub(HOLD).as_secs_f64()
     }
 
-    /// Kills the site that leads; returns how long after its lease another one leads.
+    /// Kills the leader site. Returns the time from the end of its lease until another site leads.
     fn lose_the_leader(&mut self) -> f64 {
         let leader = self.leader().unwrap();
         let mut child = self.sites[leader].take().unwrap();
@@ -328,7 +328,7 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
         took
     }
 
-    /// The site that leads, as another one says.
+    /// The leader site, as reported by a running site.
     fn leader(&self) -> Option<usize> {
         let running = self.sites.iter().position(Option::is_some)?;
         let sites = self.status(running)["sites"].as_array()?.clone();

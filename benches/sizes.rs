@@ -3,7 +3,7 @@
 //!
 //! `cargo bench --bench sizes [-- PART…]`
 #![allow(clippy::print_stdout, reason = "a bench prints what it measured")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
 use std::fmt::Write as _;
 use std::fs;

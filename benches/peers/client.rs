@@ -82,7 +82,7 @@ pub fn ask_all(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
     if pace.flood { flood(server, queries, pace) } else { dnsperf(server, queries, pace) }
 }
 
-/// Does that with dnsperf.
+/// Generates the load with dnsperf.
 fn dnsperf(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
     let said = Command::new("taskset")
         .args(["-c", pace.core, "dnsperf", "-s", &server.ip().to_string(), "-p", &server.port().to_string()])

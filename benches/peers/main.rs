@@ -32,7 +32,7 @@
 //! [--sockets N] [--flood] [--rate N] [--only NAME,…] [--install]`
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
 mod client;
 #[path = "../common/mod.rs"]

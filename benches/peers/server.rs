@@ -113,7 +113,7 @@ pub struct Server {
     pub address: SocketAddr,
     place: Place,
     child: Child,
-    /// Connection of an order to Pointsman whose answer was not read yet.
+    /// The connection of the last order, if its response has not been read yet.
     order: Option<UnixStream>,
 }
 

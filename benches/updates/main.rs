@@ -1,4 +1,4 @@
-//! Durable dynamic updates per second and their latency, beside BIND and Knot in the same run.
+//! Durable dynamic updates per second and their latency, compared with BIND and Knot in the same run.
 //!
 //! Each client sends signed updates over one TCP connection, and waits for each answer. An update adds one address at a
 //! new name. All three servers have it on disk before they answer. The servers take turns, in rounds of a few seconds.

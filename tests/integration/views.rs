@@ -133,7 +133,7 @@ fn what_a_view_cannot_have_is_refused_with_a_cure() {
         let said = parse(text).unwrap_err().render(false);
         assert!(said.contains("view:2:1") && said.contains(cure), "{said}");
     }
-    assert!(parse("www CNAME a\nwww A 192.0.2.1").unwrap_err().render(false).contains("stands alone"));
+    assert!(parse("www CNAME a\nwww A 192.0.2.1").unwrap_err().render(false).contains("cannot coexist"));
     assert!(parse("www CNAME lb.test.").is_ok());
 }
 

@@ -58,7 +58,7 @@ services:
     capture.signal(rustix::process::Signal::TERM);
     until("the daemon to miss the receiver", PATIENCE, || {
         ask(1, "+notcp");
-        daemon.log().contains("the dnstap receiver is gone")
+        daemon.log().contains("lost the connection to the dnstap receiver")
     });
     let output = Command::new(read).arg("-y").arg(&file).output().unwrap();
     let copies = String::from_utf8(output.stdout).unwrap();

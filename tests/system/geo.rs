@@ -114,14 +114,14 @@ fn databases_are_replaced_while_the_daemon_serves() {
     until("the broken file to be noticed", PATIENCE, || geo(&daemon).trouble.is_some());
     let view = geo(&daemon);
     let trouble = view.trouble.unwrap();
-    assert!(trouble.contains("not a MaxMind database, or cut off"), "{trouble}");
+    assert!(trouble.contains("not a MaxMind database, or truncated"), "{trouble}");
     assert!(trouble.contains("pointsman.yaml:8:"), "{trouble}");
     assert_eq!(view.databases[0].kind, "GeoLite2-City");
     assert_eq!(daemon.metric("pointsman_geo_reload_success"), Some(0.0));
     let told = daemon.cli(&["status"]);
     assert!(told.out.contains("newer files cannot be taken over"), "{told}");
     let checked = daemon.cli(&["check"]);
-    assert!(checked.code == Some(1) && checked.err.contains("cut off"), "{checked}");
+    assert!(checked.code == Some(1) && checked.err.contains("or truncated"), "{checked}");
 
     // The same for a list with a mistake in it.
     replace(&daemon, &asn);

@@ -644,7 +644,7 @@ fn a_key_is_rolled_while_everything_validates() {
     let said = daemon.cli(&["keys", "roll", ZONE]);
     assert!(said.succeeded(), "{said}");
     let said = daemon.cli(&["keys", "roll", ZONE]);
-    assert!(said.code == Some(1) && said.err.contains("one rollover at a time"), "{said}");
+    assert!(said.code == Some(1) && said.err.contains("only one rollover can run at a time"), "{said}");
     until_states(&daemon, &["active", "ready"]);
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY).len(), 2);
     let new = daemon.cli(&["keys", "ds", ZONE]);

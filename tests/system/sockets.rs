@@ -337,7 +337,7 @@ fn says_why_it_cannot_listen_and_what_to_do() {
     let why = Sockets::bind(&[taken], 1).unwrap_err().to_string();
     assert!(
         why.starts_with(&format!("cannot listen on {taken} (TCP): "))
-            && why.contains("another process has it"),
+            && why.contains("another process uses this address"),
         "{why}"
     );
     // A port that is in use over UDP, but not over TCP.

@@ -1,7 +1,6 @@
-//! Mistakes in what a person wrote: what is wrong, where, and how to fix it.
+//! Errors and warnings about input files: what is wrong, where, and how to fix it.
 //!
-//! Reading a file never stops at the first mistake: the caller gets all of them at once, each with
-//! its place and a snippet.
+//! Parsers continue after an error, so the caller gets all diagnostics at once, each with its location and a snippet.
 
 use std::fmt;
 use std::fmt::Write as _;
@@ -13,51 +12,51 @@ use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
 use super::redact::{MASK, written_secrets};
 use super::{SourceSpan, SourceText, shortened};
 
-/// How bad a mistake is.
+/// The severity of a diagnostic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Severity {
-    /// The file loads, but the operator should look at this.
+    /// The file loads, but needs the operator's attention.
     Warning,
     /// The file does not load.
     Error,
 }
 
-/// One mistake.
+/// One error or warning.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Diagnostic {
-    /// Whether the mistake stops the load.
+    /// Whether the diagnostic prevents loading.
     pub severity: Severity,
-    /// Where the mistake is in its file.
+    /// The location in the file.
     pub place: SourceSpan,
     /// What is wrong.
     pub message: String,
     /// How to fix it, if that is known.
     pub help: Option<String>,
-    /// The place holds a secret, so its lines are not shown.
+    /// The location holds a secret, so no snippet is shown.
     secret: bool,
 }
 
-/// The mistakes found so far.
+/// The diagnostics collected so far.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Diagnostics {
     all: Vec<Diagnostic>,
     unreadable: bool,
 }
 
-/// The longest source line, in octets, that is shown with a mistake. For a longer one only the place is printed.
+/// The longest source line that is shown as a snippet, in bytes. For a longer line only the location is printed.
 const LINE_SHOWN_MAX: usize = 1000;
-/// Mistakes that are shown one by one. A file with more is probably not a configuration file at all.
+/// Maximum number of diagnostics shown. A file with more is probably not a configuration file.
 const SHOWN_MAX: usize = 50;
 /// Errors in a one-line summary; `pointsman check` shows all of them.
 const BRIEF_MAX: usize = 5;
 
 impl Diagnostics {
-    /// Notes an error.
+    /// Records an error.
     pub fn error(&mut self, place: &SourceSpan, message: impl Into<String>) -> &mut Diagnostic {
         self.add(Severity::Error, place, message.into())
     }
 
-    /// Notes something that loads, but that the operator should look at.
+    /// Records a warning.
     pub fn warn(&mut self, place: &SourceSpan, message: impl Into<String>) -> &mut Diagnostic {
         self.add(Severity::Warning, place, message.into())
     }
@@ -68,7 +67,7 @@ impl Diagnostics {
         self.all.last_mut().expect("one was pushed")
     }
 
-    /// A single mistake: the file could not even be read.
+    /// A single error saying that the file could not be read.
     pub fn unreadable(path: &str, why: impl fmt::Display) -> Self {
         let mut diagnostics = Self::default();
         diagnostics
@@ -82,37 +81,37 @@ impl Diagnostics {
         self.unreadable
     }
 
-    /// Adds the mistakes that another reader found.
+    /// Appends the diagnostics of another parser.
     pub fn extend(&mut self, other: Diagnostics) {
         self.all.extend(other.all);
     }
 
-    /// Adds one that was made elsewhere.
+    /// Appends a diagnostic.
     pub fn push(&mut self, diagnostic: Diagnostic) {
         self.all.push(diagnostic);
     }
 
-    /// Whether any of them stops the load.
+    /// Whether there is at least one error.
     pub fn fatal(&self) -> bool {
         self.all.iter().any(|diagnostic| diagnostic.severity == Severity::Error)
     }
 
-    /// How many mistakes stop the load.
+    /// Number of errors.
     pub fn errors(&self) -> usize {
         self.all.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).count()
     }
 
-    /// Whether there are none at all.
+    /// Whether there are neither errors nor warnings.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// All mistakes: as they were found, or by place after [`Diagnostics::sorted`].
+    /// All diagnostics, in the order found, or by location after [`Diagnostics::sorted`].
     pub fn iter(&self) -> std::slice::Iter<'_, Diagnostic> {
         self.all.iter()
     }
 
-    /// Sorts by file and place, and drops repeats.
+    /// Sorts by file and location, and removes duplicates.
     pub fn sorted(mut self) -> Self {
         self.all.sort_by(|a, b| {
             let key = |m: &Diagnostic| {
@@ -124,7 +123,7 @@ impl Diagnostics {
         self
     }
 
-    /// The value if nothing stops the load, else the mistakes.
+    /// Returns the value and the warnings, or all diagnostics if there is an error.
     pub fn unless_fatal<T>(self, value: Option<T>) -> Result<(T, Diagnostics), Diagnostics> {
         match value {
             Some(value) if !self.fatal() => Ok((value, self)),
@@ -138,11 +137,11 @@ impl Diagnostics {
         errors.take(BRIEF_MAX).map(ToString::to_string).collect::<Vec<_>>().join("; ")
     }
 
-    /// The mistakes as text for a person: `file:line:column`, a snippet, what is wrong, how to fix it.
+    /// Renders each diagnostic with its `file:line:column`, snippet, message and hint.
     pub fn render(&self, colour: bool) -> String {
         let renderer = if colour { Renderer::styled() } else { Renderer::plain() };
         let mut out = String::new();
-        // Warnings get only the room that errors leave.
+        // Errors take priority over warnings within `SHOWN_MAX`.
         let mut room = [SHOWN_MAX.saturating_sub(self.errors()), SHOWN_MAX];
         for diagnostic in &self.all {
             let room = &mut room[usize::from(diagnostic.severity == Severity::Error)];
@@ -159,19 +158,19 @@ impl Diagnostics {
 }
 
 impl Diagnostic {
-    /// Adds how to fix it.
+    /// Adds a hint on how to fix the problem.
     pub fn help(&mut self, help: impl Into<String>) -> &mut Self {
         self.help = Some(shortened(&help.into()).into_owned());
         self
     }
 
-    /// Adds how to fix it, if that is known.
+    /// Adds a hint, if one is given.
     pub fn maybe_help(&mut self, help: Option<String>) -> &mut Self {
         self.help = help.or(self.help.take());
         self
     }
 
-    /// Marks the place as holding a secret.
+    /// Marks the location as holding a secret.
     pub fn secret(&mut self) -> &mut Self {
         self.secret = true;
         self
@@ -192,7 +191,7 @@ impl Diagnostic {
                 let around = around(&self.place);
                 let mut text = source.text()[around.clone()].to_owned();
                 for secret in written_secrets(&text) {
-                    // Of the same length, so that the marks stay where they are.
+                    // The mask keeps the length, so that the annotation stays aligned.
                     text.replace_range(secret.clone(), &"*".repeat(secret.len()));
                 }
                 let snippet = Snippet::source(text).line_start(line).path(source.name());
@@ -207,7 +206,7 @@ impl Diagnostic {
     }
 }
 
-/// The lines of a place, as far as they are near it.
+/// The lines that contain a span, cut off `LINE_SHOWN_MAX` bytes before and after the span.
 fn around(place: &SourceSpan) -> Range<usize> {
     let (text, span) = (place.source().text(), place.span());
     let cut = |at: usize| (0..=at.min(text.len())).rfind(|at| text.is_char_boundary(*at)).unwrap_or_default();
@@ -217,10 +216,10 @@ fn around(place: &SourceSpan) -> Range<usize> {
         ..text[end..last].find('\n').map_or(last, |at| end + at + 1)
 }
 
-/// A message may quote the value at its place, such as a connection string with a password.
+/// Masks secrets in a message, which may quote a value such as a connection string with a password.
 fn without_secrets(message: String, place: &SourceSpan) -> String {
     let text = &place.source().text()[around(place)];
-    // A shorter one would also match ordinary words of the message.
+    // A shorter secret could also match ordinary words in the message.
     let secrets = written_secrets(text).into_iter().filter(|secret| secret.len() > MASK.len());
     secrets.fold(message, |message, secret| message.replace(&text[secret], MASK))
 }
@@ -278,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn renders_place_snippet_and_cure() {
+    fn renders_location_snippet_and_hint() {
         let source = SourceText::new("pointsman.yaml", "version: 1\nmod: act\n");
         let mut diagnostics = Diagnostics::default();
         diagnostics

@@ -8,7 +8,7 @@ pub fn stable_hash(octets: &[u8]) -> u64 {
     mix(octets.iter().fold(BASIS, |state, octet| (state ^ u64::from(*octet)).wrapping_mul(PRIME)))
 }
 
-/// Spreads a number over all 64 bits: the finisher of SplitMix64. Must never change, like [`stable_hash`].
+/// Spreads a number over all 64 bits: the finalizer of SplitMix64. Must never change, like [`stable_hash`].
 #[inline]
 pub fn mix(value: u64) -> u64 {
     let value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stays_as_it_is() {
+    fn results_never_change() {
         assert_eq!(stable_hash(b""), mix(0xcbf2_9ce4_8422_2325));
         // The test vectors of SplitMix64 with seed 1234567 (Vigna, prng.di.unimi.it).
         let step = 0x9e37_79b9_7f4a_7c15u64;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// What a region is fit for. The order is from best to worst.
+/// The health of a region, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Health {

@@ -1,13 +1,13 @@
-//! Small typed numbers for the things that configuration names, and the list that hands them out.
+//! Typed ids for the items that the configuration names, and the list that assigns them.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// A number that stands for one named thing of one kind.
+/// A numeric id for one kind of item.
 pub trait Index: Copy + Eq + Ord + std::hash::Hash + fmt::Debug + 'static {
-    /// How many things of this kind there can be.
+    /// Maximum number of items of this kind.
     const MAX: usize;
     /// The id of a position in a list. Callers have checked `position < MAX`.
     fn from_position(position: usize) -> Self;
@@ -67,7 +67,7 @@ impl fmt::Display for Generation {
     }
 }
 
-/// A set of ids: one bit for each, so that merging sets of thousands costs next to nothing.
+/// A set of ids, stored as a bitset so that merging large sets is cheap.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IdSet<I> {
     words: Vec<u64>,
@@ -129,7 +129,7 @@ impl<I: Index> FromIterator<I> for IdSet<I> {
     }
 }
 
-/// Things of one kind in the order of the file, found by id or by name.
+/// Items of one kind in configuration order, indexed by id and by name.
 #[derive(Clone)]
 pub struct Named<I, T> {
     items: Vec<T>,
@@ -150,7 +150,7 @@ impl<I, T> Default for Named<I, T> {
 }
 
 impl<I: Index, T> Named<I, T> {
-    /// Adds a thing and returns its id, or returns the thing when the name is taken or the ids are used up.
+    /// Adds an item and returns its id. Returns the item as an error if the name is taken or no id is left.
     pub fn push(&mut self, name: &str, item: T) -> Result<I, T> {
         if self.names.ids.contains_key(name) || self.items.len() >= I::MAX {
             return Err(item);
@@ -174,17 +174,17 @@ impl<I: Index, T> Named<I, T> {
         &self.names.by_id[id.position()]
     }
 
-    /// The thing itself, by name.
+    /// The item with this name.
     pub fn get(&self, name: &str) -> Option<&T> {
         self.id(name).map(|id| &self[id])
     }
 
-    /// How many things there are.
+    /// Number of items.
     pub fn len(&self) -> usize {
         self.items.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no items.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
@@ -199,22 +199,22 @@ impl<I: Index, T> Named<I, T> {
         self.names.by_id.iter().map(|name| &**name)
     }
 
-    /// Ids with their things, in order.
+    /// Ids and items, in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (I, &T)> {
         self.items.iter().enumerate().map(|(position, item)| (I::from_position(position), item))
     }
 
-    /// Ids with their things, to be changed.
+    /// Ids and mutable items, in order.
     pub fn iter_mut(&mut self) -> impl ExactSizeIterator<Item = (I, &mut T)> {
         self.items.iter_mut().enumerate().map(|(position, item)| (I::from_position(position), item))
     }
 
-    /// The things, in order.
+    /// The items, in order.
     pub fn values(&self) -> std::slice::Iter<'_, T> {
         self.items.iter()
     }
 
-    /// The same names, each with something made from its thing.
+    /// Maps each item to a new value, and keeps the names and ids.
     pub fn map<U>(&self, mut make: impl FnMut(I, &T) -> U) -> Named<I, U> {
         Named {
             items: self.iter().map(|(id, item)| make(id, item)).collect(),

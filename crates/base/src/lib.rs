@@ -1,5 +1,7 @@
-//! Types that every layer uses: ids, time as an argument, places in files, mistakes found there,
-//! and references to secrets. Imports nothing from the rest of the program.
+//! Types that every other crate uses: ids, time, source locations, diagnostics and references to secrets.
+//!
+//! The crate depends on no other Pointsman crate and does no I/O. The current time is always an argument. A [`Secret`]
+//! is never printed, and the results of [`stable_hash`] never change between releases.
 
 mod file_stamp;
 mod hash;

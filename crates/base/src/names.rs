@@ -1,6 +1,6 @@
 //! Finds the name that was probably meant, for "did you mean …?".
 
-/// The candidate nearest to what was written, if it is near enough to be what was meant.
+/// The candidate with the smallest edit distance to `written`, if that distance is small enough for a typo.
 pub fn nearest<'a>(written: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let written = written.to_lowercase();
     let allowed = (written.chars().count() / 3).clamp(1, 3);
@@ -13,7 +13,7 @@ pub fn nearest<'a>(written: &str, candidates: impl IntoIterator<Item = &'a str>)
         .map(|(_, candidate)| candidate)
 }
 
-/// Who writes `unhealthy` does not mean `healthy`.
+/// `unhealthy` is not a typo for `healthy`.
 fn are_opposites(a: &str, b: &str) -> bool {
     a.strip_prefix("un") == Some(b) || b.strip_prefix("un") == Some(a)
 }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_slips_and_nothing_else() {
+    fn suggests_names_only_for_typos() {
         let keys = ["timeout", "interval", "rise", "fall"];
         assert_eq!(nearest("timout", keys), Some("timeout"));
         assert_eq!(nearest("tiemout", keys), Some("timeout"));

@@ -1,10 +1,10 @@
-//! Where in which file something was written.
+//! Source files, and locations in them.
 
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A text and what to call it in messages; usually a file and its path.
+/// A text and its name in messages; usually a file's content and its path.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SourceText {
     name: String,
@@ -15,8 +15,8 @@ pub struct SourceText {
     lines: Vec<usize>,
 }
 
-/// Shown for each octet that is not UTF-8. It is one octet long, so that offsets stay the same.
-const FOREIGN: char = '?';
+/// Replaces each byte that is not valid UTF-8. One byte long, so that offsets do not change.
+const INVALID_BYTE_PLACEHOLDER: char = '?';
 
 impl SourceText {
     /// Keeps a text, so that messages can quote it.
@@ -40,7 +40,7 @@ impl SourceText {
                 let mut text = String::with_capacity(octets.len());
                 for chunk in octets.utf8_chunks() {
                     text.push_str(chunk.valid());
-                    text.extend(chunk.invalid().iter().map(|_| FOREIGN));
+                    text.extend(chunk.invalid().iter().map(|_| INVALID_BYTE_PLACEHOLDER));
                 }
                 Self::with_octets(name.into(), text, Some(octets))
             }
@@ -52,7 +52,7 @@ impl SourceText {
         Arc::new(Self { name, text, octets, lines })
     }
 
-    /// What to call it: the path as the user gave it.
+    /// The name for messages: the path as the user gave it.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -62,7 +62,7 @@ impl SourceText {
         &self.text
     }
 
-    /// The octets as they stand in the file.
+    /// The raw bytes of the file.
     pub fn octets(&self) -> &[u8] {
         self.octets.as_deref().unwrap_or(self.text.as_bytes())
     }
@@ -79,7 +79,7 @@ impl SourceText {
         &self.text[self.lines[next - 1]..end]
     }
 
-    /// The offset where the first line begins that has more than this many octets.
+    /// The offset of the first line that is longer than `octets`.
     pub fn longer_line(&self, octets: usize) -> Option<usize> {
         let ends = self.lines.iter().skip(1).copied().chain([self.text.len()]);
         self.lines.iter().zip(ends).find(|(start, end)| end - **start > octets).map(|(start, _)| *start)
@@ -97,7 +97,7 @@ impl SourceText {
     }
 }
 
-/// A stretch of a [`SourceText`]. Cheap to clone; printed as `file:line:column`.
+/// A byte range in a [`SourceText`]. Cheap to clone; printed as `file:line:column`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SourceSpan {
     source: Arc<SourceText>,
@@ -105,28 +105,28 @@ pub struct SourceSpan {
 }
 
 impl SourceSpan {
-    /// A stretch of bytes of a source, clipped to its text.
+    /// A byte range of a source, clipped to its length.
     pub fn new(source: &Arc<SourceText>, span: Range<usize>) -> Self {
         let end = span.end.min(source.text.len());
         Self { source: Arc::clone(source), span: span.start.min(end)..end }
     }
 
-    /// The source as a whole, for mistakes that have no better place.
+    /// The start of the source, for diagnostics about the whole file.
     pub fn whole(source: &Arc<SourceText>) -> Self {
         Self::new(source, 0..0)
     }
 
-    /// The text that the stretch is part of.
+    /// The source that contains the span.
     pub fn source(&self) -> &Arc<SourceText> {
         &self.source
     }
 
-    /// The stretch's byte offsets.
+    /// The span's byte offsets.
     pub fn span(&self) -> Range<usize> {
         self.span.clone()
     }
 
-    /// What is written there.
+    /// The text in the span.
     pub fn text(&self) -> &str {
         self.source.text.get(self.span()).unwrap_or_default()
     }

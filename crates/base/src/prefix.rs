@@ -1,4 +1,4 @@
-//! A network: an address and how many of its leading bits count.
+//! IP networks in CIDR notation.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -10,21 +10,21 @@ use std::str::FromStr;
 /// stands for, so that a client is the same network whether the socket is bound to `0.0.0.0` or to `::`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Prefix {
-    // The order of the fields makes the order of networks: IPv4 first, by address, wide before narrow.
+    // The field order defines the sort order: IPv4 first, then by address, then shorter prefixes first.
     address: IpAddr,
     len: u8,
 }
 
-/// Why a text or an address with a length is no network.
+/// Why a text, or an address and a length, is not a valid network.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PrefixError {
     /// Not an address before the slash.
     #[error("`{0}` is not an IP address")]
     Address(String),
     /// Not a length after the slash, or more bits than the address has.
-    #[error("`/{length}` is not a length: {family} has 0 to {max}")]
+    #[error("`/{length}` is not a valid prefix length: {family} allows 0 to {max}")]
     Length {
-        /// What stands after the slash.
+        /// The text after the slash.
         length: String,
         /// The family of the address.
         family: &'static str,
@@ -89,7 +89,7 @@ impl Prefix {
         }
     }
 
-    /// How many bits count: up to 32 for IPv4, up to 128 for IPv6.
+    /// The prefix length: up to 32 for IPv4, up to 128 for IPv6.
     #[allow(clippy::len_without_is_empty, reason = "the length of a prefix, not of a collection")]
     pub fn len(&self) -> u8 {
         self.len
@@ -105,7 +105,7 @@ impl Prefix {
         self.covers(&Self::host(address))
     }
 
-    /// Whether all of another network lies in it; it covers itself.
+    /// Whether this network contains all of `other`. A network covers itself.
     pub fn covers(&self, other: &Prefix) -> bool {
         match (self.address, other.address) {
             (IpAddr::V4(mine), IpAddr::V4(theirs)) => {
@@ -118,7 +118,7 @@ impl Prefix {
         }
     }
 
-    /// The network of this length that covers it; itself, if it is no longer than that.
+    /// The enclosing network with a prefix length of at most `len`.
     #[must_use]
     pub fn shortened(&self, len: u8) -> Self {
         Self::around(self.address, len.min(self.len))
@@ -136,7 +136,7 @@ fn bits_of(address: IpAddr) -> u8 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 
-/// The leading `len` bits. A shift by all bits of a word is none at all, hence `checked_shl`.
+/// A mask of the leading `len` bits. A shift by the full width overflows, hence `checked_shl`.
 fn mask_v4(len: u8) -> u32 {
     u32::MAX.checked_shl(32 - u32::from(len)).unwrap_or(0)
 }
@@ -156,7 +156,7 @@ impl FromStr for Prefix {
         };
         let address: IpAddr = address.parse().map_err(|_| PrefixError::Address(address.to_owned()))?;
         let Some(length) = length else { return Ok(Self::host(address)) };
-        // `parse` alone takes "+8" too.
+        // `parse` alone would also accept "+8".
         let digits = !length.is_empty() && length.bytes().all(|byte| byte.is_ascii_digit());
         match length.parse() {
             Ok(len) if digits => Self::exact(address, len),
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_what_is_right() {
+    fn errors_name_the_valid_form() {
         assert_eq!(
             wrong("192.0.2.1/24"),
             "192.0.2.1/24 has bits set after its length: the network is 192.0.2.0/24"
@@ -220,11 +220,11 @@ mod tests {
             wrong("2001:db8::1/32"),
             "2001:db8::1/32 has bits set after its length: the network is 2001:db8::/32"
         );
-        assert_eq!(wrong("192.0.2.0/33"), "`/33` is not a length: IPv4 has 0 to 32");
-        assert_eq!(wrong("::/129"), "`/129` is not a length: IPv6 has 0 to 128");
-        assert_eq!(wrong("::/300"), "`/300` is not a length: IPv6 has 0 to 128");
-        assert_eq!(wrong("10.0.0.0/+8"), "`/+8` is not a length: IPv4 has 0 to 32");
-        assert_eq!(wrong("10.0.0.0/"), "`/` is not a length: IPv4 has 0 to 32");
+        assert_eq!(wrong("192.0.2.0/33"), "`/33` is not a valid prefix length: IPv4 allows 0 to 32");
+        assert_eq!(wrong("::/129"), "`/129` is not a valid prefix length: IPv6 allows 0 to 128");
+        assert_eq!(wrong("::/300"), "`/300` is not a valid prefix length: IPv6 allows 0 to 128");
+        assert_eq!(wrong("10.0.0.0/+8"), "`/+8` is not a valid prefix length: IPv4 allows 0 to 32");
+        assert_eq!(wrong("10.0.0.0/"), "`/` is not a valid prefix length: IPv4 allows 0 to 32");
         assert_eq!(wrong("10.0.0/8"), "`10.0.0` is not an IP address");
         assert_eq!(wrong(""), "`` is not an IP address");
         assert!(wrong("::ffff:192.0.2.1/120").ends_with("the network is 192.0.2.0/24"));

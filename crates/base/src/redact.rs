@@ -1,5 +1,5 @@
-//! Keeps secrets out of text that is shown or stored: those that we passed to a program or a server, and those that
-//! somebody wrote into a file.
+//! Masks secrets in text that is shown or stored: secrets that we passed to a program or a server, and secrets written
+//! literally in a file.
 
 use std::ops::Range;
 
@@ -25,10 +25,10 @@ const LIKELY_ENDS: [&str; 11] = [
 /// Prefixes of well-known credentials.
 pub const SECRET_STARTS: [&str; 8] =
     ["Bearer ", "Basic ", "AKIA", "ghp_", "glpat-", "xoxb-", "xoxp-", "sk_live_"];
-/// What stands in place of a secret.
+/// The replacement for a secret.
 pub(super) const MASK: &str = "***";
-/// A stretch of this many bytes of a secret is masked even without the rest, because output may be cut off, quoted, or
-/// split into lines. Shorter stretches occur by chance.
+/// Any part of a secret with this many bytes is masked, because output may be truncated, quoted or split into lines.
+/// Shorter parts also occur by chance.
 const PART_MIN: usize = 8;
 
 /// Whether a key, a variable or an option of this name usually holds a secret.
@@ -66,8 +66,8 @@ pub fn masked(text: &str, secrets: &[Secret]) -> String {
     out
 }
 
-/// Where a text has what looks like a secret: the value of a key such as `password`, the password in a URL, or a token
-/// of a well-known form. References such as `{file: …}` are none.
+/// Finds likely secrets in a text: the value of a key such as `password`, the password in a URL, or a token of a
+/// well-known form. References such as `{file: …}` are not secrets.
 pub(super) fn written_secrets(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     for (at, sign) in text.match_indices([':', '=']) {

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The fencing token: the store's epoch, and the journal index of the intent. A target that
-/// has seen a higher one refuses a lower one.
+/// The fencing token: the store's epoch, and the journal index of the intent. A target refuses a token that is lower
+/// than the highest it has seen.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Token {
     /// Grows with every start of the daemon that owns the store.

@@ -24,7 +24,7 @@ pub(super) struct Origin<'s, 't> {
 /// The record sets that a service provides at a target.
 struct Given<'t> {
     answers: &'t Answers,
-    /// `None` if they must not appear in the additional section.
+    /// `None` if the sets must not appear in the additional section.
     drawn: Option<Variant<'t>>,
 }
 
@@ -79,14 +79,16 @@ impl<'t> Walk<'_, '_, 't> {
                     let Some((id, set)) = given.drawn.and_then(|drawn| drawn.set(*rtype)) else { continue };
                     let owner = own.unwrap_or(Owner { at, end: at });
                     let put = self.reply.put_set(Section::Additional, &set, owner);
-                    put.and_then(|_| self.seal_drawn(Section::Additional, target, id, &set, owner).ok())
+                    put.and_then(|_| {
+                        self.add_service_signatures(Section::Additional, target, id, &set, owner).ok()
+                    })
                 }
                 None => match (target.set(*rtype), own) {
                     (None, _) => continue,
                     (Some(set), None) => self.add_set(target, &set, at),
                     (Some(set), Some(owner)) => {
                         let put = self.reply.put_set(Section::Additional, &set, owner);
-                        put.and_then(|_| self.seal(Section::Additional, target, &set, owner).ok())
+                        put.and_then(|_| self.add_signatures(Section::Additional, target, &set, owner).ok())
                     }
                 },
             };
@@ -130,6 +132,6 @@ impl<'t> Walk<'_, '_, 't> {
 
     fn add_set(&mut self, node: &Node<'t>, set: &Set<'t>, at: usize) -> Option<()> {
         self.reply.put_glue(set, at, node.name())?;
-        self.seal_beside(node, set.rtype, at)
+        self.add_glue_signatures(node, set.rtype, at)
     }
 }

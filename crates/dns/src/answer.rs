@@ -6,7 +6,7 @@ use pointsman_transfer::{Checked, check};
 use pointsman_wire::{Class, Edns, Fault, Opcode, Query, Question, Rcode, RecordType};
 
 use super::chaos::identity;
-use super::cookie::{CookieStatus, greet};
+use super::cookie::{CookieStatus, check_and_renew};
 use super::counts::{Counter, Counts};
 use super::explain::Explanation;
 use super::limit::{Kind, RrlAction};
@@ -51,8 +51,8 @@ fn reply(
     worker: &mut WorkerState,
 ) -> Option<usize> {
     match Query::read(message) {
-        // IXFR over UDP: the difference is put together for each request. This allocates, so only addresses
-        // that may fetch the zone get there.
+        // IXFR over UDP: the difference is put together for each request. This allocates, so only addresses that may
+        // fetch the zone reach this branch.
         Ok(query)
             if query.question.rtype == RecordType::IXFR
                 && asker.transport == Transport::Udp
@@ -62,12 +62,12 @@ fn reply(
         }
         Ok(query) if query.has_tsig => answer_signed(message, &query, out, table, asker, worker),
         Ok(Query { question, edns, .. }) => {
-            let (mut reply, standing) =
+            let (mut reply, cookie_status) =
                 start(message, question.octets, edns.as_ref(), out, table, asker, worker)?;
-            match demand(table, asker, edns.as_ref(), standing) {
+            match demand(table, asker, edns.as_ref(), cookie_status) {
                 CookieDemand::Nothing => match refusal(&question) {
                     None => {
-                        let limit = limited(table, asker, standing);
+                        let limit = limited(table, asker, cookie_status);
                         if let Err(stop) = resolve(&mut reply, &question, table, asker.client, limit, worker)
                         {
                             end(&mut reply, stop, asker.transport, &mut worker.counts);
@@ -78,7 +78,7 @@ fn reply(
                 CookieDemand::Cookie => reply.set_rcode(Rcode::BADCOOKIE),
                 CookieDemand::Connection => reply.cut_short(),
             }
-            finish(reply, table, asker, standing, worker)
+            finish(reply, table, asker, cookie_status, worker)
         }
         Err(Fault::Silence) => None,
         Err(Fault::Told { rcode, question, edns }) => {
@@ -97,12 +97,13 @@ fn reply(
                 if is_notify(message) { notified(&question, table) } else { rcode }
             });
             let question = question.map_or(&[][..], |question| question.octets);
-            let (mut reply, standing) = start(message, question, edns.as_ref(), out, table, asker, worker)?;
+            let (mut reply, cookie_status) =
+                start(message, question, edns.as_ref(), out, table, asker, worker)?;
             reply.set_rcode(rcode);
             if rcode == Rcode::NOTIMP {
                 reply.explain(Explanation::NotSupported);
             }
-            finish(reply, table, asker, standing, worker)
+            finish(reply, table, asker, cookie_status, worker)
         }
     }
 }
@@ -118,21 +119,21 @@ fn difference(
     worker: &mut WorkerState,
 ) -> Option<usize> {
     let edns = query.edns.as_ref();
-    let (mut reply, standing) = start(message, query.question.octets, edns, out, table, asker, worker)?;
+    let (mut reply, cookie_status) = start(message, query.question.octets, edns, out, table, asker, worker)?;
     // A TSIG key proves the client's address as well as a cookie does.
-    match demand(table, asker, edns, standing) {
+    match demand(table, asker, edns, cookie_status) {
         CookieDemand::Cookie if !query.has_tsig => {
             reply.set_rcode(Rcode::BADCOOKIE);
-            return finish(reply, table, asker, standing, worker);
+            return finish(reply, table, asker, cookie_status, worker);
         }
         CookieDemand::Connection if !query.has_tsig => {
             reply.cut_short();
-            return finish(reply, table, asker, standing, worker);
+            return finish(reply, table, asker, cookie_status, worker);
         }
         _ => {}
     }
     let zone = transfer::zone_asked(&query.question, table)?;
-    match judge((Kind::Transfer, u32::from(zone)), table, asker, standing, worker) {
+    match judge((Kind::Transfer, u32::from(zone)), table, asker, cookie_status, worker) {
         RrlAction::Send => {}
         RrlAction::Slip => {
             reply.cut_short();
@@ -140,7 +141,7 @@ fn difference(
         }
         RrlAction::Drop => return None,
     }
-    let known = standing == CookieStatus::Known;
+    let known = cookie_status == CookieStatus::Known;
     let answer = transfer::datagram(message, query, table, asker, known, u64::from(worker.now))?;
     out.get_mut(..answer.len())?.copy_from_slice(&answer);
     worker.counts.add(Counter::TransferUdp);
@@ -167,8 +168,8 @@ fn is_notify(message: &[u8]) -> bool {
     message.get(2).is_some_and(|flags| Opcode(flags >> 3 & 15) == Opcode::NOTIFY)
 }
 
-/// The response code for a NOTIFY message. Our zones come from files and not from a primary, so nobody can
-/// notify us of changes (RFC 1996 §3.10: such a message is to be logged and ignored).
+/// The response code for a NOTIFY message. Our zones come from files and not from a primary, so a NOTIFY never applies
+/// (RFC 1996 §3.10: such a message is to be logged and ignored).
 #[cold]
 fn notified(question: &Question<'_>, table: &Table) -> Rcode {
     match transfer::zone_asked(question, table) {
@@ -183,7 +184,7 @@ fn end(reply: &mut Reply<'_>, stop: Stop, transport: Transport, counts: &mut Cou
     match stop {
         Stop::Truncated => reply.set_truncated(),
         // A real client asks again over TCP; by then the budget for signatures has been renewed.
-        Stop::Overdrawn if !transport.is_connected() => {
+        Stop::SignatureBudgetExhausted if !transport.is_connected() => {
             reply.set_rcode(Rcode::NOERROR);
             reply.set_truncated();
         }
@@ -193,7 +194,7 @@ fn end(reply: &mut Reply<'_>, stop: Stop, transport: Transport, counts: &mut Cou
             reply.set_rcode(Rcode::NOERROR);
             reply.set_truncated();
         }
-        Stop::Overdrawn => return reply.fail(Rcode::SERVFAIL),
+        Stop::SignatureBudgetExhausted => return reply.fail(Rcode::SERVFAIL),
         Stop::Unsigned => {
             counts.add(Counter::Unsigned);
             return reply.fail(Rcode::SERVFAIL);
@@ -216,14 +217,15 @@ fn start<'a>(
     worker: &mut WorkerState,
 ) -> Option<(Reply<'a>, CookieStatus)> {
     let dns_runtime = table.dns_runtime();
-    let mut standing = CookieStatus::Stranger;
+    let mut cookie_status = CookieStatus::Missing;
     let opt = edns.map(|edns| {
         let mut opt = Opt::to(edns);
         let options = &edns.options;
         if let Some(cookie) = &options.cookie {
-            (standing, opt.cookie) = greet(cookie, asker.client, worker.now, &dns_runtime.cookie_secrets);
-            match standing {
-                CookieStatus::Stranger => {}
+            (cookie_status, opt.cookie) =
+                check_and_renew(cookie, asker.client, worker.now, &dns_runtime.cookie_secrets);
+            match cookie_status {
+                CookieStatus::Missing => {}
                 CookieStatus::New => worker.counts.add(Counter::CookieNew),
                 CookieStatus::Wrong => worker.counts.add(Counter::CookieWrong),
                 CookieStatus::Known => worker.counts.add(Counter::CookieKnown),
@@ -241,10 +243,10 @@ fn start<'a>(
         opt
     });
     let limit = match limit(asker.transport, edns) {
-        limit if asker.transport.is_connected() || standing == CookieStatus::Known => limit,
+        limit if asker.transport.is_connected() || cookie_status == CookieStatus::Known => limit,
         limit => dns_runtime.dns_options.unverified_udp_max.map_or(limit, |max| limit.min(usize::from(max))),
     };
-    Reply::start(message, question, opt, out, limit).map(|reply| (reply, standing))
+    Reply::start(message, question, opt, out, limit).map(|reply| (reply, cookie_status))
 }
 
 /// What a client has to do before its query is answered.
@@ -258,10 +260,15 @@ enum CookieDemand {
 }
 
 #[inline]
-fn demand(table: &Table, asker: &Asker, edns: Option<&Edns<'_>>, standing: CookieStatus) -> CookieDemand {
+fn demand(
+    table: &Table,
+    asker: &Asker,
+    edns: Option<&Edns<'_>>,
+    cookie_status: CookieStatus,
+) -> CookieDemand {
     let required = table.dns_runtime().dns_options.cookies.handling == CookieHandling::Require
         && !table.dns_runtime().cookie_secrets.is_empty();
-    if !required || asker.transport.is_connected() || standing == CookieStatus::Known {
+    if !required || asker.transport.is_connected() || cookie_status == CookieStatus::Known {
         return CookieDemand::Nothing;
     }
     match edns.and_then(|edns| edns.options.cookie) {
@@ -276,10 +283,10 @@ fn finish(
     mut reply: Reply<'_>,
     table: &Table,
     asker: &Asker,
-    standing: CookieStatus,
+    cookie_status: CookieStatus,
     worker: &mut WorkerState,
 ) -> Option<usize> {
-    match judge(reply.about(), table, asker, standing, worker) {
+    match judge(reply.about(), table, asker, cookie_status, worker) {
         RrlAction::Send => {}
         RrlAction::Slip => reply.cut_short(),
         RrlAction::Drop => return None,
@@ -290,9 +297,9 @@ fn finish(
 /// The rate limit for this client; `None` if there is none, or if a connection or cookie has proved its
 /// address.
 #[inline]
-fn limited<'t>(table: &'t Table, asker: &Asker, standing: CookieStatus) -> Option<&'t RateLimit> {
+fn limited<'t>(table: &'t Table, asker: &Asker, cookie_status: CookieStatus) -> Option<&'t RateLimit> {
     let rules = table.dns_runtime().dns_options.rate_limit.as_ref();
-    rules.filter(|_| !asker.transport.is_connected() && standing != CookieStatus::Known)
+    rules.filter(|_| !asker.transport.is_connected() && cookie_status != CookieStatus::Known)
 }
 
 /// Applies the rate limit to an answer and counts the outcome. To be called once per answer.
@@ -301,17 +308,17 @@ fn judge(
     about: (Kind, u32),
     table: &Table,
     asker: &Asker,
-    standing: CookieStatus,
+    cookie_status: CookieStatus,
     worker: &mut WorkerState,
 ) -> RrlAction {
-    let Some(rules) = limited(table, asker, standing) else { return RrlAction::Send };
-    let sentence = worker.limiter.judge(rules, asker.client, about, worker.now, &mut worker.rng);
-    match sentence {
+    let Some(rules) = limited(table, asker, cookie_status) else { return RrlAction::Send };
+    let action = worker.limiter.judge(rules, asker.client, about, worker.now, &mut worker.rng);
+    match action {
         RrlAction::Send => {}
         RrlAction::Slip => worker.counts.add(Counter::RateSlipped),
         RrlAction::Drop => worker.counts.add(Counter::RateDropped),
     }
-    sentence
+    action
 }
 
 /// Longest answer that the client accepts (RFC 6891 §6.2.3: a payload size below 512 counts as 512).
@@ -399,7 +406,7 @@ fn answer_signed(
             let rcode = if matches!(refused, Checked::Malformed) { Rcode::FORMERR } else { Rcode::NOTAUTH };
             let mut packer = Packer::new(&head(message, &query.question), room);
             packer.set_rcode(rcode);
-            match judge((Kind::Error, 0), table, asker, CookieStatus::Stranger, worker) {
+            match judge((Kind::Error, 0), table, asker, CookieStatus::Missing, worker) {
                 RrlAction::Send => {}
                 RrlAction::Slip => return slip(message, query, out, table, asker, worker),
                 RrlAction::Drop => return None,

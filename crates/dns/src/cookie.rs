@@ -19,9 +19,9 @@ const SERVER_COOKIE_OCTETS: usize = 16;
 pub(super) const COOKIE_OCTETS: usize = CLIENT_COOKIE_OCTETS + SERVER_COOKIE_OCTETS;
 /// The only version defined so far.
 const VERSION: u8 = 1;
-/// A cookie is accepted for this many seconds, an hour (RFC 9018 §4.3) …
+/// A cookie is accepted for this many seconds (RFC 9018 §4.3).
 const AGE_MAX: i32 = 3600;
-/// … and also if it was made by a server whose clock is up to five minutes ahead.
+/// A cookie's timestamp may be this many seconds in the future, to allow for clock skew between servers.
 const AHEAD_MAX: i32 = 300;
 /// A cookie older than this many seconds, half an hour, is replaced by a new one (RFC 9018 §4.3).
 const FRESH: i32 = 1800;
@@ -30,7 +30,7 @@ const FRESH: i32 = 1800;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum CookieStatus {
     /// The client sent no cookie, or we have no secrets to make cookies with.
-    Stranger,
+    Missing,
     /// The client sent its own cookie, but no server cookie.
     New,
     /// The client returned a server cookie that is not ours, or has expired.
@@ -43,14 +43,14 @@ pub(super) enum CookieStatus {
 ///
 /// The first of the `secrets` makes cookies, all of them are accepted. Without secrets there are no cookies.
 #[inline]
-pub(super) fn greet(
+pub(super) fn check_and_renew(
     cookie: &Cookie<'_>,
     client: IpAddr,
     now: u32,
     secrets: &[CookieSecret],
 ) -> (CookieStatus, Option<[u8; COOKIE_OCTETS]>) {
-    let Some((first, others)) = secrets.split_first() else { return (CookieStatus::Stranger, None) };
-    let standing = match cookie.server.split_first_chunk::<8>() {
+    let Some((first, others)) = secrets.split_first() else { return (CookieStatus::Missing, None) };
+    let cookie_status = match cookie.server.split_first_chunk::<8>() {
         None => CookieStatus::New,
         Some((head, hash)) => {
             let [version, _, _, _, when @ ..] = *head;
@@ -58,12 +58,12 @@ pub(super) fn greet(
             // 2106.
             let age = now.wrapping_sub(u32::from_be_bytes(when)) as i32;
             let made_with =
-                |secret: &CookieSecret| hash == seal(&cookie.client, head, client, secret).as_slice();
+                |secret: &CookieSecret| hash == cookie_hash(&cookie.client, head, client, secret).as_slice();
             if version != VERSION || !(-AHEAD_MAX..=AGE_MAX).contains(&age) {
                 CookieStatus::Wrong
             } else if made_with(first) {
                 if age <= FRESH {
-                    return (CookieStatus::Known, Some(told(&cookie.client, head, hash)));
+                    return (CookieStatus::Known, Some(reply_cookie(&cookie.client, head, hash)));
                 }
                 CookieStatus::Known
             } else if others.iter().any(made_with) {
@@ -75,12 +75,20 @@ pub(super) fn greet(
     };
     let [a, b, c, d] = now.to_be_bytes();
     let head = [VERSION, 0, 0, 0, a, b, c, d];
-    (standing, Some(told(&cookie.client, &head, &seal(&cookie.client, &head, client, first))))
+    (
+        cookie_status,
+        Some(reply_cookie(&cookie.client, &head, &cookie_hash(&cookie.client, &head, client, first))),
+    )
 }
 
 /// Hash of the cookie and the client's address. Only servers that know the secret can compute it (RFC 9018
 /// §4.4).
-fn seal(own: &[u8; CLIENT_COOKIE_OCTETS], head: &[u8; 8], client: IpAddr, secret: &CookieSecret) -> [u8; 8] {
+fn cookie_hash(
+    own: &[u8; CLIENT_COOKIE_OCTETS],
+    head: &[u8; 8],
+    client: IpAddr,
+    secret: &CookieSecret,
+) -> [u8; 8] {
     let mut hasher = SipHasher24::new_with_key(&secret.0);
     hasher.write(own);
     hasher.write(head);
@@ -91,12 +99,12 @@ fn seal(own: &[u8; CLIENT_COOKIE_OCTETS], head: &[u8; 8], client: IpAddr, secret
     hasher.finish().to_le_bytes()
 }
 
-fn told(own: &[u8; CLIENT_COOKIE_OCTETS], head: &[u8; 8], hash: &[u8]) -> [u8; COOKIE_OCTETS] {
-    let mut told = [0; COOKIE_OCTETS];
-    for (place, octet) in told.iter_mut().zip(own.iter().chain(head).chain(hash)) {
+fn reply_cookie(own: &[u8; CLIENT_COOKIE_OCTETS], head: &[u8; 8], hash: &[u8]) -> [u8; COOKIE_OCTETS] {
+    let mut reply_cookie = [0; COOKIE_OCTETS];
+    for (place, octet) in reply_cookie.iter_mut().zip(own.iter().chain(head).chain(hash)) {
         *place = *octet;
     }
-    told
+    reply_cookie
 }
 
 #[cfg(test)]
@@ -116,9 +124,10 @@ mod tests {
         let sent = hex(sent);
         let (own, server) = sent.split_first_chunk().unwrap();
         let cookie = Cookie { client: *own, server };
-        let (standing, told) = greet(&cookie, client.parse().unwrap(), now, secrets);
-        let told = told.map(|told| told.iter().map(|octet| format!("{octet:02x}")).collect());
-        (standing, told.unwrap_or_default())
+        let (cookie_status, reply_cookie) = check_and_renew(&cookie, client.parse().unwrap(), now, secrets);
+        let reply_cookie = reply_cookie
+            .map(|reply_cookie| reply_cookie.iter().map(|octet| format!("{octet:02x}")).collect());
+        (cookie_status, reply_cookie.unwrap_or_default())
     }
 
     const SECRET: &str = "e5e973e5a6b2a43f48e7dc849e37bfcf";
@@ -139,13 +148,13 @@ mod tests {
             (CookieStatus::Known, renewed.to_owned())
         );
         // A.3: the reserved bits may have any value.
-        let (standing, _) = try_it(
+        let (cookie_status, _) = try_it(
             "fc93fc62807ddb8601abcdef5cf78f71a314227b6679ebf5",
             "203.0.113.203",
             1_559_727_985,
             &secrets,
         );
-        assert_eq!(standing, CookieStatus::Known);
+        assert_eq!(cookie_status, CookieStatus::Known);
         // A.4: IPv6, and a secret that has been replaced.
         let (old, new) =
             (secret("dd3bdf9344b678b185a6f5cb60fca715"), secret("445536bcd2513298075a5d379663c962"));
@@ -163,7 +172,7 @@ mod tests {
     fn a_cookie_is_good_for_its_client_and_its_hour() {
         let secrets = [secret(SECRET)];
         let made = "2464c4abcf10c957010000005cf79f111f8130c3eee29480";
-        let standing = |sent: &str, client: &str, now: u32| try_it(sent, client, now, &secrets).0;
+        let cookie_status = |sent: &str, client: &str, now: u32| try_it(sent, client, now, &secrets).0;
         for (after, expected) in [
             (0, CookieStatus::Known),
             (3600, CookieStatus::Known),
@@ -173,9 +182,9 @@ mod tests {
             (i32::MIN, CookieStatus::Wrong),
         ] {
             let now = WHEN.wrapping_add_signed(after);
-            assert_eq!(standing(made, "198.51.100.100", now), expected, "{after}");
+            assert_eq!(cookie_status(made, "198.51.100.100", now), expected, "{after}");
         }
-        assert_eq!(standing(made, "198.51.100.101", WHEN), CookieStatus::Wrong);
+        assert_eq!(cookie_status(made, "198.51.100.101", WHEN), CookieStatus::Wrong);
         // For half an hour the client gets the same cookie back, then a new one.
         assert_eq!(try_it(made, "198.51.100.100", WHEN + 1800, &secrets).1, made);
         assert_ne!(try_it(made, "198.51.100.100", WHEN + 1801, &secrets).1, made);
@@ -183,13 +192,13 @@ mod tests {
         for at in 0..made.len() {
             let digit = if &made[at..=at] == "0" { "1" } else { "0" };
             let other = format!("{}{digit}{}", &made[..at], &made[at + 1..]);
-            assert_ne!(standing(&other, "198.51.100.100", WHEN), CookieStatus::Known, "{other}");
+            assert_ne!(cookie_status(&other, "198.51.100.100", WHEN), CookieStatus::Known, "{other}");
         }
         for len in (32..48).step_by(2) {
-            assert_eq!(standing(&made[..len], "198.51.100.100", WHEN), CookieStatus::Wrong, "{len}");
+            assert_eq!(cookie_status(&made[..len], "198.51.100.100", WHEN), CookieStatus::Wrong, "{len}");
         }
-        assert_eq!(standing(&format!("{made}00"), "198.51.100.100", WHEN), CookieStatus::Wrong);
+        assert_eq!(cookie_status(&format!("{made}00"), "198.51.100.100", WHEN), CookieStatus::Wrong);
         // Without a secret there are no cookies.
-        assert_eq!(try_it(made, "198.51.100.100", WHEN, &[]), (CookieStatus::Stranger, String::new()));
+        assert_eq!(try_it(made, "198.51.100.100", WHEN, &[]), (CookieStatus::Missing, String::new()));
     }
 }

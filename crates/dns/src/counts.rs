@@ -37,7 +37,7 @@ counters! {
     Https "https",
     /// Messages over QUIC.
     Quic "quic",
-    /// Messages that got no answer: no query, too short, or withheld by the rate limit.
+    /// Messages that got no answer: not a query, too short, or dropped by the rate limit.
     Dropped "dropped",
     /// Truncated answers.
     Truncated "truncated",
@@ -45,7 +45,7 @@ counters! {
     Referral "referral",
     /// Answers that the name exists but has no records of the type.
     Nodata "nodata",
-    /// Answers that a service gave, whatever they say.
+    /// Answers from a service, with any response code.
     Dynamic "dynamic",
     /// NOERROR answers, including referrals and NODATA.
     NoError "noerror",
@@ -81,7 +81,7 @@ counters! {
     Unsent "unsent",
     /// Answers copied for a dnstap receiver.
     TapTaken "dnstap_taken",
-    /// Copies lost because nobody received them, or not fast enough.
+    /// Copies lost because the dnstap receiver was absent or too slow.
     TapLost "dnstap_lost",
     /// Zones sent whole to secondary servers.
     TransferWhole "transfer_axfr",
@@ -91,23 +91,23 @@ counters! {
     TransferUdp "transfer_ixfr_udp",
     /// Refused zone transfers.
     TransferRefused "transfer_refused",
-    /// Transfers that ended early: the client left, or did not read on.
+    /// Transfers that ended early because the client disconnected or stopped reading.
     TransferBroken "transfer_broken",
     /// TCP connections accepted.
     TcpAccepted "tcp_accepted",
-    /// TCP connections refused because the client already had as many as one may have.
+    /// TCP connections refused because the client had reached its connection limit.
     TcpRefused "tcp_refused",
     /// TCP connections closed because the client sent no valid DNS, or did not read its answers.
     TcpBroken "tcp_broken",
     /// TLS connections accepted, counted before their handshake.
     TlsAccepted "tls_accepted",
-    /// TLS connections refused because the client already had as many as one may have.
+    /// TLS connections refused because the client had reached its connection limit.
     TlsRefused "tls_refused",
     /// TLS connections closed because of a failed handshake, invalid DNS, or unread answers.
     TlsBroken "tls_broken",
     /// HTTPS connections accepted, counted before their handshake.
     HttpsAccepted "https_accepted",
-    /// HTTPS connections refused because the client already had as many as one may have.
+    /// HTTPS connections refused because the client had reached its connection limit.
     HttpsRefused "https_refused",
     /// HTTPS connections closed because of a failed handshake or a breach of HTTP/2.
     HttpsBroken "https_broken",
@@ -115,22 +115,21 @@ counters! {
     HttpsUnfit "https_unfit",
     /// QUIC connections accepted, counted before their handshake.
     QuicAccepted "quic_accepted",
-    /// QUIC connections refused because the client already had as many as one may have.
+    /// QUIC connections refused because the client had reached its connection limit.
     QuicRefused "quic_refused",
     /// QUIC connections closed because of a failed handshake or a breach of RFC 9250.
     QuicBroken "quic_broken",
     /// Connections closed because their PROXY header was invalid, or because the peer is not a configured
     /// load balancer.
     ProxyRefused "proxy_refused",
-    /// Connections of any kind that were closed to make room for others, because they had been silent for
-    /// longest.
+    /// Connections of any kind that were closed to make room for new ones, because they had been idle the longest.
     Displaced "displaced",
     /// Signatures made while answering: for names that do not exist, and for records that come from a
     /// wildcard.
     SealMade "signature_made",
     /// Such signatures that were found in the cache.
     SealFound "signature_found",
-    /// Questions whose signature would have exceeded the budget of its second.
+    /// Queries that were not signed because the per-second signature budget was exhausted.
     SealRefused "signature_refused",
     /// Questions answered with SERVFAIL because a signature was missing.
     Unsigned "signature_missing",

@@ -7,7 +7,7 @@
 use pointsman_table::{Apex, Node, Set, SetId, Signed, SignedZone, TTL_AT};
 use pointsman_wire::{RecordType, is_wildcard, name_len};
 
-use super::online_signer::{Claim, Sealed};
+use super::online_signer::{Claim, OnlineSignatures};
 use super::reply::{Owner, Reply, Section};
 use super::stop::{Outcome, Stop};
 use super::walk::Walk;
@@ -24,16 +24,22 @@ pub(super) enum Denied<'t> {
 impl<'t> Walk<'_, '_, 't> {
     /// Adds the signatures over a set that was just added.
     #[inline]
-    pub(super) fn seal(&mut self, section: Section, node: &Node<'t>, set: &Set<'t>, owner: Owner) -> Outcome {
+    pub(super) fn add_signatures(
+        &mut self,
+        section: Section,
+        node: &Node<'t>,
+        set: &Set<'t>,
+        owner: Owner,
+    ) -> Outcome {
         match self.signed {
             None => Ok(()),
-            Some(signed) => self.seal_static(signed, section, node, set, owner),
+            Some(signed) => self.add_zone_signatures(signed, section, node, set, owner),
         }
     }
 
     /// Adds the signatures over a set of a service that was just added.
     #[inline]
-    pub(super) fn seal_drawn(
+    pub(super) fn add_service_signatures(
         &mut self,
         section: Section,
         node: &Node<'t>,
@@ -44,7 +50,14 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(signed) = self.signed else { return Ok(()) };
         let Some(zone) = signed.zone(node.zone()) else { return Ok(()) };
         if let Some(name) = self.expanded(node) {
-            return self.seal_expanded((zone, node.zone(), signed.epoch()), name, section, node, set, owner);
+            return self.add_wildcard_signatures(
+                (zone, node.zone(), signed.epoch()),
+                name,
+                section,
+                node,
+                set,
+                owner,
+            );
         }
         let union = || {
             let unions = self.table.unions(self.table.image().service_at(node)?)?;
@@ -74,11 +87,12 @@ impl<'t> Walk<'_, '_, 't> {
         let name = Expanded(self.owner.end - self.owner.at);
         let claim = Claim::Expanded { wildcard: source.tag(), owner: source.name(), set: *set };
         let of = (zone, node.zone(), signed.epoch());
-        let Sealed { signatures, .. } = self.signer.seal(of, name.get(self.name), claim, self.counts)?;
+        let OnlineSignatures { signatures, .. } =
+            self.signer.signatures_for(of, name.get(self.name), claim, self.counts)?;
         put_within(self.reply, Section::Answer, &signatures, self.owner, ttl_max).map(drop)
     }
 
-    fn seal_static(
+    fn add_zone_signatures(
         &mut self,
         signed: &'t Signed,
         section: Section,
@@ -94,11 +108,11 @@ impl<'t> Walk<'_, '_, 't> {
             let signatures = renumbered.or_else(|| signed.block(node)?.signature(set.rtype));
             return self.put_signatures(section, signatures, owner, u32::MAX);
         };
-        self.seal_expanded((zone, node.zone(), signed.epoch()), name, section, node, set, owner)
+        self.add_wildcard_signatures((zone, node.zone(), signed.epoch()), name, section, node, set, owner)
     }
 
     /// Signs a set that a wildcard provides for the current name.
-    fn seal_expanded(
+    fn add_wildcard_signatures(
         &mut self,
         of: (&'t SignedZone, u16, u64),
         name: Expanded,
@@ -111,7 +125,8 @@ impl<'t> Walk<'_, '_, 't> {
         if self.is_withheld() {
             return Err(Stop::Withheld);
         }
-        let Sealed { signatures, .. } = self.signer.seal(of, name.get(self.name), claim, self.counts)?;
+        let OnlineSignatures { signatures, .. } =
+            self.signer.signatures_for(of, name.get(self.name), claim, self.counts)?;
         self.reply.put_set(section, &signatures, owner).ok_or(Stop::Truncated).map(|_| ())
     }
 
@@ -229,7 +244,8 @@ impl<'t> Walk<'_, '_, 't> {
         if self.is_withheld() {
             return Err(Stop::Withheld);
         }
-        let Sealed { nsec, signatures } = self.signer.seal(of, name.get(self.name), claim, self.counts)?;
+        let OnlineSignatures { nsec, signatures } =
+            self.signer.signatures_for(of, name.get(self.name), claim, self.counts)?;
         for set in nsec.iter().chain([&signatures]) {
             put_within(self.reply, section, set, self.owner, ttl)?;
         }
@@ -238,7 +254,7 @@ impl<'t> Walk<'_, '_, 't> {
 
     /// Adds what the parent zone says about a delegation: the DS set, or the proof that there is none, so
     /// that the child zone counts as unsigned (RFC 4035 §3.1.4, RFC 9824 §3.4).
-    pub(super) fn seal_cut(&mut self, cut: &Node<'t>, owner: Owner) -> Outcome {
+    pub(super) fn add_delegation_proof(&mut self, cut: &Node<'t>, owner: Owner) -> Outcome {
         let Some(signed) = self.signed.filter(|signed| signed.zone(cut.zone()).is_some()) else {
             return Ok(());
         };
@@ -253,7 +269,12 @@ impl<'t> Walk<'_, '_, 't> {
 
     /// Adds the signatures over addresses in the additional section. Addresses that have none come from
     /// another zone and need none. `None` if the signatures do not fit.
-    pub(super) fn seal_beside(&mut self, node: &Node<'t>, rtype: RecordType, at: usize) -> Option<()> {
+    pub(super) fn add_glue_signatures(
+        &mut self,
+        node: &Node<'t>,
+        rtype: RecordType,
+        at: usize,
+    ) -> Option<()> {
         let Some(block) = self.signed.and_then(|signed| signed.block(node)) else { return Some(()) };
         match block.signature(rtype) {
             Some(signatures) => self.reply.put_glue(&signatures, at, node.name()),

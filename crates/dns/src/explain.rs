@@ -1,5 +1,5 @@
-//! Extended DNS errors (RFC 8914): the reason for an answer, for people who look into a problem. They do not
-//! change the answer, and are left out if there is no room for them.
+//! Extended DNS errors (RFC 8914): the reason for an answer, as an aid to troubleshooting. They do not change the
+//! answer, and are left out if there is no room for them.
 
 use pointsman_region::Note;
 
@@ -12,7 +12,7 @@ pub(super) enum Explanation {
     Vacant,
     /// The operation or record type is not supported.
     NotSupported,
-    /// This client may not have it.
+    /// The client is not permitted to make this request.
     Prohibited,
     /// The service that the answer comes from is in the state that the [`Note`] describes.
     Service(Note),
@@ -25,8 +25,8 @@ impl Explanation {
         (note != Note::Plain).then_some(Self::Service(note))
     }
 
-    /// The error code, and a text for people of up to 40 octets.
-    pub(super) fn told(self) -> (u16, &'static str) {
+    /// The EDE code, and its extra text of up to 40 octets.
+    pub(super) fn code_and_text(self) -> (u16, &'static str) {
         match self {
             Self::Prohibited => (18, ""),
             Self::NotAuthoritative => (20, ""),

@@ -1,11 +1,11 @@
 //! Turns a query into its answer, using the [`Table`](pointsman_table::Table): a pure function, and the hot
 //! path.
 //!
-//! [`answer`] serves every transport. It reads the query in place (`wire::Query`), finds the name and follows
-//! CNAMEs (`resolve`), and copies whole record sets into the caller's buffer (`reply`), followed by the EDNS
-//! options (`opt`). The state that it keeps between queries is the caller's [`WorkerState`]. It does not
-//! allocate, lock or read a clock, except for signed queries (`tsig`) and for zone differences over UDP. Zone
-//! transfers to secondary servers ([`open`]) are streams of messages (`transfer`).
+//! [`answer`] serves every transport. It reads the query in place (`wire::Query`), finds the name and follows CNAMEs
+//! (`resolve`), and copies whole record sets into the caller's buffer (`reply`), followed by the EDNS options (`opt`).
+//! The state that it keeps between queries is the caller's [`WorkerState`]. It does not allocate, lock or read a
+//! clock, except that it allocates for TSIG-signed queries, for online DNSSEC signing and for zone differences over
+//! UDP. Zone transfers to secondary servers ([`open`]) are streams of messages (`transfer`).
 
 mod answer;
 mod transport;

@@ -10,10 +10,10 @@
 //!  withheld ├─ 1 of slip ─► TC=1: a real client asks again over TCP
 //!           └─ the rest ──► nothing
 //! ```
-//! An account is a single time: until when the responses sent so far have used up the rate. Responses are
-//! sent as long as it is no more than a second ahead of the clock. Beyond that they are withheld, and a flood
-//! that goes on keeps the account there. (This is the generic cell rate algorithm of ITU-T I.371, with a
-//! clock of whole seconds.)
+//! An account is one timestamp: the time up to which the responses sent so far have used up the rate. Responses are
+//! sent as long as it is no more than a second ahead of the clock. Beyond that they are withheld, and a continuing
+//! flood keeps the account there. (This is the generic cell rate algorithm of ITU-T I.371, with a clock of whole
+//! seconds.)
 //!
 //! Each response is charged to two accounts. The first belongs to the network and to the subject of the
 //! response: the name that the records come from (for a wildcard, the wildcard itself, so that random names
@@ -21,11 +21,11 @@
 //! alone, and limits clients that ask for many names. What the first account withholds is not charged to the
 //! second; otherwise a flood about one name would cost its victim the answers about all others.
 //!
-//! All threads share one table of accounts. The kernel hands each flow to a single thread, so with a table
-//! per thread a client with only one port would get only that thread's share of the rate. An account is one
-//! 64-bit word, changed by compare-and-exchange: no thread waits, and while a flood stays at the limit,
-//! nothing is written at all. The table has a fixed size. When it is full, the account that was quiet for
-//! longest is replaced: queries spread over that many networks flood none of them.
+//! All threads share one table of accounts. The kernel hands each flow to a single thread, so with a table per thread
+//! a client with only one port would get only that thread's share of the rate. An account is one 64-bit word, changed
+//! by compare-and-exchange: no thread waits, and while a flood stays at the limit, nothing is written at all. The
+//! table has a fixed size. When it is full, the account that was idle the longest is replaced: queries spread over
+//! that many networks flood none of them.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,13 +36,12 @@ use pointsman_config::RateLimit;
 
 /// Accounts in the table, which takes 1 MiB.
 const ACCOUNTS_MAX: usize = SETS * WAYS;
-/// The table is divided into this many sets; the hash of an account selects its set …
+/// The table is divided into this many sets. The hash of an account selects its set.
 const SETS: usize = 1 << 14;
-/// … which has room for this many accounts: one cache line.
+/// Accounts per set: one cache line.
 const WAYS: usize = 8;
-/// How often a thread tries to change an account that other threads change too. Each failure means that
-/// another thread has succeeded. After the last one the response is judged by the value last seen, and not
-/// counted.
+/// Maximum compare-and-exchange attempts on a contended account. Each failure means that another thread has succeeded.
+/// After the last attempt, the last value seen decides, and the response is not counted.
 const TRIES_MAX: usize = 8;
 
 /// Units per second of the times in accounts. The highest rate that can be configured is met within 4 %, a
@@ -173,7 +172,7 @@ impl Limiter {
         rng: &mut Rng,
     ) -> RrlAction {
         let Some(accounts) = self.accounts.get() else { return RrlAction::Send };
-        // Exempt clients are not counted either, or other clients of their network would pay for them.
+        // Exempt clients are not counted, because they would use up the rate of other clients in their network.
         if is_exempt(rules, client) {
             return RrlAction::Send;
         }
@@ -337,11 +336,11 @@ mod tests {
         /// Judges this many responses within one second. Returns how many are sent, slipped and dropped.
         fn of(&mut self, count: usize, client: &str, subject: u32, now: u32) -> [usize; 3] {
             let client = client.parse().unwrap();
-            let mut told = [0; 3];
+            let mut outcomes = [0; 3];
             for _ in 0..count {
-                told[self.judge(client, (Kind::Name, subject), now) as usize] += 1;
+                outcomes[self.judge(client, (Kind::Name, subject), now) as usize] += 1;
             }
-            told
+            outcomes
         }
     }
 
@@ -353,9 +352,9 @@ mod tests {
         // With 5000 random decisions, five standard deviations are 177 for one in two, and 106 for one in
         // ten.
         for (slip, slipped, spread) in [(0, 0, 0), (1, 5000, 0), (2, 2500, 177), (10, 500, 106)] {
-            let told = Flood::new(slip).of(5010, CLIENT, 1, NOW);
-            assert_eq!(told[0], 10, "slip {slip}");
-            assert!(told[1].abs_diff(slipped) <= spread, "slip {slip}: {told:?}");
+            let outcomes = Flood::new(slip).of(5010, CLIENT, 1, NOW);
+            assert_eq!(outcomes[0], 10, "slip {slip}");
+            assert!(outcomes[1].abs_diff(slipped) <= spread, "slip {slip}: {outcomes:?}");
         }
     }
 
@@ -377,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_that_goes_on_gets_nothing_and_one_that_ends_is_forgiven() {
+    fn a_flood_is_limited_until_it_ends() {
         let mut flood = Flood::new(0);
         for second in 0..20 {
             let sent = flood.of(100, CLIENT, 1, NOW + second)[0];
@@ -398,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_owes_nobody_and_stays_nobodys_debt() {
+    fn accounts_tolerate_clock_changes() {
         let mut flood = Flood::new(0);
         assert_eq!(flood.of(10, CLIENT, 1, NOW)[0], 10);
         // If the clock is set back a little, accounts stay as they are; if by much, they start afresh.
@@ -424,10 +423,10 @@ mod tests {
             for (second, count) in [(0, 15), (1, 15), (2, 3), (2, 0), (30, 12), (0, 5)] {
                 for _ in 0..count {
                     let now = NOW + second;
-                    let told = flood.limiter.withholds(&flood.rules, address, (Kind::Name, 1), now);
+                    let outcomes = flood.limiter.withholds(&flood.rules, address, (Kind::Name, 1), now);
                     let sent = flood.of(1, client, 1, now)[0] == 1;
-                    assert_eq!(told, !sent, "{client} in second {second}");
-                    withheld += u32::from(told);
+                    assert_eq!(outcomes, !sent, "{client} in second {second}");
+                    withheld += u32::from(outcomes);
                 }
             }
             assert_eq!(withheld > 0, client == CLIENT);
@@ -457,14 +456,14 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_for_many_names_has_one_account_for_all() {
+    fn queries_for_many_names_share_one_account() {
         let mut flood = Flood::new(0);
         let address: IpAddr = CLIENT.parse().unwrap();
         let mut sent = 0;
         for name in 0..1000 {
-            let told = flood.limiter.withholds(&flood.rules, address, (Kind::Name, name), NOW);
+            let outcomes = flood.limiter.withholds(&flood.rules, address, (Kind::Name, name), NOW);
             let got = flood.of(1, CLIENT, name, NOW)[0];
-            assert_eq!(told, got == 0, "name {name}");
+            assert_eq!(outcomes, got == 0, "name {name}");
             sent += got;
         }
         assert_eq!(sent, 100);
@@ -561,8 +560,8 @@ mod tests {
         let (idle, mut rng) = (Limiter::default(), Rng::with_seed(1));
         assert!(!idle.is_ready());
         for _ in 0..100 {
-            let sentence = idle.judge(&rules(2), CLIENT.parse().unwrap(), (Kind::Name, 1), NOW, &mut rng);
-            assert_eq!(sentence, RrlAction::Send);
+            let action = idle.judge(&rules(2), CLIENT.parse().unwrap(), (Kind::Name, 1), NOW, &mut rng);
+            assert_eq!(action, RrlAction::Send);
         }
     }
 }

@@ -81,7 +81,7 @@ pub(super) enum Claim<'t> {
 /// The signatures for a claim, and the NSEC record that they cover. `nsec` is `None` for a record set, which
 /// the caller already has.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sealed<'n> {
+pub(super) struct OnlineSignatures<'n> {
     pub(super) nsec: Option<Set<'n>>,
     pub(super) signatures: Set<'n>,
 }
@@ -96,7 +96,7 @@ impl OnlineSigner {
     /// Sets the time in seconds, counted from any moment. Each new second starts with a new budget,
     /// `per_second` or the default.
     #[inline]
-    pub(super) fn tell_time(&mut self, now: u32, per_second: Option<u32>) {
+    pub(super) fn set_time(&mut self, now: u32, per_second: Option<u32>) {
         if now != self.second {
             self.second = now;
             self.left = per_second.unwrap_or(SIGNATURES);
@@ -104,13 +104,13 @@ impl OnlineSigner {
     }
 
     /// Returns the signatures for a claim about a name, given in lower case: from the cache if possible.
-    pub(super) fn seal(
+    pub(super) fn signatures_for(
         &mut self,
         (zone, number, epoch): (&SignedZone, u16, u64),
         name: &[u8],
         claim: Claim<'_>,
         counts: &mut Counts,
-    ) -> Result<Sealed<'_>, Stop> {
+    ) -> Result<OnlineSignatures<'_>, Stop> {
         let (wildcard, content, rtype) = match claim {
             Claim::Absent => (0, 0, RecordType::NSEC),
             Claim::Lacking { wildcard, bitmap } => (wildcard, stable_hash(bitmap), RecordType::NSEC),
@@ -120,12 +120,12 @@ impl OnlineSigner {
         let at = self.place(name, rtype);
         if self.slots.get(at).is_some_and(|slot| slot.is_about(key, name)) {
             counts.add(Counter::SealFound);
-            return self.slots.get(at).map(Slot::sealed).ok_or(Stop::Unsigned);
+            return self.slots.get(at).map(Slot::online_signatures).ok_or(Stop::Unsigned);
         }
         let signers = zone.keys.zone_signers().len() as u32;
         let Some(left) = self.left.checked_sub(signers) else {
             counts.add(Counter::SealRefused);
-            return Err(Stop::Overdrawn);
+            return Err(Stop::SignatureBudgetExhausted);
         };
         self.left = left;
         counts.add(Counter::SealMade);
@@ -145,7 +145,7 @@ impl OnlineSigner {
             slot.signatures = signatures;
             slot.len = (name.len() + records.len()) as u16;
         }
-        Ok(sealed(records, nsec_len, signatures))
+        Ok(online_signatures(records, nsec_len, signatures))
     }
 }
 
@@ -182,22 +182,22 @@ impl Slot {
         self.key == key && self.octets.get(..usize::from(self.name_len)) == Some(name)
     }
 
-    fn sealed(&self) -> Sealed<'_> {
+    fn online_signatures(&self) -> OnlineSignatures<'_> {
         let records = self.octets.get(usize::from(self.name_len)..usize::from(self.len));
-        sealed(records.unwrap_or_default(), usize::from(self.nsec_len), self.signatures)
+        online_signatures(records.unwrap_or_default(), usize::from(self.nsec_len), self.signatures)
     }
 }
 
-fn sealed(records: &[u8], nsec_len: usize, signatures: u16) -> Sealed<'_> {
+fn online_signatures(records: &[u8], nsec_len: usize, signatures: u16) -> OnlineSignatures<'_> {
     let (nsec, rest) = records.split_at_checked(nsec_len).unwrap_or_default();
-    Sealed {
+    OnlineSignatures {
         nsec: (!nsec.is_empty()).then(|| Set::plain(RecordType::NSEC, 1, nsec)),
         signatures: Set::plain(RecordType::RRSIG, signatures, rest),
     }
 }
 
 impl Tools {
-    /// Fills `records`. Returns the length of the NSEC record and the number of signatures behind it.
+    /// Fills `records`. Returns the length of the NSEC record and the number of signatures after it.
     fn sign(&mut self, zone: &SignedZone, name: &[u8], claim: Claim<'_>) -> (usize, u16) {
         let Self { signer, canonical, rdata, records } = self;
         records.clear();
@@ -252,7 +252,7 @@ mod tests {
     /// Names that share a slot under some keys do not share one under others, and names spread evenly over
     /// all slots.
     #[test]
-    fn which_names_meet_is_nobodys_to_guess() {
+    fn cache_collisions_depend_on_the_hash_keys() {
         let [one, other] = [1, 2].map(|seed| OnlineSigner::new(&mut fastrand::Rng::with_seed(seed)));
         let mut met = [0u32; SLOTS];
         let mut crowd = std::collections::BTreeSet::new();

@@ -18,13 +18,13 @@ pub(super) const PADDING_BLOCK: usize = 468;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Opt<'a> {
     pub(super) dnssec_ok: bool,
-    /// Whether the client understands compact denials that say NXDOMAIN (RFC 9824 §5.1) …
+    /// Whether the client understands compact denials with NXDOMAIN (RFC 9824 §5.1).
     compact_ok: bool,
-    /// … and whether the zone uses compact denials.
+    /// Whether the zone uses compact denials.
     pub(super) compact: bool,
-    /// The client subnet of the query, which is sent back …
+    /// The client subnet of the query, which the reply echoes.
     subnet: Option<ClientSubnet<'a>>,
-    /// … with the prefix length that the answer is valid for.
+    /// The prefix length for which the answer is valid.
     scope: u8,
     /// Client cookie and server cookie.
     pub(super) cookie: Option<[u8; COOKIE_OCTETS]>,
@@ -143,14 +143,14 @@ fn put_option(writer: &mut Writer<'_>, code: u16, data: &[u8]) -> Option<()> {
 /// Adds an extended error, unless that would make the answer too long (RFC 8914 §3).
 #[cold]
 fn explain(writer: &mut Writer<'_>, explanation: Explanation) {
-    let (code, words) = explanation.told();
-    let len = 2 + words.len();
+    let (code, text) = explanation.code_and_text();
+    let len = 2 + text.len();
     if HEAD_OCTETS + len <= writer.room()
         && put_head(writer, option_code::EXTENDED_ERROR, len).is_some()
         && writer.put(&code.to_be_bytes()).is_some()
     {
         // The room was checked above.
-        let _ = writer.put(words.as_bytes());
+        let _ = writer.put(text.as_bytes());
     }
 }
 
@@ -195,7 +195,7 @@ mod tests {
             assert!(len <= room && (!options.contains(&option_code::PADDING) || len == PADDING_BLOCK));
             seen.insert(options);
         }
-        let (words, padding) = (option_code::EXTENDED_ERROR, option_code::PADDING);
-        assert_eq!(seen.into_iter().collect::<Vec<_>>(), [vec![], vec![words], vec![words, padding]]);
+        let (text, padding) = (option_code::EXTENDED_ERROR, option_code::PADDING);
+        assert_eq!(seen.into_iter().collect::<Vec<_>>(), [vec![], vec![text], vec![text, padding]]);
     }
 }

@@ -23,8 +23,8 @@ pub(super) enum Section {
     Additional,
 }
 
-/// Where in the message the name is that is being answered, uncompressed: first the name in the question,
-/// then the target of each CNAME.
+/// The position in the message of the uncompressed name being answered: first the question's name, then the target of
+/// each CNAME.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Owner {
     pub(super) at: usize,
@@ -184,7 +184,7 @@ impl<'a> Reply<'a> {
         self.records = mark.records;
     }
 
-    /// Removes all records, because a part of a signed answer proves nothing.
+    /// Removes all records, because a partial signed answer cannot be validated.
     pub(super) fn clear(&mut self) {
         self.writer.rewind(self.question_end);
         self.records = [0; 3];

@@ -35,7 +35,7 @@ pub(super) fn resolve(
     lowered.make_ascii_lowercase();
     let signed = table.signed().filter(|_| reply.wants_signatures());
     if signed.is_some() {
-        signer.tell_time(*now, table.dns_runtime().dns_options.signatures_per_second);
+        signer.set_time(*now, table.dns_runtime().dns_options.signatures_per_second);
     }
     let mut walk = Walk {
         signed,
@@ -187,13 +187,13 @@ impl<'t> Walk<'_, '_, 't> {
         self.put_borrowed(node, &target, &set, ttl).map(|()| true)
     }
 
-    /// Answers from a service. If the drawn region has no records of the type, the negative answer gets no
-    /// longer TTL than the positive ones, so that it does not outlive a flip.
+    /// Answers from a service. If the drawn region has no records of the type, the negative TTL is capped at the
+    /// service's TTL, so that it does not outlive a flip.
     #[inline]
     fn service(&mut self, node: &Node<'t>, answers: &'t Answers) -> Result<bool, Stop> {
         self.counts.add(Counter::Dynamic);
         let is_any = self.rtype == RecordType::ANY;
-        let beside = match is_any {
+        let static_set = match is_any {
             true => node.sets().next(),
             false => node.set(self.rtype),
         };
@@ -212,16 +212,16 @@ impl<'t> Walk<'_, '_, 't> {
                     return self.put_drawn(node, id, &set, variant);
                 }
                 if let Some((id, cname)) = variant.set(RecordType::CNAME) {
-                    return self.lead(node, &cname, Some(id));
+                    return self.follow_cname(node, &cname, Some(id));
                 }
             }
-            Drawn::Servfail if beside.is_none() => {
+            Drawn::Servfail if static_set.is_none() => {
                 self.reply.fail(Rcode::SERVFAIL);
                 return Ok(true);
             }
             Drawn::Servfail | Drawn::Nodata => {}
         }
-        match beside {
+        match static_set {
             Some(set) => self.put(node, &set),
             None => self.nodata(node, answers.ttl()),
         }
@@ -238,10 +238,10 @@ impl<'t> Walk<'_, '_, 't> {
     ) -> Result<bool, Stop> {
         if matches!(set.rtype, RecordType::A | RecordType::AAAA) {
             self.reply.put_addresses(set, self.owner, self.rng).ok_or(Stop::Truncated)?;
-            self.seal_drawn(Section::Answer, node, id, set, self.owner)?;
+            self.add_service_signatures(Section::Answer, node, id, set, self.owner)?;
         } else {
             let at = self.reply.put_set(Section::Answer, set, self.owner).ok_or(Stop::Truncated)?;
-            self.seal_drawn(Section::Answer, node, id, set, self.owner)?;
+            self.add_service_signatures(Section::Answer, node, id, set, self.owner)?;
             self.add_targets(Origin { node, set, at, drawn: Some(drawn) });
         }
         Ok(true)
@@ -263,7 +263,7 @@ impl<'t> Walk<'_, '_, 't> {
         if node.has_cname()
             && let Some(cname) = node.set(RecordType::CNAME)
         {
-            return self.lead(node, &cname, None);
+            return self.follow_cname(node, &cname, None);
         }
         self.nodata(node, u32::MAX)
     }
@@ -273,7 +273,7 @@ impl<'t> Walk<'_, '_, 't> {
     fn put(&mut self, node: &Node<'t>, set: &Set<'t>) -> Result<bool, Stop> {
         if matches!(set.rtype, RecordType::A | RecordType::AAAA) {
             self.reply.put_addresses(set, self.owner, self.rng).ok_or(Stop::Truncated)?;
-            self.seal(Section::Answer, node, set, self.owner)?;
+            self.add_signatures(Section::Answer, node, set, self.owner)?;
         } else if set.rtype == RecordType::DNAME
             && self.dnames.contains(&node.id())
             && !self.is_expanded(node)
@@ -283,7 +283,7 @@ impl<'t> Walk<'_, '_, 't> {
             return Ok(true);
         } else {
             let at = self.reply.put_set(Section::Answer, set, self.owner).ok_or(Stop::Truncated)?;
-            self.seal(Section::Answer, node, set, self.owner)?;
+            self.add_signatures(Section::Answer, node, set, self.owner)?;
             if set.rtype == RecordType::SOA {
                 self.renumber(node.zone(), set, at);
             }
@@ -293,7 +293,7 @@ impl<'t> Walk<'_, '_, 't> {
     }
 
     /// Follows a CNAME record, which comes from the zone or from a service.
-    fn lead(&mut self, node: &Node<'t>, cname: &Set<'t>, drawn: Option<SetId>) -> Result<bool, Stop> {
+    fn follow_cname(&mut self, node: &Node<'t>, cname: &Set<'t>, drawn: Option<SetId>) -> Result<bool, Stop> {
         if self.is_long() {
             return Ok(true);
         }
@@ -301,8 +301,8 @@ impl<'t> Walk<'_, '_, 't> {
         let target = cname.first_data();
         let start = at + cname.records.len() - target.len();
         match drawn {
-            Some(id) => self.seal_drawn(Section::Answer, node, id, cname, self.owner)?,
-            None => self.seal(Section::Answer, node, cname, self.owner)?,
+            Some(id) => self.add_service_signatures(Section::Answer, node, id, cname, self.owner)?,
+            None => self.add_signatures(Section::Answer, node, cname, self.owner)?,
         }
         self.go_to(Owner { at: start, end: start + target.len() }, &[], target);
         Ok(false)
@@ -316,7 +316,7 @@ impl<'t> Walk<'_, '_, 't> {
         // a message.
         if !self.dnames.contains(&node.id()) {
             self.reply.put_set(Section::Answer, &dname, above).ok_or(Stop::Truncated)?;
-            self.seal(Section::Answer, node, &dname, above)?;
+            self.add_signatures(Section::Answer, node, &dname, above)?;
             if let Some(slot) = self.dnames.get_mut(self.links - 1) {
                 *slot = node.id();
             }
@@ -351,8 +351,7 @@ impl<'t> Walk<'_, '_, 't> {
         }
     }
 
-    /// Counts one more link, and returns whether the chain is now longer than we follow. The resolver goes on
-    /// from there.
+    /// Counts one more link, and returns whether the chain exceeds `LINKS_MAX`. The resolver follows the rest.
     fn is_long(&mut self) -> bool {
         self.links += 1;
         self.links > LINKS_MAX
@@ -385,7 +384,7 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(ns) = cut.set(RecordType::NS) else { return Ok(()) };
         let owner = self.owner.ancestor(cut.name().len());
         let at = self.reply.put_set(Section::Authority, &ns, owner).ok_or(Stop::Truncated)?;
-        self.seal_cut(cut, owner)?;
+        self.add_delegation_proof(cut, owner)?;
         let (image, labels) = (self.table.image(), self.labels);
         let servers = |within: bool| {
             let mut buffer = [0; NAME_OCTETS_MAX];

@@ -6,7 +6,7 @@ pub(super) enum Stop {
     /// A required part does not fit; the reply is truncated.
     Truncated,
     /// The budget for signatures is used up for this second.
-    Overdrawn,
+    SignatureBudgetExhausted,
     /// The rate limit would withhold the answer, so nothing is signed for it.
     Withheld,
     /// A signature is missing, and an unsigned answer must not be sent.

@@ -122,7 +122,7 @@ pub(super) fn datagram(
     known: bool,
     now: u64,
 ) -> Option<Vec<u8>> {
-    // Putting a difference together may take milliseconds, which forged requests must not be able to use up.
+    // Computing a difference can take milliseconds, so spoofed requests must not trigger it.
     let shown = known || query.has_tsig;
     let kept = if shown { Kept::Difference } else { Kept::Version };
     let mut outgoing = match grant(message, query, table, kept, asker, now) {
@@ -194,7 +194,7 @@ fn grant(
         }
     };
     let Some(zone) = zone_asked(&query.question, table) else {
-        return refuse(Rcode::NOTAUTH, signer, "it is none of our zones".to_owned());
+        return refuse(Rcode::NOTAUTH, signer, "the zone is not served here".to_owned());
     };
     let key = signer.as_ref().map(|signer| signer.key().name().to_vec());
     let Some(state) = table.zones().get(zone).filter(|state| state.permits(asker.client, key.as_deref()))
@@ -223,7 +223,7 @@ fn grant(
     });
     if query.question.rtype == RecordType::IXFR {
         let Some(from) = version_of(message) else {
-            let why = "the request does not say which version is there".to_owned();
+            let why = "the IXFR request has no SOA record with the client's serial".to_owned();
             return refuse(Rcode::FORMERR, outgoing.signer, why);
         };
         if !state.serial.is_newer_than(from) {

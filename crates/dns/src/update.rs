@@ -1,5 +1,4 @@
-//! What the DNS side does with dynamic updates (RFC 2136): it recognises them, and writes their answers. The control loop
-//! carries them out.
+//! Recognises dynamic updates (RFC 2136) and writes their replies. The control loop applies the updates.
 
 use pointsman_table::Table;
 use pointsman_wire::{HEADER_OCTETS, Opcode, Rcode, name_len};

@@ -20,7 +20,7 @@ pub(super) struct Walk<'w, 'a, 't> {
     pub(super) reply: &'w mut Reply<'a>,
     pub(super) table: &'t Table,
     pub(super) client: Client,
-    /// By these the client sees views of zones; empty for most clients.
+    /// The labels that select the client's views; empty for most clients.
     pub(super) labels: &'t [Arc<str>],
     /// How many bits of the client's network the answer depends on so far.
     pub(super) scope: u8,
@@ -32,9 +32,9 @@ pub(super) struct Walk<'w, 'a, 't> {
     /// The signatures of the zones; `None` if there are none, or if the client does not want them.
     pub(super) signed: Option<&'t Signed>,
     pub(super) rtype: RecordType,
-    /// The name that is being answered, in lower case …
+    /// The name being answered, in lower case.
     pub(super) name: &'w mut [u8; NAME_OCTETS_MAX],
-    /// … and where it is in the reply.
+    /// The position of that name in the reply.
     pub(super) owner: Owner,
     /// Links of the chain followed so far.
     pub(super) links: usize,

@@ -23,7 +23,7 @@ pub(crate) const LABEL_MAX: usize = 63;
 /// Reads a list of networks.
 ///
 /// # Errors
-/// Every mistake in the list. That a network stands twice with the same label is only a warning.
+/// All diagnostics for the list. A network that is listed twice with the same label is only a warning.
 pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Diagnostics), Diagnostics> {
     let mut diagnostics = Diagnostics::default();
     let mut labels: BTreeMap<Prefix, (&str, SourceSpan)> = BTreeMap::new();
@@ -64,7 +64,7 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Diagnostics), 
         match labels.get(&prefix) {
             None => drop(labels.insert(prefix, (label, place(network)))),
             Some((other, first)) if *other == label => {
-                diagnostics.warn(&place(network), format!("{prefix} stands at {first} already"));
+                diagnostics.warn(&place(network), format!("{prefix} is already listed at {first}"));
             }
             Some((other, first)) => {
                 diagnostics
@@ -72,7 +72,7 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(Layer, Diagnostics), 
                         &place(network),
                         format!("{prefix} is `{other}` at {first}, and cannot be `{label}` too"),
                     )
-                    .help("one list gives a network one label; another list may give it another");
+                    .help("a network can have only one label per list; use a second list for a second label");
             }
         }
     }

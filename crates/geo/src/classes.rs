@@ -12,7 +12,7 @@ use super::runs::Runs;
 use super::trie::{Trie, VALUE_MAX};
 use super::world::World;
 
-/// Most classes of one policy, since their numbers are `u16`.
+/// Maximum number of classes per policy, because class numbers are `u16`.
 pub const CLASSES_MAX: usize = 1 << 16;
 /// Values of the IPv6 trie from here on stand for embeddings, not for classes.
 const EMBEDDED: u32 = CLASSES_MAX as u32;
@@ -23,8 +23,8 @@ const _: () = assert!(EMBEDDED + EMBEDDINGS.len() as u32 - 1 <= VALUE_MAX);
 pub struct Class {
     /// The number of the class, from 0.
     pub number: u16,
-    /// The length of the widest network around the client where every address is of this class:
-    /// the scope of RFC 7871 §7.2.1. Such networks are equal or apart, as a cache needs them to be.
+    /// The length of the widest network around the client where every address is of this class: the scope of RFC 7871
+    /// §7.2.1. Such networks are equal or disjoint, as caches require.
     pub scope: u8,
 }
 

@@ -1,19 +1,19 @@
-//! Reads values in MaxMind's format (<https://maxmind.github.io/MaxMind-DB/>, "Data Section"), as far as they
-//! are needed: a field is found by its path, and the values beside it are skipped.
+//! Reads values in MaxMind's format (<https://maxmind.github.io/MaxMind-DB/>, "Data Section"), as far as they are
+//! needed: a field is found by its path, and other values are skipped.
 //!
-//! A file may contain anything: every offset is checked, and a record with far more values than a sane one is
-//! given up. (The reader on crates.io trusts sizes, and overflows on a damaged file.)
+//! A file may contain anything: every offset is checked, and a record with implausibly many values is rejected. (The
+//! reader on crates.io trusts sizes, and overflows on a damaged file.)
 
-/// Most values that are read or skipped for one path. A City record has about a hundred.
+/// Maximum number of values read or skipped for one path. A City record has about a hundred.
 const VALUES_MAX: u32 = 10_000;
 
 /// Why a value cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Bad {
+pub(super) enum ReadError {
     /// The file is damaged; the text says how.
     Damaged(&'static str),
     /// It is a value of another kind; the text names the expected one.
-    Unlike(&'static str),
+    WrongType(&'static str),
 }
 
 /// A section of a file that contains values.
@@ -45,10 +45,10 @@ struct Head {
 
 impl<'a> Data<'a> {
     /// The offset of the value that a key has in a map.
-    pub(super) fn field(&self, map: usize, key: &str) -> Result<Option<usize>, Bad> {
+    pub(super) fn field(&self, map: usize, key: &str) -> Result<Option<usize>, ReadError> {
         let map = self.follow(map)?;
         if map.kind != Kind::Map {
-            return Err(Bad::Unlike("a map"));
+            return Err(ReadError::WrongType("a map"));
         }
         let (mut at, mut left) = (map.at, VALUES_MAX);
         for _ in 0..map.size {
@@ -63,7 +63,7 @@ impl<'a> Data<'a> {
     }
 
     /// The offset of the value at a path of keys.
-    pub(super) fn path(&self, map: usize, keys: &[&str]) -> Result<Option<usize>, Bad> {
+    pub(super) fn path(&self, map: usize, keys: &[&str]) -> Result<Option<usize>, ReadError> {
         let mut at = map;
         for key in keys {
             match self.field(at, key)? {
@@ -75,54 +75,53 @@ impl<'a> Data<'a> {
     }
 
     /// The offset of the first value in an array.
-    pub(super) fn first(&self, array: usize) -> Result<Option<usize>, Bad> {
+    pub(super) fn first(&self, array: usize) -> Result<Option<usize>, ReadError> {
         let array = self.follow(array)?;
         match array.kind {
             Kind::Array => Ok((array.size > 0).then_some(array.at)),
-            _ => Err(Bad::Unlike("an array")),
+            _ => Err(ReadError::WrongType("an array")),
         }
     }
 
-    pub(super) fn text(&self, at: usize) -> Result<&'a str, Bad> {
+    pub(super) fn text(&self, at: usize) -> Result<&'a str, ReadError> {
         let head = self.follow(at)?;
         match head.kind {
-            Kind::Text => {
-                std::str::from_utf8(self.octets(&head)?).map_err(|_| Bad::Damaged("a text is not UTF-8"))
-            }
-            _ => Err(Bad::Unlike("a text")),
+            Kind::Text => std::str::from_utf8(self.octets(&head)?)
+                .map_err(|_| ReadError::Damaged("a text is not UTF-8")),
+            _ => Err(ReadError::WrongType("a text")),
         }
     }
 
     /// A number that is not negative. Its leading zero octets are left out, so that no octets mean 0.
-    pub(super) fn unsigned(&self, at: usize) -> Result<u64, Bad> {
+    pub(super) fn unsigned(&self, at: usize) -> Result<u64, ReadError> {
         let head = self.follow(at)?;
         match head.kind {
             Kind::Unsigned if head.size <= 8 => {
                 Ok(self.octets(&head)?.iter().fold(0, |number, octet| number << 8 | u64::from(*octet)))
             }
-            _ => Err(Bad::Unlike("a number")),
+            _ => Err(ReadError::WrongType("a number")),
         }
     }
 
-    pub(super) fn double(&self, at: usize) -> Result<f64, Bad> {
+    pub(super) fn double(&self, at: usize) -> Result<f64, ReadError> {
         let head = self.follow(at)?;
         let octets = match head.kind {
             Kind::Double => <[u8; 8]>::try_from(self.octets(&head)?).ok(),
             _ => None,
         };
-        octets.map(f64::from_be_bytes).ok_or(Bad::Unlike("a number with a fraction"))
+        octets.map(f64::from_be_bytes).ok_or(ReadError::WrongType("a number with a fraction"))
     }
 
-    fn octets(&self, head: &Head) -> Result<&'a [u8], Bad> {
+    fn octets(&self, head: &Head) -> Result<&'a [u8], ReadError> {
         let rest = self.0.get(head.at..).unwrap_or_default();
-        rest.get(..head.size).ok_or(Bad::Damaged("a value leads out of the file"))
+        rest.get(..head.size).ok_or(ReadError::Damaged("a value extends past the end of the file"))
     }
 
     /// The offset after the value at `at`. `left` is how many more values may be read.
-    fn after(&self, at: usize, left: &mut u32) -> Result<usize, Bad> {
+    fn after(&self, at: usize, left: &mut u32) -> Result<usize, ReadError> {
         let (mut at, mut values) = (at, 1usize);
         while values > 0 {
-            *left = left.checked_sub(1).ok_or(Bad::Damaged("a record has no end"))?;
+            *left = left.checked_sub(1).ok_or(ReadError::Damaged("a record has no end"))?;
             let head = self.head(at)?;
             values -= 1;
             at = head.at;
@@ -137,23 +136,24 @@ impl<'a> Data<'a> {
     }
 
     /// The value at an offset, or the one that it points to.
-    fn follow(&self, at: usize) -> Result<Head, Bad> {
+    fn follow(&self, at: usize) -> Result<Head, ReadError> {
         let head = self.head(at)?;
         if head.kind != Kind::Pointer {
             return Ok(head);
         }
         let head = self.head(head.size)?;
         match head.kind {
-            Kind::Pointer => Err(Bad::Damaged("a pointer leads to a pointer")),
+            Kind::Pointer => Err(ReadError::Damaged("a pointer leads to a pointer")),
             _ => Ok(head),
         }
     }
 
-    fn head(&self, at: usize) -> Result<Head, Bad> {
+    fn head(&self, at: usize) -> Result<Head, ReadError> {
         let mut at = at;
         let mut number = |octets: usize| {
             let rest = self.0.get(at..).unwrap_or_default();
-            let taken = rest.get(..octets).ok_or(Bad::Damaged("a value leads out of the file"))?;
+            let taken =
+                rest.get(..octets).ok_or(ReadError::Damaged("a value extends past the end of the file"))?;
             at += octets;
             Ok(taken.iter().fold(0, |number, octet| number << 8 | usize::from(*octet)))
         };
@@ -171,7 +171,7 @@ impl<'a> Data<'a> {
             11 => Kind::Array,
             14 => Kind::Bool,
             4 | 8 | 10 | 15 => Kind::Other,
-            _ => return Err(Bad::Damaged("a value is of no known kind")),
+            _ => return Err(ReadError::Damaged("a value has an unknown type")),
         };
         let size = match (kind, control & 31) {
             // The low five bits hold the pointer's own size and its upper bits.
@@ -211,20 +211,20 @@ mod tests {
         assert_eq!(data.double(at(&["b", "d"])), Ok(1.5));
         assert_eq!(data.first(at(&["a"])).map(|first| first.is_some()), Ok(true));
         assert_eq!(data.path(map, &["c"]), Ok(None));
-        assert_eq!(data.path(map, &["a", "c"]), Err(Bad::Unlike("a map")));
-        assert_eq!(data.text(at(&["b", "c"])), Err(Bad::Unlike("a text")));
+        assert_eq!(data.path(map, &["a", "c"]), Err(ReadError::WrongType("a map")));
+        assert_eq!(data.text(at(&["b", "c"])), Err(ReadError::WrongType("a text")));
     }
 
     #[test]
-    fn what_has_no_end_is_left() {
+    fn endless_values_are_rejected() {
         // An array of 16 million arrays of as many.
         let endless = [7 << 5 | 2, 2 << 5 | 1, b'a', 31, 4, 255, 255, 255].repeat(2);
-        assert!(matches!(Data(&endless).field(0, "b"), Err(Bad::Damaged(_))));
+        assert!(matches!(Data(&endless).field(0, "b"), Err(ReadError::Damaged(_))));
         let maps = [7 << 5 | 28].repeat(100_000);
-        assert!(matches!(Data(&maps).field(0, "b"), Err(Bad::Unlike(_) | Bad::Damaged(_))));
+        assert!(matches!(Data(&maps).field(0, "b"), Err(ReadError::WrongType(_) | ReadError::Damaged(_))));
         let pointers = [1 << 5, 0, 1 << 5, 0];
-        assert_eq!(Data(&pointers).text(2), Err(Bad::Damaged("a pointer leads to a pointer")));
-        assert!(matches!(Data(&[2 << 5 | 31, 255, 255, 255]).text(0), Err(Bad::Damaged(_))));
-        assert!(matches!(Data(&[1 << 5 | 3 << 3, 255, 255, 255, 255]).text(0), Err(Bad::Damaged(_))));
+        assert_eq!(Data(&pointers).text(2), Err(ReadError::Damaged("a pointer leads to a pointer")));
+        assert!(matches!(Data(&[2 << 5 | 31, 255, 255, 255]).text(0), Err(ReadError::Damaged(_))));
+        assert!(matches!(Data(&[1 << 5 | 3 << 3, 255, 255, 255, 255]).text(0), Err(ReadError::Damaged(_))));
     }
 }

@@ -1,8 +1,8 @@
-//! IPv6 addresses that contain the IPv4 address of a client: that IPv4 address tells where the client is.
+//! IPv6 addresses that contain the IPv4 address of a client: the IPv4 address locates the client.
 //!
-//! What a database tells about a 6to4 or NAT64 address is no better than what it tells about the IPv4 address
-//! inside. All of these embeddings work for a shortened address, too: the leading bits decide, and the rest
-//! is taken as zeros, as with any client subnet.
+//! A database knows no more about a 6to4 or NAT64 address than about the embedded IPv4 address. All of these
+//! embeddings work for a shortened address, too: the leading bits decide, and the rest is taken as zeros, as with any
+//! client subnet.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -15,7 +15,7 @@ pub type Code = [u8; 2];
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Subdivision([u8; 3]);
 
-/// What is known of the clients in one network; `None`, or empty, where no database tells.
+/// What is known about the clients in one network. A field is `None` or empty if no database has a value.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct Facts {
     /// The continent.
@@ -65,7 +65,7 @@ impl Facts {
         Facts {
             continent: more.continent.or(self.continent),
             country: more.country.or(self.country),
-            // A subdivision without its country would be one of another country.
+            // A subdivision is valid only together with its country.
             subdivision: match more.country {
                 Some(_) if more.country != self.country => more.subdivision,
                 _ => more.subdivision.or(self.subdivision),
@@ -101,7 +101,7 @@ pub(super) fn location(latitude: f64, longitude: f64) -> Option<Location> {
     fits.then_some(Location { latitude, longitude })
 }
 
-// Sound because a location has no NaN and only one zero: equal numbers have equal bits.
+// `Eq` holds because a location has no NaN and no negative zero, so equal numbers have equal bits.
 impl Eq for Facts {}
 
 impl Hash for Facts {

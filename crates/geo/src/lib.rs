@@ -10,7 +10,7 @@
 //! policy: networks that the policy treats alike become one, and a query is a lookup of a small number.
 //! `embed` knows the IPv6 addresses that contain the IPv4 address of a client.
 //!
-//! Nothing here opens a file; `sys` does.
+//! The crate does no I/O. A damaged database gives an error, never a panic. A lookup neither allocates nor fails.
 
 mod cidr;
 mod classes;

@@ -8,12 +8,12 @@ use std::collections::HashMap;
 
 use pointsman_base::{FileStamp, Timestamp};
 
-use super::data::{Bad, Data};
+use super::data::{Data, ReadError};
 use super::facts::{Facts, Subdivision, code, location};
 use super::runs::Runs;
 use super::world::{Database, Interned, Layer, NETWORKS_MAX};
 
-/// Stands before the metadata, which are at the end of the file.
+/// Precedes the metadata at the end of the file.
 const MARKER: &[u8] = b"\xab\xcd\xefMaxMind.com";
 /// The metadata lie in the last 128 KiB (specification, "Database Metadata").
 const METADATA_MAX: usize = 128 * 1024;
@@ -24,7 +24,7 @@ const SEPARATOR: usize = 16;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MmdbError {
     /// It does not end with the metadata of a database.
-    #[error("not a MaxMind database, or cut off: it does not end with the metadata of one")]
+    #[error("not a MaxMind database, or truncated: the metadata at the end of the file is missing")]
     NotMmdb,
     /// Its version of the format is not supported.
     #[error("format {0} is not supported: only 2.x is")]
@@ -33,11 +33,11 @@ pub enum MmdbError {
     #[error("damaged: {0}; fetch it again")]
     Damaged(String),
     /// Its records are not structured like those of GeoIP2 and GeoLite2.
-    #[error("a {kind} database is not made like GeoIP2 or GeoLite2: {why}")]
+    #[error("a {kind} database is not structured like GeoIP2 or GeoLite2: {why}")]
     Foreign {
         /// The type of the database, by its metadata.
         kind: String,
-        /// What does not fit.
+        /// The field that differs.
         why: String,
     },
     /// It has none of the facts that are used here.
@@ -46,7 +46,7 @@ pub enum MmdbError {
     )]
     Useless(String),
     /// It has more than [`NETWORKS_MAX`] networks.
-    #[error("it tells more than {NETWORKS_MAX} networks apart: use a coarser one")]
+    #[error("the database has more than {NETWORKS_MAX} distinct networks: use a less detailed database")]
     TooManyNetworks,
 }
 
@@ -102,10 +102,13 @@ impl<'a> Metadata<'a> {
         let marker = bytes[tail..].windows(MARKER.len()).rposition(|window| window == MARKER);
         let begins = tail + marker.ok_or(MmdbError::NotMmdb)?;
         let data = Data(&bytes[begins + MARKER.len()..]);
-        let senseless = |_| damaged("its metadata make no sense");
-        let field =
-            |key: &str| data.field(0, key).and_then(|at| at.ok_or(Bad::Unlike("there"))).map_err(senseless);
-        let number = |key: &str| data.unsigned(field(key)?).map_err(senseless);
+        let invalid_metadata = |_| damaged("its metadata is invalid");
+        let field = |key: &str| {
+            data.field(0, key)
+                .and_then(|at| at.ok_or(ReadError::WrongType("there")))
+                .map_err(invalid_metadata)
+        };
+        let number = |key: &str| data.unsigned(field(key)?).map_err(invalid_metadata);
         let format = number("binary_format_major_version")?;
         if format != 2 {
             return Err(MmdbError::Format(format));
@@ -114,14 +117,14 @@ impl<'a> Metadata<'a> {
             (number("node_count")?, number("record_size")?, number("ip_version")?);
         let node_count = u32::try_from(nodes).ok().filter(|nodes| *nodes > 0);
         let known = matches!(record_size, 24 | 28 | 32) && matches!(ip_version, 4 | 6);
-        let node_count = node_count.filter(|_| known).ok_or_else(|| damaged("its metadata make no sense"))?;
+        let node_count = node_count.filter(|_| known).ok_or_else(|| damaged("its metadata is invalid"))?;
         if nodes * record_size / 4 + SEPARATOR as u64 > begins as u64 {
             return Err(damaged(&format!("{} bytes are too few for its tree", bytes.len())));
         }
         Ok(Self {
             begins,
             build_epoch: number("build_epoch")?,
-            database_type: data.text(field("database_type")?).map_err(senseless)?,
+            database_type: data.text(field("database_type")?).map_err(invalid_metadata)?,
             ip_version,
             node_count,
             record_size: record_size as usize,
@@ -142,7 +145,7 @@ struct Walk<'a> {
 }
 
 /// What a pointer of the tree leads to.
-enum Step {
+enum Pointee {
     Node(u32),
     Nothing,
     /// A record at an offset in the data.
@@ -166,16 +169,16 @@ impl<'a> Walk<'a> {
     fn descend(&self, len: u8) -> Result<u32, MmdbError> {
         let mut pointer = 0;
         for _ in 0..len {
-            match self.step(pointer)? {
-                Step::Node(node) => pointer = self.branches(node)[0],
-                Step::Nothing | Step::Record(_) => break,
+            match self.resolve_pointer(pointer)? {
+                Pointee::Node(node) => pointer = self.branches(node)[0],
+                Pointee::Nothing | Pointee::Record(_) => break,
             }
         }
         Ok(pointer)
     }
 
-    /// Calls `found` for each network behind a pointer, in order: with its first address at the left of 128
-    /// bits, and the number of its facts, 0 for none. The node `without` counts as a network without facts.
+    /// Calls `found` for each network below a pointer, in order: with its first address at the left of 128 bits, and
+    /// the number of its facts, 0 for none. The node `without` counts as a network without facts.
     fn networks(
         &mut self,
         pointer: u32,
@@ -187,20 +190,20 @@ impl<'a> Walk<'a> {
         // Branches that are still to be followed; the next one is the last.
         let mut stack = vec![(pointer, 0u128, 0u8)];
         while let Some((pointer, address, depth)) = stack.pop() {
-            match self.step(pointer)? {
-                Step::Node(node) if Some(node) == without => found(address, 0),
-                Step::Nothing => found(address, 0),
-                Step::Record(offset) => {
+            match self.resolve_pointer(pointer)? {
+                Pointee::Node(node) if Some(node) == without => found(address, 0),
+                Pointee::Nothing => found(address, 0),
+                Pointee::Record(offset) => {
                     networks += 1;
                     if networks > NETWORKS_MAX {
                         return Err(MmdbError::TooManyNetworks);
                     }
                     found(address, self.record(offset)?);
                 }
-                Step::Node(_) if depth >= bits => return Err(damaged("its tree is too deep")),
-                Step::Node(node) => {
+                Pointee::Node(_) if depth >= bits => return Err(damaged("its tree is too deep")),
+                Pointee::Node(node) => {
                     self.left =
-                        self.left.checked_sub(1).ok_or_else(|| damaged("its tree leads back into itself"))?;
+                        self.left.checked_sub(1).ok_or_else(|| damaged("its tree contains a loop"))?;
                     let [zero, one] = self.branches(node);
                     stack.push((one, address | 1 << (127 - depth), depth + 1));
                     stack.push((zero, address, depth + 1));
@@ -210,14 +213,14 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    fn step(&self, pointer: u32) -> Result<Step, MmdbError> {
+    fn resolve_pointer(&self, pointer: u32) -> Result<Pointee, MmdbError> {
         let beyond = u64::from(pointer).checked_sub(u64::from(self.about.node_count));
         match beyond {
-            None => Ok(Step::Node(pointer)),
-            Some(0) => Ok(Step::Nothing),
+            None => Ok(Pointee::Node(pointer)),
+            Some(0) => Ok(Pointee::Nothing),
             Some(beyond) => match beyond.checked_sub(SEPARATOR as u64) {
-                Some(offset) if offset < self.data.0.len() as u64 => Ok(Step::Record(offset as u32)),
-                _ => Err(damaged("its tree leads out of the file")),
+                Some(offset) if offset < self.data.0.len() as u64 => Ok(Pointee::Record(offset as u32)),
+                _ => Err(damaged("its tree points past the end of the file")),
             },
         }
     }
@@ -264,12 +267,12 @@ impl<'a> Walk<'a> {
         &self,
         record: usize,
         keys: &[&str],
-        read: impl FnOnce(usize) -> Result<T, Bad>,
+        read: impl FnOnce(usize) -> Result<T, ReadError>,
     ) -> Result<Option<T>, MmdbError> {
         let found = self.data.path(record, keys).and_then(|at| at.map(read).transpose());
         found.map_err(|bad| match bad {
-            Bad::Damaged(what) => damaged(what),
-            Bad::Unlike(what) => MmdbError::Foreign {
+            ReadError::Damaged(what) => damaged(what),
+            ReadError::WrongType(what) => MmdbError::Foreign {
                 kind: self.about.database_type.to_owned(),
                 why: format!("`{}` is not {what}", keys.join("/")),
             },

@@ -31,7 +31,7 @@ fn known(world: &World, text: &str) -> String {
     format!("{}: {}", known.network, known.facts)
 }
 
-// ── what databases tell ──
+// ── databases ──
 
 #[test]
 fn databases_overlay_each_other() {
@@ -43,9 +43,9 @@ fn databases_overlay_each_other() {
     assert_eq!(known(&world, "203.0.113.1"), "203.0.0.0/8: nothing");
 }
 
-/// Compares every network of each file with what the `maxminddb` reader tells of it.
+/// Compares every network of each file with the result of the `maxminddb` reader.
 #[test]
-fn every_network_is_as_the_files_tell() {
+fn every_network_matches_the_reference_reader() {
     for name in ["GeoLite2-City-Test", "GeoLite2-Country-Test", "GeoLite2-ASN-Test"] {
         let bytes = database(name);
         let reader = maxminddb::Reader::from_source(&bytes[..]).unwrap();
@@ -76,7 +76,7 @@ fn every_network_is_as_the_files_tell() {
 }
 
 #[test]
-fn what_no_database_tells_is_found_out() {
+fn detects_facts_that_no_database_has() {
     let world = world([layer("GeoLite2-Country-Test"), list("192.0.2.0/24 office")]);
     assert!(world.tells(|facts| facts.country == Some(*b"GB")));
     assert!(!world.tells(|facts| facts.country == Some(*b"ZZ")));
@@ -85,7 +85,7 @@ fn what_no_database_tells_is_found_out() {
 }
 
 #[test]
-fn an_address_inside_another_is_where_it_is() {
+fn an_embedded_ipv4_address_locates_the_client() {
     let world = world([layer("GeoLite2-Country-Test")]);
     let v4 = address("81.2.69.142");
     let plain = world.know(v4);
@@ -103,12 +103,12 @@ fn an_address_inside_another_is_where_it_is() {
 }
 
 #[test]
-fn what_is_no_database_is_refused() {
+fn invalid_databases_are_rejected() {
     let refused = |bytes: &[u8]| read_mmdb("x", bytes).unwrap_err().to_string();
     let whole = database("GeoLite2-Country-Test");
     assert!(refused(b"").starts_with("not a MaxMind database"));
     assert!(refused(b"hello\n").starts_with("not a MaxMind database"));
-    assert!(refused(&whole[..whole.len() / 2]).starts_with("not a MaxMind database, or cut off"));
+    assert!(refused(&whole[..whole.len() / 2]).starts_with("not a MaxMind database, or truncated"));
     // The front is missing, but the metadata are complete.
     assert!(refused(&whole[whole.len() - 2000..]).contains("too few for its tree"));
     let mut zeroed = whole.clone();
@@ -120,7 +120,7 @@ fn what_is_no_database_is_refused() {
         // Records of 28 bits: 24 bits, the upper four bits of both, 24 bits.
         folded[usize::from(node) * 7..][..7].copy_from_slice(&[0, 0, node + 1, 0, 0, 0, node + 1]);
     }
-    assert!(refused(&folded).contains("leads back into itself"), "{}", refused(&folded));
+    assert!(refused(&folded).contains("contains a loop"), "{}", refused(&folded));
 }
 
 // ── lists ──
@@ -140,16 +140,16 @@ fn the_longest_prefix_of_a_list_wins_and_lists_overlay() {
 }
 
 #[test]
-fn mistakes_in_a_list_have_their_places() {
+fn errors_in_a_list_have_locations() {
     let text =
         "10.0.0.1/8 a\n10.0.0.0/8\n10.0.0.0/8 b\n 10.0.0.0/8 c d\n10.0.0.0/8 e\nx y\n::/0 ü\n10.0.0.0/8 b\n";
     let diagnostics = parse_networks(&SourceText::new("n.txt", text)).unwrap_err();
-    let told: Vec<String> = diagnostics
+    let messages: Vec<String> = diagnostics
         .iter()
         .map(|diagnostic| format!("{:?}: {}", diagnostic.place, diagnostic.message))
         .collect();
     assert_eq!(
-        told,
+        messages,
         [
             "n.txt:1:1: 10.0.0.1/8 has bits set after its length: the network is 10.0.0.0/8",
             "n.txt:2:1: a label is missing",
@@ -184,14 +184,14 @@ fn networks_of_the_same_class_become_one() {
     assert_eq!(known(&world, "10.200.3.7"), format!("10.200.3.0/24: west-{}", 200 * 256 + 3));
     let side = |facts: &Facts| facts.networks.first().map(|label| label[..4].to_owned());
     let (classes, keys) = Classes::build(&world, side).unwrap();
-    let look = |text: &str| {
+    let classify = |text: &str| {
         let class = classes.lookup(&text.parse().unwrap());
         (keys[usize::from(class.number)].clone().unwrap_or_default(), class.scope)
     };
-    assert_eq!(look("10.200.3.7"), ("west".to_owned(), 9));
-    assert_eq!(look("10.127.254.7"), ("west".to_owned(), 24));
-    assert_eq!(look("10.127.255.7"), ("east".to_owned(), 24));
-    assert_eq!(look("11.0.0.0"), (String::new(), 8));
+    assert_eq!(classify("10.200.3.7"), ("west".to_owned(), 9));
+    assert_eq!(classify("10.127.254.7"), ("west".to_owned(), 24));
+    assert_eq!(classify("10.127.255.7"), ("east".to_owned(), 24));
+    assert_eq!(classify("11.0.0.0"), (String::new(), 8));
     let whole = Classes::build(&world, |facts| facts.networks.clone()).unwrap_err();
     assert_eq!(whole, ClassesError::TooMany);
     let (one, _) = Classes::build(&world, |facts| facts.networks.is_empty()).unwrap();
@@ -199,27 +199,27 @@ fn networks_of_the_same_class_become_one() {
 }
 
 #[test]
-fn a_client_told_in_part_takes_the_class_of_its_first_address() {
+fn a_subnet_has_the_class_of_its_first_address() {
     let world = world([list("10.0.0.0/24 a\n10.0.1.0/24 b\n2002:c000:200::/40 c\n192.0.2.128/25 d")]);
     let (classes, keys) = Classes::build(&world, |facts| facts.networks.clone()).unwrap();
-    let look = |text: &str| {
+    let classify = |text: &str| {
         let class = classes.lookup(&text.parse().unwrap());
         (keys[usize::from(class.number)].first().map_or("", |label| label).to_owned(), class.scope)
     };
-    assert_eq!(look("10.0.0.0/16"), ("a".into(), 24));
-    assert_eq!(look("10.0.1.0/32"), ("b".into(), 24));
-    assert_eq!(look("10.0.2.0/32"), (String::new(), 23));
-    assert_eq!(look("192.0.2.128/32"), ("d".into(), 25));
+    assert_eq!(classify("10.0.0.0/16"), ("a".into(), 24));
+    assert_eq!(classify("10.0.1.0/32"), ("b".into(), 24));
+    assert_eq!(classify("10.0.2.0/32"), (String::new(), 23));
+    assert_eq!(classify("192.0.2.128/32"), ("d".into(), 25));
     // Inside 6to4 and NAT64 the IPv4 address decides, whatever a list says of the IPv6 network.
-    assert_eq!(look("2002:c000:280::/128"), ("d".into(), 16 + 25));
-    assert_eq!(look("2002:c000:200::/128"), (String::new(), 16 + 25));
-    assert_eq!(look("64:ff9b::10.0.1.7"), ("b".into(), 96 + 24));
-    assert_eq!(look("64:ff9b::/56"), (String::new(), 96 + 5));
-    assert_eq!(look("2001:0:1:2:3:4:3fff:fd7f"), ("d".into(), 96 + 25));
+    assert_eq!(classify("2002:c000:280::/128"), ("d".into(), 16 + 25));
+    assert_eq!(classify("2002:c000:200::/128"), (String::new(), 16 + 25));
+    assert_eq!(classify("64:ff9b::10.0.1.7"), ("b".into(), 96 + 24));
+    assert_eq!(classify("64:ff9b::/56"), (String::new(), 96 + 5));
+    assert_eq!(classify("2001:0:1:2:3:4:3fff:fd7f"), ("d".into(), 96 + 25));
 }
 
 #[test]
-fn too_many_classes_are_an_error_with_a_cure() {
+fn too_many_classes_are_an_error_with_a_hint() {
     let text: String =
         (0..CLASSES_MAX).map(|n| format!("{} n{n}\n", Ipv4Addr::from_bits(n as u32))).collect();
     let world = world([list(&text)]);

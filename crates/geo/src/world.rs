@@ -1,4 +1,4 @@
-//! All that is known of all networks: layers of facts, one over the other.
+//! The combined geo data: layers of facts about networks.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -9,8 +9,7 @@ use super::embed::embedded;
 use super::facts::Facts;
 use super::runs::{Bits, Runs, widest};
 
-/// Most networks of one family that a world may tell apart. The largest databases on sale tell about ten
-/// million apart.
+/// Maximum number of distinct networks per address family. The largest commercial databases have about ten million.
 pub const NETWORKS_MAX: usize = 1 << 25;
 
 /// The file that a layer was read from.
@@ -20,7 +19,7 @@ pub struct Database {
     pub file: String,
     /// Type of the database by its own metadata, such as `GeoLite2-City`; `networks` for a list.
     pub kind: String,
-    /// When it was built, if the file tells.
+    /// The build time, if the file has one.
     pub built: Option<Timestamp>,
     /// Number of networks with facts; neighbours with the same facts count as one.
     pub networks: usize,
@@ -29,7 +28,7 @@ pub struct Database {
     pub stamp: FileStamp,
 }
 
-/// What one database tells. The runs hold indices into `facts`; index 0 means that nothing is known.
+/// The content of one database. The runs hold indices into `facts`; index 0 means that nothing is known.
 #[derive(Clone, Debug)]
 pub struct Layer {
     pub(super) database: Database,
@@ -47,7 +46,7 @@ impl Layer {
     }
 }
 
-/// All that is known of all networks.
+/// The facts about all networks, merged from all layers.
 #[derive(Clone, Debug)]
 pub struct World {
     facts: Vec<Facts>,
@@ -61,8 +60,8 @@ pub struct World {
 pub struct Known<'a> {
     /// What is known of the network that the address is in.
     pub facts: &'a Facts,
-    /// The widest network around the address of which the same is known. For an IPv6 address that contains an
-    /// IPv4 address, it is an IPv4 network.
+    /// The widest network around the address that has the same facts. For an IPv6 address that contains an IPv4
+    /// address, it is an IPv4 network.
     pub network: Prefix,
     /// The IPv4 address inside an IPv6 address.
     pub embedded: Option<Ipv4Addr>,
@@ -71,9 +70,9 @@ pub struct Known<'a> {
 /// Why the world could not be built.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WorldError {
-    /// Together the databases have more than [`NETWORKS_MAX`] networks: how many.
+    /// The databases together have this many networks, which exceeds [`NETWORKS_MAX`].
     #[error(
-        "the databases together tell {0} networks apart, and the limit is {NETWORKS_MAX}: use coarser ones"
+        "the databases together have {0} distinct networks, but the limit is {NETWORKS_MAX}: use less detailed databases"
     )]
     TooManyNetworks(usize),
 }
@@ -134,12 +133,12 @@ impl World {
         &self.facts
     }
 
-    /// Whether any network has such facts. A rule about facts that no network has can never hold.
+    /// Whether the facts of any network satisfy the predicate. If none do, a rule about those facts can never match.
     pub fn tells(&self, like: impl FnMut(&Facts) -> bool) -> bool {
         self.facts.iter().any(like)
     }
 
-    /// Number of networks that are told apart, of IPv4 and of IPv6.
+    /// Number of distinct IPv4 and IPv6 networks.
     pub fn networks(&self) -> (usize, usize) {
         (self.v4.len(), self.v6.len())
     }
@@ -167,7 +166,7 @@ fn within<A: Bits>(runs: &Runs<A>, address: A) -> (u32, u8) {
     (runs.value(at), widest(address.left(), start, runs.left(at + 1)))
 }
 
-/// Numbers facts: equal facts have the same number. In a layer, number 0 stands for empty facts.
+/// Interns facts: equal facts have the same number. In a layer, number 0 stands for empty facts.
 #[derive(Default)]
 pub(super) struct Interned {
     pub(super) facts: Vec<Facts>,

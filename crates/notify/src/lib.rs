@@ -5,9 +5,9 @@
 //!                  │ ▲
 //!          no answer └─ again, after twice the wait each time; TRIES_MAX times
 //! ```
-//! Each server is notified of each zone independently, so that a server that is down delays no other. If a
-//! new version appears while the previous one is still being announced, it takes its place. A server that is
-//! never reached finds out when it next asks for the SOA record (RFC 1996 §3.6, RFC 1035 §3.3.13).
+//! Each server is notified of each zone independently, so that a server that is down delays no other. If a new version
+//! appears while the previous one is still being announced, the new version replaces it. A server that is never
+//! reached finds out when it next asks for the SOA record (RFC 1996 §3.6, RFC 1035 §3.3.13).
 //!
 //! A server that has acknowledged a NOTIFY is then asked for its own serial. If that is newer than ours, the
 //! server will silently never fetch our version, so a warning is logged.
@@ -37,13 +37,13 @@ use tokio::time::timeout;
 const TRIES_MAX: u32 = 6;
 /// How long to wait for an answer to the first attempt.
 const FIRST_WAIT: Duration = Duration::from_secs(2);
-/// Zones of which one server is notified at the same time: each takes a socket until the server answers.
+/// Maximum concurrent notifications per server. Each holds a socket until the server answers.
 const AT_ONCE_MAX: usize = 64;
 
 /// Counters of outcomes, see [`Notifier::counts`].
 #[derive(Debug, Default)]
-struct Tally {
-    told: AtomicU64,
+struct Counters {
+    acknowledged: AtomicU64,
     failed: AtomicU64,
     ahead: AtomicU64,
 }
@@ -52,7 +52,7 @@ struct Tally {
 #[derive(Debug)]
 pub struct Notifier {
     zones: watch::Sender<Arc<Zones>>,
-    tally: Arc<Tally>,
+    counters: Arc<Counters>,
     task: AbortHandle,
 }
 
@@ -60,22 +60,22 @@ impl Notifier {
     /// Notifies the servers of all zones, and later those of each zone that changes. `local` lists the
     /// addresses at which others query us: secondaries accept a NOTIFY only from addresses that they know.
     pub fn start(zones: Arc<Zones>, local: Vec<IpAddr>) -> Self {
-        Self::with_patience(zones, local, FIRST_WAIT)
+        Self::with_first_wait(zones, local, FIRST_WAIT)
     }
 
-    fn with_patience(zones: Arc<Zones>, local: Vec<IpAddr>, first_wait: Duration) -> Self {
+    fn with_first_wait(zones: Arc<Zones>, local: Vec<IpAddr>, first_wait: Duration) -> Self {
         let (sender, receiver) = watch::channel(zones);
-        let tally = Arc::<Tally>::default();
+        let counters = Arc::<Counters>::default();
         let dispatcher = Dispatcher {
             local: local.into(),
             first_wait,
-            tally: Arc::clone(&tally),
+            counters: Arc::clone(&counters),
             turns: HashMap::new(),
-            told: HashMap::new(),
+            announced: HashMap::new(),
             jobs: BTreeMap::new(),
         };
         let task = tokio::spawn(dispatcher.run(receiver)).abort_handle();
-        Self { zones: sender, tally, task }
+        Self { zones: sender, counters, task }
     }
 
     /// Replaces the zones; servers are notified of each one that has changed.
@@ -92,8 +92,8 @@ impl Notifier {
     /// How many times a server acknowledged a new version, how many times a server could not be notified, and
     /// how many times a server had a newer version than ours.
     pub fn counts(&self) -> [u64; 3] {
-        let Tally { told, failed, ahead } = &*self.tally;
-        [told, failed, ahead].map(|count| count.load(Ordering::Relaxed))
+        let Counters { acknowledged, failed, ahead } = &*self.counters;
+        [acknowledged, failed, ahead].map(|count| count.load(Ordering::Relaxed))
     }
 }
 
@@ -107,11 +107,11 @@ impl Drop for Notifier {
 struct Dispatcher {
     local: Arc<[IpAddr]>,
     first_wait: Duration,
-    tally: Arc<Tally>,
-    /// Limits the jobs that run at once, per server: a silent server delays no other.
+    counters: Arc<Counters>,
+    /// Limits concurrent jobs per server, so that an unresponsive server delays no other.
     turns: HashMap<SocketAddr, Arc<Semaphore>>,
     /// The SOA record last announced of each zone.
-    told: HashMap<Name, Vec<u8>>,
+    announced: HashMap<Name, Vec<u8>>,
     /// Jobs that are still running.
     jobs: BTreeMap<(Name, SocketAddr), AbortHandle>,
 }
@@ -122,7 +122,7 @@ impl Dispatcher {
         loop {
             let newest = Arc::clone(&zones.borrow_and_update());
             for zone in newest.iter() {
-                self.look(zone, newest.keys(), &mut running);
+                self.notify_if_changed(zone, newest.keys(), &mut running);
             }
             self.jobs.retain(|_, job| !job.is_finished());
             self.turns.retain(|_, turns| Arc::strong_count(turns) > 1);
@@ -134,14 +134,14 @@ impl Dispatcher {
     }
 
     /// Starts a job for each server of a zone if the zone has changed.
-    fn look(&mut self, zone: &Arc<ZoneState>, keys: &Arc<TsigKeys>, running: &mut JoinSet<()>) {
+    fn notify_if_changed(&mut self, zone: &Arc<ZoneState>, keys: &Arc<TsigKeys>, running: &mut JoinSet<()>) {
         if zone.rules.notify.is_empty()
             || zone.withheld.is_some()
-            || self.told.get(&zone.name) == Some(&zone.soa)
+            || self.announced.get(&zone.name) == Some(&zone.soa)
         {
             return;
         }
-        self.told.insert(zone.name.clone(), zone.soa.clone());
+        self.announced.insert(zone.name.clone(), zone.soa.clone());
         for target in &zone.rules.notify {
             let job = NotifyJob {
                 zone: Arc::clone(zone),
@@ -149,7 +149,7 @@ impl Dispatcher {
                 keys: Arc::clone(keys),
                 local: Arc::clone(&self.local),
                 first_wait: self.first_wait,
-                tally: Arc::clone(&self.tally),
+                counters: Arc::clone(&self.counters),
             };
             let turns = self.turns.entry(target.address);
             let turns = Arc::clone(turns.or_insert_with(|| Arc::new(Semaphore::new(AT_ONCE_MAX))));
@@ -168,7 +168,7 @@ struct NotifyJob {
     keys: Arc<TsigKeys>,
     local: Arc<[IpAddr]>,
     first_wait: Duration,
-    tally: Arc<Tally>,
+    counters: Arc<Counters>,
 }
 
 impl NotifyJob {
@@ -177,21 +177,21 @@ impl NotifyJob {
         let mut wait = self.first_wait;
         let mut last = String::new();
         for attempt in 1..=TRIES_MAX {
-            let told = {
+            let outcome = {
                 // Acquiring never fails: nobody closes the semaphore.
                 let _turn = turns.acquire().await;
-                timeout(wait, self.tell()).await
+                timeout(wait, self.send_notify()).await
             };
-            match told {
+            match outcome {
                 Ok(Ok(())) => {
-                    self.tally.told.fetch_add(1, Ordering::Relaxed);
-                    info!(event = "notify.told", %zone, serial = serial.0, %server, "{server} knows of {zone} version {serial}");
+                    self.counters.acknowledged.fetch_add(1, Ordering::Relaxed);
+                    info!(event = "notify.told", %zone, serial = serial.0, %server, "{server} acknowledged the NOTIFY for {zone} version {serial}");
                     return self.compare(turns).await;
                 }
-                Ok(Err(Trouble::Refused(why))) => return self.fail(&why),
-                Ok(Err(Trouble::Silent(why))) => {
+                Ok(Err(NotifyError::Refused(why))) => return self.fail(&why),
+                Ok(Err(NotifyError::NoResponse(why))) => {
                     last = why;
-                    debug!(%zone, %server, attempt, "not told: {last}");
+                    debug!(%zone, %server, attempt, "NOTIFY attempt failed: {last}");
                     tokio::time::sleep(wait).await;
                 }
                 Err(_) => last = "no answer".to_owned(),
@@ -202,14 +202,14 @@ impl NotifyJob {
     }
 
     fn fail(&self, why: &str) {
-        self.tally.failed.fetch_add(1, Ordering::Relaxed);
+        self.counters.failed.fetch_add(1, Ordering::Relaxed);
         let (zone, serial, server) = (&self.zone.name, self.zone.serial, self.target.address);
-        warn!(event = "notify.failed", %zone, serial = serial.0, %server, "{server} could not be told of {zone} version {serial}: {why}");
+        warn!(event = "notify.failed", %zone, serial = serial.0, %server, "{server} could not be notified of {zone} version {serial}: {why}");
     }
 
-    async fn tell(&self) -> Result<(), Trouble> {
+    async fn send_notify(&self) -> Result<(), NotifyError> {
         let notice = message::notice(fastrand::u16(..), &self.zone.name, &self.zone.soa);
-        message::verdict(&self.ask(notice).await?).map_err(Trouble::Refused)
+        message::verdict(&self.ask(notice).await?).map_err(NotifyError::Refused)
     }
 
     /// Asks the server for its serial and logs a warning if that is newer than ours.
@@ -225,26 +225,26 @@ impl NotifyJob {
         // The server may have fetched a version that we published in the meantime. In that case a new job has
         // been started for it, which aborts this one during the pause.
         tokio::time::sleep(self.first_wait).await;
-        self.tally.ahead.fetch_add(1, Ordering::Relaxed);
+        self.counters.ahead.fetch_add(1, Ordering::Relaxed);
         warn!(event = "notify.ahead", %zone, serial = serial.0, theirs = theirs.0, %server, "{server} has {zone} version {theirs} and will not fetch ours, {serial}, which counts as older: raise the serial in the zone's file above {theirs}");
     }
 
-    /// The serial of the server's copy; `None` if it does not tell.
+    /// The serial of the server's copy; `None` if the server returns none.
     async fn version(&self) -> Option<Serial> {
         let question = message::question(fastrand::u16(..), &self.zone.name);
         message::version(&self.ask(question).await.ok()?)
     }
 
     /// Sends a request, signed if a key is configured for the server, and waits for its answer.
-    async fn ask(&self, mut request: Vec<u8>) -> Result<Vec<u8>, Trouble> {
-        let silent = |why: std::io::Error| Trouble::Silent(why.to_string());
+    async fn ask(&self, mut request: Vec<u8>) -> Result<Vec<u8>, NotifyError> {
+        let silent = |why: std::io::Error| NotifyError::NoResponse(why.to_string());
         let socket = self.socket().await.map_err(silent)?;
         socket.connect(self.target.address).await.map_err(silent)?;
         let signer = match &self.target.key {
             None => None,
             Some(name) => {
                 let key = self.keys.find(name.as_wire());
-                let key = key.ok_or_else(|| Trouble::Refused(format!("there is no key {name}")))?;
+                let key = key.ok_or_else(|| NotifyError::Refused(format!("there is no key {name}")))?;
                 let mut signer = Signer::of_request(key);
                 signer.sign(&mut request, u64::from(Clock.seconds()));
                 Some(signer)
@@ -262,7 +262,7 @@ impl NotifyJob {
             if let Some(signer) = &signer
                 && let Err(why) = signer.verify(answer, u64::from(Clock.seconds()))
             {
-                return Err(Trouble::Refused(why));
+                return Err(NotifyError::Refused(why));
             }
             return Ok(answer.to_vec());
         }
@@ -286,9 +286,9 @@ impl NotifyJob {
 }
 
 /// Why a server could not be notified.
-enum Trouble {
+enum NotifyError {
     /// It did not answer; another attempt may succeed.
-    Silent(String),
+    NoResponse(String),
     /// It answered and refused, or the request cannot be signed; another attempt is pointless.
     Refused(String),
 }

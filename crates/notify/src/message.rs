@@ -38,8 +38,8 @@ pub(super) fn question(id: u16, zone: &Name) -> Vec<u8> {
     ask_by_edns(id, zone, RecordType::SOA, Some(&edns))
 }
 
-/// The serial in the answer to that query. `None` if the server is not authoritative for the zone, or signs
-/// it by itself: then its serials are not comparable with ours.
+/// The serial in the answer to that query. `None` if the server is not authoritative for the zone, or re-signs the
+/// zone, in which case its serials are not comparable with ours.
 pub(super) fn version(answer: &[u8]) -> Option<Serial> {
     let answer = Message::read(answer).ok().filter(|answer| answer.flags & u16::from(AA) << 8 != 0)?;
     let [soa] = &answer.sections[0][..] else { return None };
@@ -55,7 +55,7 @@ pub(super) fn verdict(answer: &[u8]) -> Result<(), String> {
     let rcode = Rcode(u16::from(answer.get(3).copied().unwrap_or_default() & 15));
     match rcode {
         Rcode::NOERROR => Ok(()),
-        rcode => Err(format!("it answers {rcode}")),
+        rcode => Err(format!("the server answers {rcode}")),
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
         );
         assert_eq!(verdict(&answer), Ok(()));
         answer[3] = Rcode::NOTAUTH.0 as u8;
-        assert_eq!(verdict(&answer), Err("it answers NOTAUTH".to_owned()));
+        assert_eq!(verdict(&answer), Err("the server answers NOTAUTH".to_owned()));
         answer[2] = QR;
         assert!(!answers(&answer, &sent(7)), "an answer to a question");
     }

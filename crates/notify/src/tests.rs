@@ -10,7 +10,7 @@ use super::*;
 const WAIT: Duration = Duration::from_millis(25);
 /// Longer than the longest wait: if nothing arrives within it, nothing more will come.
 const SILENCE: Duration = WAIT.saturating_mul(5 << (TRIES_MAX - 2));
-/// The same for a server that is left alone after its third notification.
+/// The same limit for a server that needs at most three attempts.
 const SOON: Duration = WAIT.saturating_mul(16);
 
 /// One zone with this serial, whose secondary is `server`.
@@ -32,13 +32,17 @@ async fn server() -> UdpSocket {
     UdpSocket::bind("127.0.0.1:0").await.unwrap()
 }
 
-fn tell(server: &UdpSocket) -> Notifier {
-    Notifier::with_patience(zones(server, 1), Vec::new(), WAIT)
+fn start_notifier(server: &UdpSocket) -> Notifier {
+    Notifier::with_first_wait(zones(server, 1), Vec::new(), WAIT)
 }
 
 /// Receives the next NOTIFY: returns its serial, the answer with this rcode (not sent yet) and where to send
 /// it. SOA queries are ignored.
-async fn heard(server: &UdpSocket, rcode: u8, within: Duration) -> Option<(u8, Vec<u8>, SocketAddr)> {
+async fn receive_notify(
+    server: &UdpSocket,
+    rcode: u8,
+    within: Duration,
+) -> Option<(u8, Vec<u8>, SocketAddr)> {
     let mut notice = [0; 512];
     let next = async {
         loop {
@@ -57,16 +61,16 @@ async fn heard(server: &UdpSocket, rcode: u8, within: Duration) -> Option<(u8, V
 
 /// Checks that no further NOTIFY arrives, and then the counters.
 async fn ends(server: &UdpSocket, notifier: &Notifier, counts: [u64; 3]) {
-    assert!(heard(server, 0, SOON).await.is_none(), "told once more");
+    assert!(receive_notify(server, 0, SOON).await.is_none(), "notified once more");
     assert_eq!(notifier.counts(), counts);
 }
 
 #[tokio::test]
-async fn who_does_not_answer_is_told_again_and_ever_less() {
+async fn an_unresponsive_server_is_retried_with_backoff() {
     let server = server().await;
-    let notifier = tell(&server);
+    let notifier = start_notifier(&server);
     let mut at = Vec::new();
-    while heard(&server, 0, SILENCE).await.is_some() {
+    while receive_notify(&server, 0, SILENCE).await.is_some() {
         at.push(Clock.mono());
     }
     assert_eq!(at.len(), TRIES_MAX as usize);
@@ -79,22 +83,22 @@ async fn who_does_not_answer_is_told_again_and_ever_less() {
 }
 
 #[tokio::test]
-async fn who_answers_is_left_alone() {
+async fn an_acknowledged_notify_is_not_repeated() {
     let server = server().await;
-    let notifier = tell(&server);
-    heard(&server, 0, SILENCE).await.unwrap();
-    let (_, answer, from) = heard(&server, 0, SILENCE).await.unwrap();
+    let notifier = start_notifier(&server);
+    receive_notify(&server, 0, SILENCE).await.unwrap();
+    let (_, answer, from) = receive_notify(&server, 0, SILENCE).await.unwrap();
     // An answer with another id is ignored.
     let other = [&[answer[0] ^ 1], &answer[1..]].concat();
     server.send_to(&other, from).await.unwrap();
-    let (_, answer, from) = heard(&server, 0, SILENCE).await.unwrap();
+    let (_, answer, from) = receive_notify(&server, 0, SILENCE).await.unwrap();
     server.send_to(&answer, from).await.unwrap();
     ends(&server, &notifier, [1, 0, 0]).await;
     // Publishing the same version again notifies nobody; the next version does.
     notifier.publish(&zones(&server, 1));
     ends(&server, &notifier, [1, 0, 0]).await;
     notifier.publish(&zones(&server, 2));
-    let (serial, answer, from) = heard(&server, 5, SILENCE).await.unwrap();
+    let (serial, answer, from) = receive_notify(&server, 5, SILENCE).await.unwrap();
     assert_eq!(serial, 2);
     // A refusal is final: there is no further attempt.
     server.send_to(&answer, from).await.unwrap();
@@ -102,13 +106,13 @@ async fn who_answers_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_newer_version_takes_the_place_of_one_not_yet_heard_of() {
+async fn a_newer_version_replaces_an_unacknowledged_one() {
     let server = server().await;
-    let notifier = tell(&server);
-    assert_eq!(heard(&server, 0, SILENCE).await.unwrap().0, 1);
+    let notifier = start_notifier(&server);
+    assert_eq!(receive_notify(&server, 0, SILENCE).await.unwrap().0, 1);
     notifier.publish(&zones(&server, 2));
     let mut serials = Vec::new();
-    while let Some((serial, ..)) = heard(&server, 0, SILENCE).await {
+    while let Some((serial, ..)) = receive_notify(&server, 0, SILENCE).await {
         serials.push(serial);
     }
     assert_eq!(serials, [2; TRIES_MAX as usize]);
@@ -122,10 +126,11 @@ async fn a_silent_server_holds_up_no_other() {
     let many = 3 * AT_ONCE_MAX;
     let list = (0..many).map(|nth| zone(&format!("z{nth}.test"), &[&silent, &lively], 1)).collect();
     let patience = Duration::from_secs(60);
-    let _notifier = Notifier::with_patience(Arc::new(Zones::new(list, Arc::default())), Vec::new(), patience);
+    let _notifier =
+        Notifier::with_first_wait(Arc::new(Zones::new(list, Arc::default())), Vec::new(), patience);
     for nth in 0..many {
-        let told = heard(&lively, 0, patience / 4).await;
-        let (_, answer, from) = told.unwrap_or_else(|| panic!("{nth} of {many} zones are told"));
+        let received = receive_notify(&lively, 0, patience / 4).await;
+        let (_, answer, from) = received.unwrap_or_else(|| panic!("{nth} of {many} zones were notified"));
         lively.send_to(&answer, from).await.unwrap();
     }
 }
@@ -133,11 +138,11 @@ async fn a_silent_server_holds_up_no_other() {
 /// A secondary whose serial is ahead, say because our state was lost, acknowledges the NOTIFY but never
 /// fetches the zone: that must not count as success.
 #[tokio::test]
-async fn a_server_that_is_ahead_is_found_out() {
+async fn detects_a_server_with_a_newer_serial() {
     for (theirs, signs, ahead) in [(1, false, 0), (2, false, 0), (5, false, 1), (5, true, 0)] {
         let server = server().await;
-        let notifier = Notifier::with_patience(zones(&server, 2), Vec::new(), WAIT);
-        let (_, answer, from) = heard(&server, 0, SILENCE).await.unwrap();
+        let notifier = Notifier::with_first_wait(zones(&server, 2), Vec::new(), WAIT);
+        let (_, answer, from) = receive_notify(&server, 0, SILENCE).await.unwrap();
         server.send_to(&answer, from).await.unwrap();
         let mut question = [0; 512];
         let (len, from) = timeout(SILENCE, server.recv_from(&mut question)).await.unwrap().unwrap();

@@ -4,8 +4,8 @@
 //! ([`pointsman_update::Evaluate`]).
 //!
 //! The handler gets a copy of the record sets at the names that the message mentions, because nothing else matters for
-//! the result. Where hickory 0.26 departs from the RFC, the records are put in other words before it gets them; each
-//! place says why.
+//! the result. Where hickory 0.26 departs from the RFC, the update's records are rewritten first. A comment at each
+//! such place gives the reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -30,7 +30,7 @@ type Handler = SqliteZoneHandler<TokioRuntimeProvider>;
 /// owner; without any the update changes nothing.
 ///
 /// # Errors
-/// The response code: a prerequisite does not hold, or the message makes no sense.
+/// The response code: a prerequisite does not hold, or the message is malformed.
 pub fn evaluate(
     apex: &Name,
     request: &Request,
@@ -98,7 +98,7 @@ fn prerequisites(apex: &Name, request: &Request, known: &BTreeMap<Name, Known>) 
     Ok(())
 }
 
-/// Puts a change in words that hickory carries out as RFC 2136 §3.4.2 wants it.
+/// Rewrites a change so that hickory applies it as RFC 2136 §3.4.2 requires.
 fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Record> {
     let at_apex = record.name == *origin;
     let delete_set = |rtype: HickoryType| deletion(record, rtype);
@@ -128,7 +128,7 @@ fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Rec
                 false => vec![record.clone()],
             }
         }
-        // Hickory takes a record with another TTL for the same, and changes nothing.
+        // Hickory treats a record that differs only in its TTL as a duplicate, and changes nothing.
         (DNSClass::IN, rtype) if !matches!(rtype, HickoryType::SOA | HickoryType::CNAME) => {
             let set = here.into_iter().find(|set| set.record_type() == rtype);
             let same = set.filter(|set| set.ttl() != record.ttl).map(|set| set.records_without_rrsigs());
@@ -143,13 +143,13 @@ fn reworded(record: &Record, origin: &HickoryName, handler: &Handler) -> Vec<Rec
                 }
             }
         }
-        // There is no such thing as an SOA record below the apex.
+        // An SOA record is valid only at the apex.
         (DNSClass::IN, HickoryType::SOA) if !at_apex => Vec::new(),
         _ => vec![record.clone()],
     }
 }
 
-/// The sets that differ from those of before.
+/// The sets that differ from `before`.
 fn changed(handler: &Handler, mut before: Sets) -> Result<Vec<(Name, Rrset)>, Rcode> {
     let mut changes = Vec::new();
     for set in at_once(handler.records()).values() {
@@ -181,9 +181,9 @@ fn copy<'s>(apex: &Name, sets: impl Iterator<Item = (&'s Name, &'s Rrset)>) -> R
     Ok(SqliteZoneHandler::new(zone, AxfrPolicy::Deny, true, false))
 }
 
-/// The result of a future that never waits, because nobody else has the copy that it works on.
+/// Polls a future once. It never waits, because no other task can lock the copy of the zone.
 fn at_once<T>(future: impl Future<Output = T>) -> T {
-    // Tokio's locks would otherwise take a break now and then.
+    // Tokio's cooperative scheduling would otherwise make the locks yield occasionally.
     let mut future = pin!(tokio::task::unconstrained(future));
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,

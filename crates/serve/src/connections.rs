@@ -1,10 +1,10 @@
 //! State shared by all stream and QUIC connections of one thread: the DNS table, the limits, and the
 //! connection slots.
 //!
-//! Every connection takes a [`ConnectionSlot`] and gives it back when it ends. When all slots are taken, a
-//! new connection displaces the one that has been silent for longest (RFC 7766 §6.2.3 lets a server close
-//! idle connections). Otherwise an attacker could lock all other clients out with silent connections, opened
-//! faster than they time out. All of this belongs to one thread, and no borrow of it is held across an await.
+//! Every connection takes a [`ConnectionSlot`] and gives it back when it ends. When all slots are taken, a new
+//! connection displaces the one that has been idle the longest (RFC 7766 §6.2.3 lets a server close idle connections).
+//! Otherwise an attacker could lock all other clients out with idle connections, opened faster than they time out. All
+//! of this belongs to one thread, and no borrow of it is held across an await.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -38,7 +38,7 @@ pub(super) const QUERY_OCTETS_MAX: usize = 4096;
 /// Longest answer: what the two-octet length in front of a message can express.
 const ANSWER_OCTETS_MAX: usize = 65_535;
 /// Shortest time between two log lines that any client can trigger, so that clients cannot flood the log.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What all connections of a thread share.
 pub(super) struct Connections {
@@ -53,31 +53,30 @@ pub(super) struct Connections {
     state: RefCell<State>,
 }
 
-/// Connections in the order in which they are displaced, the first one first. The `Notify` tells a connection
-/// to close.
-type Line = BTreeMap<u64, Rc<Notify>>;
+/// Connections in eviction order. The `Notify` signals a connection to close.
+type EvictionQueue = BTreeMap<u64, Rc<Notify>>;
 
 struct State {
     worker: WorkerState,
     tap: Tap,
-    /// Open connections per client, as [`whose`] identifies it.
+    /// Open connections per client, as [`client_key`] identifies it.
     clients: HashMap<IpAddr, usize>,
-    /// All taken slots, those silent for longest first.
-    line: Line,
-    /// Connections from load balancers that have not yet named the client, oldest first.
-    unnamed: Line,
-    /// Key given last in `line` or `unnamed`.
+    /// All taken slots, longest idle first.
+    line: EvictionQueue,
+    /// Connections from load balancers whose PROXY header has not arrived yet, oldest first.
+    unnamed: EvictionQueue,
+    /// The last key assigned in `line` or `unnamed`.
     turn: u64,
     /// Buffer that answers are written into.
     scratch: Vec<u8>,
     /// Slots of the running zone transfers.
-    places: TransferSlots,
+    transfer_slots: TransferSlots,
     /// When a rate-limited log line was last written, and how many were suppressed since.
-    told_at: Option<Mono>,
-    untold: u64,
+    logged_at: Option<Mono>,
+    suppressed_log_lines: u64,
 }
 
-/// One open connection's place among those allowed; dropping it frees the place.
+/// The slot of one open connection. Dropping it frees the slot.
 pub(super) struct ConnectionSlot {
     pub(super) connections: Rc<Connections>,
     transport: Transport,
@@ -106,13 +105,13 @@ impl Connections {
             worker: WorkerState::new(Rng::new(), Clock.seconds()),
             tap,
             clients: HashMap::new(),
-            line: Line::new(),
-            unnamed: Line::new(),
+            line: EvictionQueue::new(),
+            unnamed: EvictionQueue::new(),
             turn: 0,
             scratch: vec![0; ANSWER_OCTETS_MAX],
-            places: TransferSlots::default(),
-            told_at: None,
-            untold: 0,
+            transfer_slots: TransferSlots::default(),
+            logged_at: None,
+            suppressed_log_lines: 0,
         };
         let closing = CancellationToken::new();
         Rc::new(Self { table, limits, stop, closing, published, updates, state: RefCell::new(state) })
@@ -134,8 +133,8 @@ impl Connections {
         Some(slot)
     }
 
-    /// Adds a connection at the end of a line. If the line is full, its first connection is told to close.
-    fn join(&self, line: fn(&mut State) -> &mut Line, slot: &ConnectionSlot) {
+    /// Appends a connection to an eviction queue. If the queue is full, its first connection is closed.
+    fn join(&self, line: fn(&mut State) -> &mut EvictionQueue, slot: &ConnectionSlot) {
         let mut state = self.state.borrow_mut();
         let turn = state.next_turn();
         let line = line(&mut state);
@@ -152,7 +151,7 @@ impl Connections {
         }
     }
 
-    fn has_its_share(&self, client: IpAddr) -> bool {
+    fn is_at_connection_limit(&self, client: IpAddr) -> bool {
         self.state.borrow().slots_of(client) >= self.limits.tcp_connections_per_client_max
     }
 
@@ -185,8 +184,8 @@ impl Connections {
         answer.map(take)
     }
 
-    /// Hands over a dynamic update, and returns where its answer comes from. `None` if the message is no update, or of a
-    /// zone that takes none: then it is answered like a query.
+    /// Queues a dynamic update, and returns the receiver for its reply. Returns `None` if the message is not an update
+    /// or no zone accepts updates. The caller then answers the message like a query.
     pub(super) fn update(&self, message: &[u8], asker: &Asker) -> Option<oneshot::Receiver<Vec<u8>>> {
         if !is_update(message) {
             return None;
@@ -195,25 +194,25 @@ impl Connections {
         let before = worker.counts;
         answer(message, scratch, &self.table.load(), asker, worker);
         if !std::mem::take(&mut worker.is_update) {
-            // The caller answers it, and that counts.
+            // The caller answers the message, which counts it.
             worker.counts = before;
             return None;
         }
         let (request, answered) = UpdateRequest::connection(message.to_vec(), asker.client);
-        // If too many wait, the answer never comes, and the connection is closed.
+        // If the queue is full, no reply comes and the connection is closed.
         if let Some(updates) = &self.updates {
             updates.offer(request);
         }
         Some(answered)
     }
 
-    /// Starts a zone transfer if the message asks for one; `None` if it does not. `outdated` means that it
+    /// Starts a zone transfer if the message asks for one; `None` if it does not. `is_old_tls` means that it
     /// came over a TLS version below 1.3, over which zones are not sent.
     pub(super) fn transfer(
         self: &Rc<Self>,
         query: &[u8],
         asker: &Asker,
-        outdated: bool,
+        is_old_tls: bool,
     ) -> Option<TransferReply> {
         let opened = open(query, &self.table.load(), asker, u64::from(Clock.seconds()))?;
         self.count(asker.transport.counter());
@@ -221,19 +220,27 @@ impl Connections {
             Opened::Reply { message, refused } => {
                 if let Some(Refused { zone, why }) = refused {
                     self.count(Counter::TransferRefused);
-                    self.tell_refused(&zone, &why, asker);
+                    self.log_refused_transfer(&zone, &why, asker);
                 }
                 Some(TransferReply::Reply(message))
             }
             Opened::Stream(outgoing) => {
-                let whose = whose(asker.client);
-                let place = match outdated {
-                    true => Err((Rcode::REFUSED, "zones go out over TLS 1.3, and this was an older one")),
-                    false => self.state.borrow_mut().places.take(whose).map_err(|why| (Rcode::SERVFAIL, why)),
+                let client_key = client_key(asker.client);
+                let place = match is_old_tls {
+                    true => Err((
+                        Rcode::REFUSED,
+                        "zone transfers over TLS require TLS 1.3, but the client used an older version",
+                    )),
+                    false => self
+                        .state
+                        .borrow_mut()
+                        .transfer_slots
+                        .take(client_key)
+                        .map_err(|why| (Rcode::SERVFAIL, why)),
                 };
                 if let Err((rcode, why)) = place {
                     self.count(Counter::TransferRefused);
-                    self.tell_refused(&outgoing.zone().name.to_string(), why, asker);
+                    self.log_refused_transfer(&outgoing.zone().name.to_string(), why, asker);
                     return Some(TransferReply::Reply(outgoing.instead(rcode)));
                 }
                 Some(TransferReply::Stream(Transfer {
@@ -248,23 +255,23 @@ impl Connections {
     }
 
     /// Logs a refused transfer, at a limited rate: any client can cause refusals as often as it likes.
-    fn tell_refused(&self, zone: &str, why: &str, asker: &Asker) {
-        let Some(untold) = self.told() else { return };
+    fn log_refused_transfer(&self, zone: &str, why: &str, asker: &Asker) {
+        let Some(untold) = self.permit_log_line() else { return };
         let client = asker.client;
         pointsman_log::warn!(target: LOG_TARGET, event = "transfer.refused", %zone, %client, untold, "{client} may not fetch {zone}: {why}");
     }
 
     /// `None` if the last rate-limited log line is too recent; otherwise the number of lines suppressed since
     /// then.
-    pub(super) fn told(&self) -> Option<u64> {
+    pub(super) fn permit_log_line(&self) -> Option<u64> {
         let now = Clock.mono();
         let mut state = self.state.borrow_mut();
-        if state.told_at.is_some_and(|told| now.since(told) < TELL_EVERY) {
-            state.untold += 1;
+        if state.logged_at.is_some_and(|logged| now.since(logged) < LOG_INTERVAL) {
+            state.suppressed_log_lines += 1;
             return None;
         }
-        state.told_at = Some(now);
-        Some(std::mem::take(&mut state.untold))
+        state.logged_at = Some(now);
+        Some(std::mem::take(&mut state.suppressed_log_lines))
     }
 
     pub(super) fn count(&self, counter: Counter) {
@@ -276,7 +283,7 @@ impl Connections {
 
 impl State {
     fn slots_of(&self, client: IpAddr) -> usize {
-        self.clients.get(&whose(client)).copied().unwrap_or_default()
+        self.clients.get(&client_key(client)).copied().unwrap_or_default()
     }
 
     fn next_turn(&mut self) -> u64 {
@@ -292,7 +299,7 @@ impl ConnectionSlot {
     }
 
     /// Moves the connection to the end of the line, because its client sent a query or read an answer.
-    pub(super) fn heard(&self) {
+    pub(super) fn mark_active(&self) {
         let mut state = self.connections.state.borrow_mut();
         if let Some(leave) = state.line.remove(&self.turn.get()) {
             let turn = state.next_turn();
@@ -301,22 +308,22 @@ impl ConnectionSlot {
         }
     }
 
-    /// Assigns the connection to its client and takes a slot, displacing another connection if none is free.
-    /// A client that already has its share gets `None` and displaces nobody; the refusal is counted.
+    /// Assigns the connection to its client and takes a slot, displacing another connection if none is free. Returns
+    /// `None` and counts a refusal if the client has reached its connection limit.
     pub(super) fn taken_by(mut self, client: IpAddr) -> Option<Self> {
-        let told = ConnectionCounters::of(self.transport);
-        if self.connections.has_its_share(client) {
-            self.connections.count(told.refused);
+        let counters = ConnectionCounters::of(self.transport);
+        if self.connections.is_at_connection_limit(client) {
+            self.connections.count(counters.refused);
             return None;
         }
-        let whose = whose(client);
+        let client_key = client_key(client);
         let mut state = self.connections.state.borrow_mut();
         state.unnamed.remove(&self.turn.get());
-        *state.clients.entry(whose).or_default() += 1;
+        *state.clients.entry(client_key).or_default() += 1;
         drop(state);
         self.connections.join(|state| &mut state.line, &self);
-        self.client = Some(whose);
-        self.connections.count(told.accepted);
+        self.client = Some(client_key);
+        self.connections.count(counters.accepted);
         Some(self)
     }
 
@@ -342,7 +349,7 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// What a client gets that asked for a zone.
+/// The response to a zone transfer request.
 pub(super) enum TransferReply {
     /// A single message: an error, or "no change".
     Reply(Vec<u8>),
@@ -366,8 +373,8 @@ impl Transfer {
     }
 
     /// How long the client may take to read this many more octets before the transfer is cut off.
-    pub(super) fn patience(&self, octets: usize) -> Duration {
-        self.pace.patience(octets)
+    pub(super) fn time_limit(&self, octets: usize) -> Duration {
+        self.pace.time_limit(octets)
     }
 
     /// Records that the client read this many octets, and how long we waited for it.
@@ -378,11 +385,11 @@ impl Transfer {
     /// Ends and logs a transfer whose client reads too slowly or not at all.
     pub(super) fn cut_off(mut self, waited: Duration) {
         self.pace.add(0, waited);
-        let Some(untold) = self.connections.told() else { return };
+        let Some(untold) = self.connections.permit_log_line() else { return };
         let (zone, client, TransferPace { octets, waited }) =
             (&self.outgoing.zone().name, self.client, self.pace);
         let seconds = waited.as_secs();
-        pointsman_log::warn!(target: LOG_TARGET, event = "transfer.slow", %zone, %client, octets, seconds, untold, "{client} was cut off while it fetched {zone}: it took {octets} octets, and kept us waiting for {seconds} s");
+        pointsman_log::warn!(target: LOG_TARGET, event = "transfer.slow", %zone, %client, octets, seconds, untold, "{client} was disconnected for fetching {zone} too slowly: it read {octets} octets in {seconds} s");
     }
 
     /// Logs that the client has the whole zone or difference.
@@ -393,7 +400,7 @@ impl Transfer {
         let (name, serial) = (&zone.name, zone.serial.0);
         match self.outgoing.from() {
             Some(from) => {
-                pointsman_log::info!(target: LOG_TARGET, event = "transfer.sent", zone = %name, serial, from = from.0, %client, "{client} has fetched what changed in {name} from {from} to {serial}");
+                pointsman_log::info!(target: LOG_TARGET, event = "transfer.sent", zone = %name, serial, from = from.0, %client, "{client} has fetched the changes to {name} from {from} to {serial}");
             }
             None => {
                 pointsman_log::info!(target: LOG_TARGET, event = "transfer.sent", zone = %name, serial, %client, "{client} has fetched {name}, version {serial}");
@@ -404,7 +411,7 @@ impl Transfer {
 
 impl Drop for Transfer {
     fn drop(&mut self) {
-        self.connections.state.borrow_mut().places.give_back(whose(self.client));
+        self.connections.state.borrow_mut().transfer_slots.give_back(client_key(self.client));
         self.connections.count(match (self.complete, self.outgoing.from()) {
             (false, _) => Counter::TransferBroken,
             (true, Some(_)) => Counter::TransferDifference,
@@ -435,7 +442,7 @@ impl ConnectionCounters {
 
 /// The client that connections are counted for: an IPv4 address, or the /64 of an IPv6 address, since one
 /// client usually has all addresses of its /64.
-fn whose(client: IpAddr) -> IpAddr {
+fn client_key(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
         ipv4 => ipv4,
@@ -475,13 +482,13 @@ pub(super) mod tests {
             tcp_idle: second,
             open_after: second,
         };
-        Connections::new(table, limits, CancellationToken::new(), Arc::default(), None, Tap::of_nobody())
+        Connections::new(table, limits, CancellationToken::new(), Arc::default(), None, Tap::disconnected())
     }
 
-    /// When all slots are taken, the connection silent for longest is displaced. A client that already has
-    /// its share displaces nobody.
+    /// When all slots are taken, the longest idle connection is displaced. A client at its limit displaces no
+    /// connection.
     #[test]
-    fn who_said_nothing_for_longest_makes_room() {
+    fn the_longest_idle_connection_is_displaced() {
         let limits =
             DnsLimits { tcp_connections_max: 3, tcp_connections_per_client_max: 2, ..connections().limits };
         let connections = Connections::new(
@@ -490,7 +497,7 @@ pub(super) mod tests {
             CancellationToken::new(),
             Arc::default(),
             None,
-            Tap::of_nobody(),
+            Tap::disconnected(),
         );
         let client = |nth: u8| IpAddr::from([192, 0, 2, nth]);
         let enter = |nth| connections.enter(Transport::Tcp, Some(client(nth)));
@@ -501,15 +508,15 @@ pub(super) mod tests {
         let [first, second, third] = [1, 1, 2].map(|nth| enter(nth).unwrap());
         assert!(enter(1).is_none(), "more than its share");
         assert!(![&first, &second, &third].into_iter().any(goes));
-        first.heard();
+        first.mark_active();
         let fourth = enter(3).unwrap();
         assert!(goes(&second) && ![&first, &third, &fourth].into_iter().any(goes));
-        // The displaced connection's slot is already another's: what it still does changes nothing.
-        second.heard();
+        // A displaced connection has lost its slot, so its later activity has no effect.
+        second.mark_active();
         drop(second);
         let fifth = enter(4).unwrap();
         assert!(goes(&third) && ![&first, &fourth, &fifth].into_iter().any(goes));
-        // Connections that end by themselves make room too.
+        // Connections that close normally also free their slots.
         drop((first, third));
         let sixth = enter(5).unwrap();
         assert!(![&fourth, &fifth, &sixth].into_iter().any(goes));
@@ -553,9 +560,9 @@ pub(super) mod tests {
 
     #[test]
     fn counts_ipv6_clients_by_their_network() {
-        let whose = |text: &str| whose(text.parse().unwrap()).to_string();
-        assert_eq!(whose("2001:db8:1:2:3:4:5:6"), "2001:db8:1:2::");
-        assert_eq!(whose("192.0.2.7"), "192.0.2.7");
-        assert_eq!(whose("::ffff:192.0.2.7"), "192.0.2.7");
+        let client_key = |text: &str| client_key(text.parse().unwrap()).to_string();
+        assert_eq!(client_key("2001:db8:1:2:3:4:5:6"), "2001:db8:1:2::");
+        assert_eq!(client_key("192.0.2.7"), "192.0.2.7");
+        assert_eq!(client_key("::ffff:192.0.2.7"), "192.0.2.7");
     }
 }

@@ -36,7 +36,7 @@ use super::connections::{ConnectionBroken, ConnectionSlot, Connections, QUERY_OC
 /// The only path served; published DoH server templates use it.
 const PATH: &str = "/dns-query";
 const DNS_MESSAGE: &str = "application/dns-message";
-/// Requests that may be under way on one connection.
+/// Maximum concurrent requests per connection.
 const STREAMS_MAX: u32 = 100;
 /// Limit for all headers of a request. Those that matter take a few hundred octets, and a query in a GET at
 /// most 4/3 of [`QUERY_OCTETS_MAX`].
@@ -47,7 +47,7 @@ const STREAM_WINDOW: u32 = 8 * 1024;
 const CONNECTION_WINDOW: u32 = 64 * 1024;
 /// Octets of answers that may wait for the client to read them, per request.
 const SEND_OCTETS_MAX: usize = 64 * 1024;
-/// Time for requests under way to finish once the connection is being closed.
+/// Time for requests in progress to finish while the connection closes.
 const CLOSE_MAX: Duration = Duration::from_millis(200);
 
 /// Serves a connection until the client leaves or is idle for too long.
@@ -61,7 +61,7 @@ pub(super) async fn serve(
     let asked_at = Rc::new(Cell::new(Instant::now()));
     let service = service_fn(|request| {
         asked_at.set(Instant::now());
-        slot.heard();
+        slot.mark_active();
         let connections = Rc::clone(connections);
         async move { Ok::<_, Infallible>(respond(request, &asker, &connections).await) }
     });
@@ -104,11 +104,11 @@ async fn respond(request: Request<Incoming>, asker: &Asker, connections: &Connec
 }
 
 /// Takes the query out of a request.
-async fn query(request: Request<Incoming>, patience: Duration) -> Result<Vec<u8>, StatusCode> {
+async fn query(request: Request<Incoming>, time_limit: Duration) -> Result<Vec<u8>, StatusCode> {
     let (head, body) = request.into_parts();
     // Read the body even if the request is wrong: a client that is cut off while it still writes may never
     // see the error status.
-    let body = match timeout(patience, Limited::new(body, STREAM_WINDOW as usize).collect()).await {
+    let body = match timeout(time_limit, Limited::new(body, STREAM_WINDOW as usize).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(_)) => return Err(StatusCode::PAYLOAD_TOO_LARGE),
         Err(_) => return Err(StatusCode::REQUEST_TIMEOUT),

@@ -26,7 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use super::connections::{ConnectionBroken, ConnectionSlot, Connections};
 use super::secure::Secure;
-use super::stream::converse;
+use super::stream::serve_queries;
 use super::{https, proxy};
 
 /// `POINTSMAN_LOG` filters select this file's events by this name.
@@ -58,12 +58,12 @@ impl StreamListener {
         }
     }
 
-    /// Accepts connections until told to stop.
+    /// Accepts connections until shutdown.
     pub(super) async fn keep(self, connections: Rc<Connections>, secure: Option<Secure>, tasks: TaskTracker) {
         let (transport, balancers) = (self.transport(), self.balancers);
         let acceptor = secure.and_then(|secure| secure.acceptor(transport));
         if acceptor.is_none() && transport.is_encrypted() {
-            // Refuse everybody rather than serve clients in clear text that asked for encryption.
+            // Refuse all clients rather than serve an encrypted listener in clear text.
             return pointsman_log::error!(target: LOG_TARGET, "a listener for TLS has no certificate");
         }
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
@@ -94,7 +94,7 @@ impl StreamListener {
                 Err(error) => {
                     // `ConnectionAborted`: the client left before we accepted.
                     if error.kind() != io::ErrorKind::ConnectionAborted {
-                        if let Some(untold) = connections.told() {
+                        if let Some(untold) = connections.permit_log_line() {
                             pointsman_log::warn!(target: LOG_TARGET, %error, untold, "cannot accept a TCP connection");
                         }
                         sleep(FAULT_PAUSE).await;
@@ -120,13 +120,13 @@ impl AcceptedConnection {
         let leave = slot.leave();
         tokio::select! {
             () = leave.notified() => {}
-            () = self.last(slot) => {}
+            () = self.run(slot) => {}
         }
     }
 
-    async fn last(mut self, mut slot: ConnectionSlot) {
-        // Answers are written whole, so delaying them to fill packets gains nothing. If the option fails, all
-        // still works.
+    async fn run(mut self, mut slot: ConnectionSlot) {
+        // Answers are written whole, so delaying them to fill packets gains nothing. Failing to set the option is
+        // harmless.
         let _ = self.stream.set_nodelay(true);
         let mut client = self.peer;
         if self.proxied {
@@ -138,7 +138,7 @@ impl AcceptedConnection {
             slot = taken;
         }
         let asker = Asker { client, transport: self.transport };
-        if self.converse(asker, &slot).await.is_err() {
+        if self.serve_queries(asker, &slot).await.is_err() {
             slot.broken();
         }
     }
@@ -147,15 +147,15 @@ impl AcceptedConnection {
     async fn client(&mut self, connections: &Connections) -> Result<IpAddr, ConnectionBroken> {
         let header = timeout(HANDSHAKE_MAX, proxy::read(&mut self.stream));
         match connections.closing.run_until_cancelled(header).await {
-            Some(Ok(told)) => Ok(told?.unwrap_or(self.peer)),
+            Some(Ok(client)) => Ok(client?.unwrap_or(self.peer)),
             _ => Err(ConnectionBroken),
         }
     }
 
-    async fn converse(mut self, asker: Asker, slot: &ConnectionSlot) -> Result<(), ConnectionBroken> {
+    async fn serve_queries(mut self, asker: Asker, slot: &ConnectionSlot) -> Result<(), ConnectionBroken> {
         let Some(acceptor) = self.acceptor else {
-            let conversed = converse(&mut self.stream, asker, slot, false).await;
-            return take_leave(&mut self.stream, conversed).await;
+            let outcome = serve_queries(&mut self.stream, asker, slot, false).await;
+            return close_gracefully(&mut self.stream, outcome).await;
         };
         let handshake = timeout(HANDSHAKE_MAX, acceptor.accept(self.stream));
         let mut stream = match slot.connections.closing.run_until_cancelled(handshake).await {
@@ -165,31 +165,31 @@ impl AcceptedConnection {
         };
         if asker.transport == Transport::Https {
             let served = https::serve(&mut stream, asker, slot).await;
-            return take_leave(&mut stream, served).await;
+            return close_gracefully(&mut stream, served).await;
         }
         // Zones are sent over TLS 1.3 only (RFC 9103 §7.2); other queries may come over 1.2.
-        let outdated = stream.get_ref().1.protocol_version() != Some(ProtocolVersion::TLSv1_3);
-        let conversed = converse(&mut stream, asker, slot, outdated).await;
-        take_leave(&mut stream, conversed).await
+        let is_old_tls = stream.get_ref().1.protocol_version() != Some(ProtocolVersion::TLSv1_3);
+        let outcome = serve_queries(&mut stream, asker, slot, is_old_tls).await;
+        close_gracefully(&mut stream, outcome).await
     }
 }
 
-/// Closes a connection in order. TLS needs its closing alert, or the client could not tell the end of the
-/// connection from a truncation attack (RFC 8446 §6.1). What the client has sent must be read: the kernel
-/// resets a TCP connection that is closed with unread data, and a reset can destroy answers still on their
-/// way. Queries read here get no answer; the client has to repeat them on a new connection (RFC 7766 §6.2.4).
-async fn take_leave(
+/// Closes a connection gracefully. TLS needs its closing alert, or the client could not tell the end of the connection
+/// from a truncation attack (RFC 8446 §6.1). What the client has sent must be read: the kernel resets a TCP connection
+/// that is closed with unread data, and a reset can destroy answers still on their way. Queries read here get no
+/// answer; the client has to repeat them on a new connection (RFC 7766 §6.2.4).
+async fn close_gracefully(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    conversed: Result<(), ConnectionBroken>,
+    outcome: Result<(), ConnectionBroken>,
 ) -> Result<(), ConnectionBroken> {
     let leaving = async {
         stream.shutdown().await?;
-        match &conversed {
+        match &outcome {
             Ok(()) => tokio::io::copy(stream, &mut tokio::io::sink()).await,
             Err(ConnectionBroken) => Ok(0),
         }
     };
     // Do not wait longer for a client that does not close its side.
     let _ = timeout(CLOSE_MAX, leaving).await;
-    conversed
+    outcome
 }

@@ -5,10 +5,10 @@
 //! the address that the kernel stored for its query, with the control message that names the local address
 //! which the query was sent to, so that the reply leaves from that address.
 //!
-//! Replies of equal length to the same client are passed to the kernel as one, which splits them up just
-//! before sending (UDP_SEGMENT, udp(7)): most of the cost of a reply is its way through the network stack.
-//! Resolvers use a random port per query, which rules this out for them, but forwarders, balancers and floods
-//! use one port, and these are the clients that fill batches.
+//! Replies of equal length to the same client are passed to the kernel as one, which splits them up just before
+//! sending (UDP_SEGMENT, udp(7)): most of the cost of a reply is its path through the network stack. Resolvers use a
+//! random port per query, which rules this out for them, but forwarders, balancers and floods use one port, and these
+//! are the clients that fill batches.
 
 #![allow(unsafe_code)]
 
@@ -29,7 +29,7 @@ pub const BATCH: usize = 16;
 const OCTETS: usize = UDP_PAYLOAD as usize;
 /// Size of `struct sockaddr_in6`, the longest address that we handle.
 const NAME_OCTETS: usize = size_of::<libc::sockaddr_in6>();
-/// Offset of a control message's data: behind its header, whose size is already aligned (cmsg(3)).
+/// Offset of a control message's data: after its header, whose size is already aligned (cmsg(3)).
 const CONTROL_DATA: usize = size_of::<libc::cmsghdr>();
 /// Room for the one control message that we ask the kernel for, with some to spare.
 const RECEIVED_OCTETS: usize = 64;
@@ -47,8 +47,9 @@ pub struct Batch {
     /// How many headers the kernel has written to since they were last reset.
     used: usize,
     /// Whether the kernel says for each message which local address it was sent to.
-    informed: bool,
-    /// Whether equal replies are sent as one: only if asked for, and not refused since.
+    has_packet_info: bool,
+    /// Whether equal replies are batched with UDP segmentation: it was enabled, and the kernel has not refused it
+    /// since.
     together: bool,
 }
 
@@ -76,7 +77,7 @@ struct Slot {
 #[repr(C, align(8))]
 struct Control([u8; CONTROL_OCTETS]);
 
-/// Where the reply to a message goes that is made later, and from which local address.
+/// The client and local address for a deferred reply.
 #[derive(Clone, Debug)]
 pub struct ReturnAddress {
     name: [u8; NAME_OCTETS],
@@ -86,8 +87,8 @@ pub struct ReturnAddress {
 }
 
 impl Batch {
-    /// Allocates the buffers. `informed` is for a socket that [`tell_destination`] was called on.
-    pub fn new(informed: bool) -> Self {
+    /// Allocates the buffers. `has_packet_info` is for a socket that `enable_packet_info` was called on.
+    pub fn new(has_packet_info: bool) -> Self {
         // SAFETY: the layout is not of size zero.
         let memory = unsafe { alloc_zeroed(LAYOUT) }.cast::<Memory>();
         let Some(memory) = NonNull::new(memory) else { handle_alloc_error(LAYOUT) };
@@ -105,18 +106,18 @@ impl Batch {
                 (*header).msg_name = addr_of_mut!((*slot).name).cast();
                 (*header).msg_iov = addr_of_mut!((*at).queries[nth]);
                 (*header).msg_iovlen = 1;
-                if informed {
+                if has_packet_info {
                     (*header).msg_control = addr_of_mut!((*slot).control).cast();
                 }
             }
         }
-        Self { memory, used: BATCH, informed, together: false }
+        Self { memory, used: BATCH, has_packet_info, together: false }
     }
 
-    /// Has equal replies sent as one, if the kernel supports that. An older kernel ignores the control
-    /// message and would send the replies glued together, so support is checked first, by the socket option
-    /// and by the release: some kernels too old for it were seen to accept the option.
-    pub(crate) fn join_alike(&mut self, socket: impl AsFd) {
+    /// Enables UDP segmentation for equal replies, if the kernel supports it. An older kernel ignores the control
+    /// message and would send the replies concatenated, so support is checked first, by the socket option and by the
+    /// release: some kernels too old for it were seen to accept the option.
+    pub(crate) fn enable_segmentation(&mut self, socket: impl AsFd) {
         let release = rustix::system::uname();
         self.together = knows_segments(&release.release().to_string_lossy())
             && set_option(socket, libc::SOL_UDP, libc::UDP_SEGMENT, 0).is_ok();
@@ -145,7 +146,7 @@ impl Batch {
             unsafe {
                 let header = addr_of_mut!((*at).headers[nth].msg_hdr);
                 (*header).msg_namelen = NAME_OCTETS as libc::socklen_t;
-                (*header).msg_controllen = if self.informed { RECEIVED_OCTETS as _ } else { 0 };
+                (*header).msg_controllen = if self.has_packet_info { RECEIVED_OCTETS as _ } else { 0 };
             }
         }
         self.used = 0;
@@ -217,9 +218,9 @@ impl Batch {
         if first.refused == 0 {
             return first.unsent;
         }
-        // Replies that the kernel refuses to take as one may well be sent one by one.
+        // Replies that the kernel refuses as a group may still succeed individually.
         let alone = self.push(socket, self.groups(first.refused, false).as_slice());
-        self.together = first.may_go_on(alone.unsent);
+        self.together = first.should_keep_grouping(alone.unsent);
         first.unsent + alone.unsent
     }
 
@@ -261,8 +262,8 @@ impl Batch {
             if error.kind() == io::ErrorKind::Interrupted {
                 continue;
             }
-            // The first message could not be sent (a firewall, no route, a full queue). Drop it, as datagrams
-            // may be lost, and go on with the next.
+            // The first message could not be sent (a firewall, no route, a full queue). Drop it, as datagrams may be
+            // lost, and continue with the next.
             next += 1;
             pushed.note(*group, &error);
         }
@@ -346,9 +347,9 @@ impl Pushed {
         self.is_full |= matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ENOBUFS | libc::ENOMEM));
     }
 
-    /// Whether to keep grouping replies, given how many of the refused ones also failed on their own. If some
-    /// of them went out alone, grouping was the problem, unless buffer space was lacking, which passes.
-    fn may_go_on(&self, unsent_alone: usize) -> bool {
+    /// Whether to keep grouping replies, given how many of the refused ones also failed on their own. If some of them
+    /// went out alone, grouping was the problem, unless the cause was a temporary lack of buffer space.
+    fn should_keep_grouping(&self, unsent_alone: usize) -> bool {
         self.is_full || unsent_alone == self.refused.count_ones() as usize
     }
 }
@@ -480,19 +481,19 @@ fn from_destination(control: &mut [u8; CONTROL_OCTETS], len: usize) -> usize {
     }
 }
 
-/// Has the kernel say for each message on this UDP socket which local address it was sent to.
+/// Enables packet info, so that the kernel reports the local address of each message on this UDP socket.
 ///
 /// # Errors
 /// Those of setsockopt(2).
-pub fn tell_destination(socket: impl AsFd, ipv6: bool) -> io::Result<()> {
+pub(crate) fn enable_packet_info(socket: impl AsFd, ipv6: bool) -> io::Result<()> {
     match ipv6 {
         true => set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, 1),
         false => set_option(socket, libc::IPPROTO_IP, libc::IP_PKTINFO, 1),
     }
 }
 
-/// Has a UDP socket ignore ICMP messages about the path MTU. A forged one could have replies sent in
-/// fragments, into which an attacker can inject forged ones (RFC 9715 §3.1).
+/// Makes a UDP socket ignore ICMP messages about the path MTU. A forged one could have replies sent in fragments, into
+/// which an attacker can inject forged ones (RFC 9715 §3.1).
 ///
 /// # Errors
 /// Those of setsockopt(2).
@@ -566,9 +567,9 @@ mod tests {
         assert_eq!(batch.receive_waiting(&server).unwrap_err().kind(), io::ErrorKind::WouldBlock);
     }
 
-    fn joining(server: &UdpSocket, informed: bool) -> Batch {
-        let mut batch = Batch::new(informed);
-        batch.join_alike(server);
+    fn joining(server: &UdpSocket, has_packet_info: bool) -> Batch {
+        let mut batch = Batch::new(has_packet_info);
+        batch.enable_segmentation(server);
         assert!(batch.together, "tests run on kernels that can");
         batch
     }
@@ -588,7 +589,7 @@ mod tests {
     #[test]
     fn replies_that_are_alike_go_out_as_one() {
         let server = UdpSocket::bind("0.0.0.0:0").unwrap();
-        tell_destination(&server, false).unwrap();
+        enable_packet_info(&server, false).unwrap();
         let port = server.local_addr().unwrap().port();
         let clients = [socket(), socket()];
         let mut batch = joining(&server, true);
@@ -624,7 +625,7 @@ mod tests {
     #[test]
     fn over_ipv6_too_and_empty_ones_alone() {
         let server = UdpSocket::bind("[::]:0").unwrap();
-        tell_destination(&server, true).unwrap();
+        enable_packet_info(&server, true).unwrap();
         let client = UdpSocket::bind("[::1]:0").unwrap();
         client.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
         client.connect(("::1", server.local_addr().unwrap().port())).unwrap();
@@ -689,7 +690,7 @@ mod tests {
             (libc::EAGAIN, 1, true),
             (libc::ENOBUFS, 0, true),
         ] {
-            assert_eq!(refused(code).may_go_on(unsent_alone), together, "{code} {unsent_alone}");
+            assert_eq!(refused(code).should_keep_grouping(unsent_alone), together, "{code} {unsent_alone}");
         }
         let mut pushed = Pushed::default();
         pushed.note(0b100, &io::Error::from_raw_os_error(libc::EPERM));
@@ -709,7 +710,7 @@ mod tests {
         ] {
             assert_eq!(knows_segments(release), knows, "{release}");
         }
-        // Replies are not grouped unless `join_alike` was called.
+        // Replies are not grouped unless `enable_segmentation` was called.
         assert!(!Batch::new(false).together);
     }
 

@@ -78,13 +78,13 @@ mod tests {
     /// The result of reading these octets, and how many are left unread.
     fn read_all(mut octets: &[u8]) -> (Result<Option<IpAddr>, ConnectionBroken>, usize) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let told = runtime.block_on(read(&mut octets));
-        (told, octets.len())
+        let parsed = runtime.block_on(read(&mut octets));
+        (parsed, octets.len())
     }
 
-    fn told(octets: &[u8]) -> Result<Option<String>, ()> {
-        let (told, _) = read_all(octets);
-        told.map(|client| client.map(|client| client.to_string())).map_err(|_| ())
+    fn parsed(octets: &[u8]) -> Result<Option<String>, ()> {
+        let (parsed, _) = read_all(octets);
+        parsed.map(|client| client.map(|client| client.to_string())).map_err(|_| ())
     }
 
     const IPV4: [u8; 12] = [192, 0, 2, 7, 198, 51, 100, 1, 0x30, 0x39, 0, 53];
@@ -96,30 +96,30 @@ mod tests {
 
     #[test]
     fn takes_the_client_from_it() {
-        assert_eq!(told(&header(0x21, 0x11, &IPV4)), Ok(Some("192.0.2.7".into())));
-        assert_eq!(told(&header(0x21, 0x21, &ipv6("2001:db8::7"))), Ok(Some("2001:db8::7".into())));
-        assert_eq!(told(&header(0x21, 0x21, &ipv6("::ffff:192.0.2.7"))), Ok(Some("192.0.2.7".into())));
+        assert_eq!(parsed(&header(0x21, 0x11, &IPV4)), Ok(Some("192.0.2.7".into())));
+        assert_eq!(parsed(&header(0x21, 0x21, &ipv6("2001:db8::7"))), Ok(Some("2001:db8::7".into())));
+        assert_eq!(parsed(&header(0x21, 0x21, &ipv6("::ffff:192.0.2.7"))), Ok(Some("192.0.2.7".into())));
         // UDP clients.
-        assert_eq!(told(&header(0x21, 0x12, &IPV4)), Ok(Some("192.0.2.7".into())));
-        assert_eq!(told(&header(0x21, 0x22, &ipv6("2001:db8::7"))), Ok(Some("2001:db8::7".into())));
+        assert_eq!(parsed(&header(0x21, 0x12, &IPV4)), Ok(Some("192.0.2.7".into())));
+        assert_eq!(parsed(&header(0x21, 0x22, &ipv6("2001:db8::7"))), Ok(Some("2001:db8::7".into())));
     }
 
     #[test]
     fn a_balancer_may_speak_for_itself() {
-        assert_eq!(told(&header(0x20, 0x00, &[])), Ok(None));
-        assert_eq!(told(&header(0x20, 0x11, &IPV4)), Ok(None));
-        assert_eq!(told(&header(0x21, 0x00, b"whatever")), Ok(None));
+        assert_eq!(parsed(&header(0x20, 0x00, &[])), Ok(None));
+        assert_eq!(parsed(&header(0x20, 0x11, &IPV4)), Ok(None));
+        assert_eq!(parsed(&header(0x21, 0x00, b"whatever")), Ok(None));
     }
 
     #[test]
     fn passes_over_what_follows_the_addresses_and_no_more() {
         let tlvs = [&IPV4[..], b"\x04\x00\x03abc"].concat();
         let octets = [&header(0x21, 0x11, &tlvs)[..], b"\0\x0cquery"].concat();
-        assert_eq!(told(&octets), Ok(Some("192.0.2.7".into())));
+        assert_eq!(parsed(&octets), Ok(Some("192.0.2.7".into())));
         assert_eq!(read_all(&octets).1, 7);
         let long = [&IPV4[..], &vec![0; REST_OCTETS_MAX - IPV4.len()]].concat();
-        assert!(told(&header(0x21, 0x11, &long)).is_ok());
-        assert!(told(&header(0x21, 0x11, &[&long[..], b"x"].concat())).is_err());
+        assert!(parsed(&header(0x21, 0x11, &long)).is_ok());
+        assert!(parsed(&header(0x21, 0x11, &[&long[..], b"x"].concat())).is_err());
     }
 
     #[test]
@@ -134,17 +134,17 @@ mod tests {
             (0x21, 0x21, &[0; 35]),
             (0x21, 0x21, &IPV4), // IPv4 addresses, declared as IPv6
         ] {
-            assert!(told(&header(command, family, rest)).is_err(), "{command:x} {family:x}");
+            assert!(parsed(&header(command, family, rest)).is_err(), "{command:x} {family:x}");
         }
         let good = header(0x21, 0x11, &IPV4);
         for at in 0..12 {
             let mut bad = good.clone();
             bad[at] ^= 1;
-            assert!(told(&bad).is_err(), "octet {at} of the signature");
+            assert!(parsed(&bad).is_err(), "octet {at} of the signature");
         }
         for len in 0..good.len() {
-            assert!(told(&good[..len]).is_err(), "cut after {len}");
+            assert!(parsed(&good[..len]).is_err(), "cut after {len}");
         }
-        assert!(told(b"PROXY TCP4 192.0.2.7 198.51.100.1 12345 53\r\n").is_err());
+        assert!(parsed(b"PROXY TCP4 192.0.2.7 198.51.100.1 12345 53\r\n").is_err());
     }
 }

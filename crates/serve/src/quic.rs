@@ -1,8 +1,8 @@
 //! DNS over QUIC (RFC 9250): each stream carries one query.
 //!
-//! A QUIC handshake can be started from a forged address. While there is room, it is accepted as it comes.
-//! Once more than half of all slots, or of those that this client may have, are taken, the client first has
-//! to prove its address (RFC 9000 §8.1.2). So nobody can use up slots in another client's name.
+//! A QUIC handshake can be started from a forged address. While enough slots are free, a handshake is accepted without
+//! address validation. Once more than half of all slots, or of those that this client may have, are taken, the client
+//! first has to prove its address (RFC 9000 §8.1.2). So nobody can use up slots in another client's name.
 //!
 //! At shutdown we first stop reading the socket: later packets wait in it for the process that takes over.
 
@@ -34,7 +34,7 @@ use super::secure::Secure;
 const NO_ERROR: VarInt = VarInt::from_u32(0);
 const PROTOCOL_ERROR: VarInt = VarInt::from_u32(2);
 
-/// Queries that may be under way on one connection.
+/// Maximum concurrent queries per connection.
 const STREAMS_MAX: u32 = 100;
 /// Octets a client may send before we read them, per query and per connection.
 const STREAM_WINDOW: u32 = 8 * 1024;
@@ -43,13 +43,13 @@ const CONNECTION_WINDOW: u32 = 64 * 1024;
 const SEND_OCTETS_MAX: u64 = 256 * 1024;
 /// Limit from the first packet to the end of the handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
-/// Number of pauses in [`turns`] …
+/// Number of pauses in [`turns`].
 const TURNS: usize = 10;
-/// … and the length of each, at least. That is enough for data that passes through several tasks.
+/// Minimum length of each pause. The total is enough for data that passes through several tasks.
 const TURN: Duration = Duration::from_millis(2);
 
-/// Accepts connections until told to stop, and then closes the open ones. The socket is not read before
-/// `free` is cancelled.
+/// Accepts connections until shutdown, and then closes the open ones. The socket is not read before `free` is
+/// cancelled.
 pub(super) async fn keep(
     socket: UdpSocket,
     free: Option<CancellationToken>,
@@ -174,7 +174,7 @@ async fn serve(incoming: Incoming, asker: Asker, slot: ConnectionSlot) {
     let leave = slot.leave();
     let ended = tokio::select! {
         () = leave.notified() => Ok(()),
-        ended = converse(incoming, asker, &slot) => ended,
+        ended = serve_queries(incoming, asker, &slot) => ended,
     };
     // A connection that we close at shutdown does not count as broken.
     if ended.is_err() && !slot.connections.closing.is_cancelled() {
@@ -182,7 +182,11 @@ async fn serve(incoming: Incoming, asker: Asker, slot: ConnectionSlot) {
     }
 }
 
-async fn converse(incoming: Incoming, asker: Asker, slot: &ConnectionSlot) -> Result<(), ConnectionBroken> {
+async fn serve_queries(
+    incoming: Incoming,
+    asker: Asker,
+    slot: &ConnectionSlot,
+) -> Result<(), ConnectionBroken> {
     let connections = &slot.connections;
     let connection = match timeout(HANDSHAKE_MAX, incoming).await {
         Ok(Ok(connection)) => connection,
@@ -194,7 +198,7 @@ async fn converse(incoming: Incoming, asker: Asker, slot: &ConnectionSlot) -> Re
         let deadline = Instant::now() + connections.limits.tcp_idle;
         match timeout_at(deadline, connection.accept_bi()).await {
             Ok(Ok((send, receive))) => {
-                slot.heard();
+                slot.mark_active();
                 let (connection, connections) = (connection.clone(), Rc::clone(connections));
                 queries.spawn_local(async move {
                     if serve_stream(send, receive, &asker, &connections).await.is_err() {
@@ -216,7 +220,7 @@ async fn converse(incoming: Incoming, asker: Asker, slot: &ConnectionSlot) -> Re
     Ok(())
 }
 
-/// Whether a connection ended in order, so that it does not count as broken.
+/// Whether a connection ended gracefully, so that it does not count as broken.
 fn is_orderly_close(error: &quinn::ConnectionError, connection: &Connection) -> bool {
     use quinn::ConnectionError::*;
     match error {
@@ -234,8 +238,8 @@ async fn serve_stream(
     asker: &Asker,
     connections: &Connections,
 ) -> Result<(), ConnectionBroken> {
-    let patience = connections.limits.tcp_idle;
-    let framed = match timeout(patience, receive.read_to_end(2 + QUERY_OCTETS_MAX)).await {
+    let time_limit = connections.limits.tcp_idle;
+    let framed = match timeout(time_limit, receive.read_to_end(2 + QUERY_OCTETS_MAX)).await {
         Ok(Ok(framed)) => framed,
         Ok(Err(ReadToEndError::TooLong)) => return Err(ConnectionBroken),
         // The client cancelled the stream, or the connection is gone.
@@ -249,7 +253,7 @@ async fn serve_stream(
     let frame = |answer: &[u8]| [&(answer.len() as u16).to_be_bytes()[..], answer].concat();
     let answer = connections.answer(query, asker, frame).ok_or(ConnectionBroken)?;
     // If the client has cancelled the stream, or reads too slowly, it gets no answer.
-    if let Ok(Ok(())) = timeout(patience, send.write_all(&answer)).await {
+    if let Ok(Ok(())) = timeout(time_limit, send.write_all(&answer)).await {
         let _ = send.finish();
     }
     Ok(())
@@ -365,7 +369,7 @@ mod tests {
 
     /// The ending process may already have read the client's first packet.
     #[tokio::test]
-    async fn who_comes_at_the_end_is_served_by_the_successor() {
+    async fn a_client_during_shutdown_is_served_by_the_successor() {
         let (socket, secure, client) = place();
         let keep = |connections: &Rc<Connections>| {
             let (socket, connections) = (socket.try_clone().unwrap(), Rc::clone(connections));

@@ -13,7 +13,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 /// How often the certificate's files are checked for changes.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Creates TLS configurations. Each handshake uses the certificate that is current at that moment.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ impl Secure {
         let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             // TLS 1.2 and 1.3 (RFC 8310 §9, RFC 9325 §3.1.1).
             .with_safe_default_protocol_versions()
-            .inspect_err(|error| pointsman_log::error!(%error, "TLS cannot be had"))
+            .inspect_err(|error| pointsman_log::error!(%error, "cannot set up TLS"))
             .ok()?;
         let resolver = Arc::clone(&self.certificate);
         let mut config = builder.with_no_client_auth().with_cert_resolver(resolver);
@@ -58,9 +58,9 @@ impl Secure {
     }
 }
 
-/// Checks the files of a certificate for changes until told to stop.
-pub(super) async fn look_after(certificate: Arc<Certificate>, stop: CancellationToken) {
-    while stop.run_until_cancelled(sleep(LOOK_EVERY)).await.is_some() {
+/// Checks the files of a certificate for changes until shutdown.
+pub(super) async fn watch_certificate(certificate: Arc<Certificate>, stop: CancellationToken) {
+    while stop.run_until_cancelled(sleep(CERTIFICATE_CHECK_INTERVAL)).await.is_some() {
         if stop.run_until_cancelled(renew(Arc::clone(&certificate))).await.is_none() {
             break;
         }
@@ -76,7 +76,10 @@ pub async fn renew(certificate: Arc<Certificate>) {
             pointsman_log::info!(event = "certificate.renewed", %until, "a new certificate is in use, valid until {until}");
         }
         Ok(Err(why)) => {
-            pointsman_log::error!(event = "certificate.refused", "the certificate in use stays: {why}");
+            pointsman_log::error!(
+                event = "certificate.refused",
+                "cannot load the new certificate, so the current one stays in use: {why}"
+            );
         }
         Ok(Ok(None)) | Err(_) => {}
     }

@@ -55,7 +55,7 @@ impl Server {
         for (nth, udp) in sockets.udp.into_iter().enumerate() {
             let worker = udp::Worker {
                 socket: udp.socket,
-                informed: udp.informed,
+                has_packet_info: udp.has_packet_info,
                 limiter: limiter.clone(),
                 table: Arc::clone(&table),
                 stop: Arc::clone(&server.stop),
@@ -66,7 +66,7 @@ impl Server {
             server.spawn(format!("dns-udp-{nth}"), move || worker.run())?;
         }
         let (plain, secure): (Vec<_>, Vec<_>) =
-            sockets.listeners.into_iter().partition(|door| door.carries == Carries::Dns);
+            sockets.listeners.into_iter().partition(|entry| entry.carries == Carries::Dns);
         let quic_free = sockets.quic_free;
         let threads = [
             ("dns-tcp", plain, Vec::new(), None),
@@ -104,7 +104,7 @@ impl Server {
         sum
     }
 
-    /// The certificate that clients are shown.
+    /// The TLS server certificate.
     pub fn certificate(&self) -> Option<&Arc<Certificate>> {
         self.certificate.as_ref()
     }
@@ -136,7 +136,7 @@ impl Server {
         self.stop_streams.cancel();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
-                pointsman_log::error!("a DNS thread had ended by a panic");
+                pointsman_log::error!("a DNS thread has panicked");
             }
         }
     }

@@ -13,7 +13,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio_util::sync::CancellationToken;
 
 use super::listener::StreamListener;
-use super::mmsg::{ignore_path_mtu, tell_destination};
+use super::mmsg::{enable_packet_info, ignore_path_mtu};
 use super::udp::WAKE;
 
 /// Kernel buffer for queries that wait while all threads are busy, as far as `net.core.rmem_max` allows.
@@ -37,12 +37,12 @@ pub struct Sockets {
 pub(super) struct Udp {
     pub(super) socket: UdpSocket,
     /// Bound to all addresses, so that the kernel has to say which one a query was sent to.
-    pub(super) informed: bool,
+    pub(super) has_packet_info: bool,
 }
 
 /// A socket could not be set up.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen on {address} ({transport}): {error}{}", cure(error, *address))]
+#[error("cannot listen on {address} ({transport}): {error}{}", hint(error, *address))]
 pub struct BindError {
     address: SocketAddr,
     transport: &'static str,
@@ -190,8 +190,8 @@ impl Sockets {
     pub fn addresses(&self, carries: Carries, proxied: bool) -> Vec<SocketAddr> {
         let listeners = self.listeners.iter();
         let listeners =
-            listeners.filter(|door| door.carries == carries && door.balancers.is_some() == proxied);
-        listeners.filter_map(|door| door.listener.local_addr().ok()).collect()
+            listeners.filter(|entry| entry.carries == carries && entry.balancers.is_some() == proxied);
+        listeners.filter_map(|entry| entry.listener.local_addr().ok()).collect()
     }
 
     /// Addresses that QUIC is served on.
@@ -199,7 +199,7 @@ impl Sockets {
         self.quic.iter().filter_map(|socket| socket.local_addr().ok()).collect()
     }
 
-    /// The certificate that clients get to see.
+    /// The TLS server certificate.
     pub fn certificate(&self) -> Option<&Arc<Certificate>> {
         self.certificate.as_ref()
     }
@@ -216,7 +216,7 @@ impl Sockets {
     pub fn descriptors(&self) -> io::Result<Vec<OwnedFd>> {
         let udp = self.udp.iter().map(|udp| udp.socket.as_fd());
         let quic = self.quic.iter().map(UdpSocket::as_fd);
-        let listeners = self.listeners.iter().map(|door| door.listener.as_fd());
+        let listeners = self.listeners.iter().map(|entry| entry.listener.as_fd());
         udp.chain(quic).chain(listeners).map(|socket| socket.try_clone_to_owned()).collect()
     }
 }
@@ -279,31 +279,31 @@ fn prepare_udp(socket: Socket, address: SocketAddr) -> io::Result<Udp> {
     socket.set_nonblocking(false)?;
     socket.set_read_timeout(Some(WAKE))?;
     ignore_path_mtu(&socket, address.is_ipv6())?;
-    let informed = address.ip().is_unspecified();
-    if informed {
-        tell_destination(&socket, address.is_ipv6())?;
+    let has_packet_info = address.ip().is_unspecified();
+    if has_packet_info {
+        enable_packet_info(&socket, address.is_ipv6())?;
     }
-    Ok(Udp { socket: socket.into(), informed })
+    Ok(Udp { socket: socket.into(), has_packet_info })
 }
 
 fn unbound(transport: &'static str, error: io::Error) -> BindError {
     BindError { address: SocketAddr::new(IpAddr::from([0, 0, 0, 0]), 0), transport, error }
 }
 
-/// What the operator can do about the error; empty if there is no advice.
-fn cure(error: &io::Error, address: SocketAddr) -> String {
+/// A hint on how to fix the error; empty if there is none.
+fn hint(error: &io::Error, address: SocketAddr) -> String {
     let port = address.port();
-    let cure: &dyn fmt::Display = match error.kind() {
+    let hint: &dyn fmt::Display = match error.kind() {
         io::ErrorKind::AddrInUse => &format_args!(
-            "another process has it; `ss -lnup sport = :{port}` and `ss -lntp sport = :{port}` tell which"
+            "another process uses this address; `ss -lnup sport = :{port}` and `ss -lntp sport = :{port}` show which"
         ),
         io::ErrorKind::PermissionDenied => {
-            &"ports below 1024 take a capability; in the systemd unit: AmbientCapabilities=CAP_NET_BIND_SERVICE"
+            &"ports below 1024 require a capability; in the systemd unit: AmbientCapabilities=CAP_NET_BIND_SERVICE"
         }
         io::ErrorKind::AddrNotAvailable => {
-            &"no interface has this address; `ip address` lists those there are"
+            &"no interface has this address; `ip address` lists the available addresses"
         }
         _ => return String::new(),
     };
-    format!("; {cure}")
+    format!("; {hint}")
 }

@@ -23,12 +23,12 @@ const WRITE_OCTETS: usize = 16 * 1024;
 
 /// Answers queries until the client leaves or is idle for too long. Zones are sent one after the other, and
 /// answers to other queries are sent between their messages, so that no query waits for a whole zone (RFC
-/// 7766 §6.2.1.1). `outdated` means a TLS version below 1.3, over which no zones are sent.
-pub(super) async fn converse(
+/// 7766 §6.2.1.1). `is_old_tls` means a TLS version below 1.3, over which no zones are sent.
+pub(super) async fn serve_queries(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     asker: Asker,
     slot: &ConnectionSlot,
-    outdated: bool,
+    is_old_tls: bool,
 ) -> Result<(), ConnectionBroken> {
     let connections = &slot.connections;
     let (mut input, mut output) = (Vec::new(), Vec::new());
@@ -36,8 +36,8 @@ pub(super) async fn converse(
     let idle = connections.limits.tcp_idle;
     loop {
         if running.is_none() {
-            // The idle limit runs until a query is complete, so that a client cannot stay by sending it
-            // slowly.
+            // The idle limit runs until a query is complete, so that a client cannot hold the connection by sending a
+            // query slowly.
             let deadline = Instant::now() + idle;
             while whole(&input)?.is_none() {
                 input.reserve(READ_OCTETS);
@@ -52,22 +52,22 @@ pub(super) async fn converse(
             // The secondary fetches the zone again, from the process that takes over.
             return Ok(());
         } else if input.len() < READ_OCTETS {
-            glance(stream, &mut input).await;
+            read_available(stream, &mut input).await;
         }
         let mut taken = 0;
         while let Some(query) = whole(&input[taken..])? {
             if running.is_some() && asks_for_zone(query) {
-                // The queries behind it wait too: the client has to read this zone before it gets another.
+                // Later queries wait too: the client must read this zone before it gets another.
                 break;
             }
             taken += 2 + query.len();
-            slot.heard();
+            slot.mark_active();
             let append = |answer: &[u8]| push(&mut output, answer);
             if let Some(answered) = connections.update(query, &asker) {
                 push(&mut output, &answered.await.map_err(|_| ConnectionBroken)?);
                 continue;
             }
-            match connections.transfer(query, &asker, outdated) {
+            match connections.transfer(query, &asker, is_old_tls) {
                 // Only a message that is not a DNS query gets no answer; the connection is closed.
                 None => connections.answer(query, &asker, append).ok_or(ConnectionBroken)?,
                 Some(TransferReply::Reply(message)) => push(&mut output, &message),
@@ -82,8 +82,8 @@ pub(super) async fn converse(
             match transfer.next() {
                 Some(message) => {
                     push(&mut output, &message);
-                    running = Some(hand_over(stream, &mut output, idle, transfer).await?);
-                    slot.heard();
+                    running = Some(send_transfer_part(stream, &mut output, idle, transfer).await?);
+                    slot.mark_active();
                 }
                 None => transfer.completed(),
             }
@@ -106,7 +106,7 @@ fn push(output: &mut Vec<u8>, message: &[u8]) {
 
 /// Reads what has already arrived, without waiting. Errors and the end of the stream are left for the next
 /// read that waits.
-async fn glance(stream: &mut (impl AsyncRead + Unpin), input: &mut Vec<u8>) {
+async fn read_available(stream: &mut (impl AsyncRead + Unpin), input: &mut Vec<u8>) {
     let mut piece = [0; READ_OCTETS];
     let mut buffer = ReadBuf::new(&mut piece);
     poll_fn(|context| {
@@ -118,15 +118,15 @@ async fn glance(stream: &mut (impl AsyncRead + Unpin), input: &mut Vec<u8>) {
 }
 
 /// Sends the pending part of a zone. If the client reads too slowly, its transfer is cut off.
-async fn hand_over(
+async fn send_transfer_part(
     stream: &mut (impl AsyncWrite + Unpin),
     output: &mut Vec<u8>,
     idle: Duration,
     mut transfer: Transfer,
 ) -> Result<Transfer, ConnectionBroken> {
     let (octets, start) = (output.len(), Instant::now());
-    let patience = idle.min(transfer.patience(octets));
-    let written = write(stream, output, patience).await;
+    let time_limit = idle.min(transfer.time_limit(octets));
+    let written = write(stream, output, time_limit).await;
     let waited = start.elapsed();
     match written {
         Ok(()) => {
@@ -134,7 +134,7 @@ async fn hand_over(
             Ok(transfer)
         }
         Err(broken) => {
-            if waited >= patience {
+            if waited >= time_limit {
                 transfer.cut_off(waited);
             }
             Err(broken)
@@ -145,7 +145,7 @@ async fn hand_over(
 async fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     output: &mut Vec<u8>,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<(), ConnectionBroken> {
     if output.is_empty() {
         return Ok(());
@@ -155,7 +155,7 @@ async fn write(
         // TLS buffers what the socket did not accept at once.
         stream.flush().await
     };
-    let written = timeout(patience, writing).await;
+    let written = timeout(time_limit, writing).await;
     output.clear();
     match written {
         Ok(Ok(())) => Ok(()),
@@ -238,7 +238,7 @@ mod tests {
             let mut said = Vec::new();
             (0..40).for_each(|_| push(&mut said, &query));
             let mut client = Client { said: Cursor::new(said), pieces: Vec::new() };
-            assert!(converse(&mut client, ASKER, &slot, false).await.is_ok());
+            assert!(serve_queries(&mut client, ASKER, &slot, false).await.is_ok());
             let total: usize = client.pieces.iter().sum();
             let pieces = total.div_ceil(WRITE_OCTETS);
             assert!(client.pieces.len() <= pieces, "{name}: {:?}", client.pieces);
@@ -270,7 +270,7 @@ mod tests {
     /// A client that asks for more zones on one connection than it may fetch at once gets all of them, one
     /// after the other.
     #[tokio::test]
-    async fn a_connection_takes_one_place() {
+    async fn a_connection_takes_one_transfer_slot() {
         let (mut ours, mut theirs) = tokio::io::duplex(4096);
         let many = TRANSFERS_PER_CLIENT_MAX as u16 + 2;
         let mut wanted = Vec::new();
@@ -286,13 +286,13 @@ mod tests {
         };
         let connections = connections();
         let slot = connections.enter(Transport::Tcp, None).unwrap();
-        let (conversed, ()) = tokio::join!(converse(&mut ours, ASKER, &slot, false), asking);
-        assert!(conversed.is_ok());
+        let (outcome, ()) = tokio::join!(serve_queries(&mut ours, ASKER, &slot, false), asking);
+        assert!(outcome.is_ok());
     }
 
     /// A client that has used up its waiting time is cut off, even if the idle limit is longer.
     #[tokio::test]
-    async fn who_takes_a_zone_too_slowly_loses_its_place() {
+    async fn a_slow_transfer_loses_its_slot() {
         let connections = connections();
         let Some(TransferReply::Stream(mut transfer)) = connections.transfer(&zone_query(1), &ASKER, false)
         else {
@@ -301,7 +301,7 @@ mod tests {
         let (mut ours, _theirs) = tokio::io::duplex(16);
         transfer.taken(0, WAIT_MAX - Duration::from_millis(50));
         let (start, idle) = (Instant::now(), Duration::from_secs(60));
-        let handed = hand_over(&mut ours, &mut vec![0; 100], idle, transfer).await;
+        let handed = send_transfer_part(&mut ours, &mut vec![0; 100], idle, transfer).await;
         assert!(handed.is_err() && start.elapsed() < Duration::from_secs(20));
         // The idle limit applies to transfers too.
         let Some(TransferReply::Stream(transfer)) = connections.transfer(&zone_query(1), &ASKER, false)
@@ -309,7 +309,7 @@ mod tests {
             panic!("the place is free again")
         };
         let idle = Duration::from_millis(50);
-        assert!(hand_over(&mut ours, &mut vec![0; 100], idle, transfer).await.is_err());
+        assert!(send_transfer_part(&mut ours, &mut vec![0; 100], idle, transfer).await.is_err());
         assert!(start.elapsed() < Duration::from_secs(20));
     }
 }

@@ -22,12 +22,12 @@ use super::dnstap::Tap;
 use super::listener::StreamListener;
 use super::published::Published;
 use super::quic;
-use super::secure::{Secure, look_after};
+use super::secure::{Secure, watch_certificate};
 use super::update::Updates;
 
-/// At shutdown, clients that have just connected have this long to send their queries.
+/// At shutdown, the time that newly connected clients get to send their queries.
 const LAST_QUERIES: Duration = Duration::from_millis(50);
-/// After that, connections have this long to finish writing and to close.
+/// After `LAST_QUERIES`, the time that connections get to finish writing and to close.
 const LAST_WRITES: Duration = Duration::from_millis(200);
 
 /// Listeners, and what the thread that serves them needs.
@@ -46,7 +46,7 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Serves connections until told to stop.
+    /// Serves connections until shutdown.
     pub(super) fn run(self, runtime: Runtime) {
         let Self { listeners, quic, quic_free, certificate, table, limits, stop, published, updates, tap } =
             self;
@@ -55,10 +55,10 @@ impl Worker {
         let (tasks, endpoints) = (TaskTracker::new(), TaskTracker::new());
         let accepting = async {
             if let Some(certificate) = certificate {
-                tasks.spawn_local(look_after(certificate, connections.stop.clone()));
+                tasks.spawn_local(watch_certificate(certificate, connections.stop.clone()));
             }
-            for door in listeners {
-                tasks.spawn_local(door.keep(Rc::clone(&connections), secure.clone(), tasks.clone()));
+            for listener in listeners {
+                tasks.spawn_local(listener.keep(Rc::clone(&connections), secure.clone(), tasks.clone()));
             }
             for socket in quic {
                 if let Some(secure) = &secure {

@@ -17,7 +17,7 @@ const OCTETS_PER_SECOND_MIN: u64 = 16 * 1024;
 /// How long a client may keep us waiting beyond the time that its data takes at that rate.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The transfers under way, in total and per client.
+/// The transfers in progress, in total and per client.
 #[derive(Debug, Default)]
 pub(super) struct TransferSlots {
     taken: usize,
@@ -29,7 +29,7 @@ impl TransferSlots {
     pub(super) fn take(&mut self, client: IpAddr) -> Result<(), &'static str> {
         let of_client = self.clients.get(&client).copied().unwrap_or_default();
         if of_client >= TRANSFERS_PER_CLIENT_MAX {
-            return Err("it has as many transfers under way as one client may have");
+            return Err("the client has reached its limit of concurrent transfers");
         }
         if self.taken >= TRANSFERS_MAX {
             return Err("too many transfers at once");
@@ -61,7 +61,7 @@ pub(super) struct TransferPace {
 
 impl TransferPace {
     /// How long the client may take to read this many more octets.
-    pub(super) fn patience(&self, octets: usize) -> Duration {
+    pub(super) fn time_limit(&self, octets: usize) -> Duration {
         let due = Duration::from_millis((self.octets + octets as u64) * 1000 / OCTETS_PER_SECOND_MIN);
         (WAIT_MAX + due).saturating_sub(self.waited)
     }
@@ -78,36 +78,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_shared_and_given_back() {
-        let mut places = TransferSlots::default();
+    fn slots_are_limited_and_freed() {
+        let mut transfer_slots = TransferSlots::default();
         let client = |nth: u8| IpAddr::from([192, 0, 2, nth]);
-        let all =
-            |places: &mut TransferSlots, nth| (0..).take_while(|_| places.take(client(nth)).is_ok()).count();
-        assert_eq!(all(&mut places, 1), TRANSFERS_PER_CLIENT_MAX);
-        let rest: usize = (2..50).map(|nth| all(&mut places, nth)).sum();
+        let all = |transfer_slots: &mut TransferSlots, nth| {
+            (0..).take_while(|_| transfer_slots.take(client(nth)).is_ok()).count()
+        };
+        assert_eq!(all(&mut transfer_slots, 1), TRANSFERS_PER_CLIENT_MAX);
+        let rest: usize = (2..50).map(|nth| all(&mut transfer_slots, nth)).sum();
         assert_eq!(rest, TRANSFERS_MAX - TRANSFERS_PER_CLIENT_MAX);
         // A client without a slot cannot free one.
-        places.give_back(client(200));
-        assert!(places.take(client(200)).is_err());
-        places.give_back(client(1));
-        assert!(places.take(client(200)).is_ok() && places.take(client(1)).is_err());
-        places.give_back(client(200));
-        (0..TRANSFERS_PER_CLIENT_MAX).for_each(|_| places.give_back(client(1)));
-        assert!(!places.clients.contains_key(&client(1)), "who left is forgotten");
+        transfer_slots.give_back(client(200));
+        assert!(transfer_slots.take(client(200)).is_err());
+        transfer_slots.give_back(client(1));
+        assert!(transfer_slots.take(client(200)).is_ok() && transfer_slots.take(client(1)).is_err());
+        transfer_slots.give_back(client(200));
+        (0..TRANSFERS_PER_CLIENT_MAX).for_each(|_| transfer_slots.give_back(client(1)));
+        assert!(!transfer_slots.clients.contains_key(&client(1)), "who left is forgotten");
     }
 
     #[test]
-    fn who_takes_enough_may_take_for_as_long_as_it_needs() {
+    fn a_fast_enough_transfer_has_no_time_limit() {
         let second = Duration::from_secs(1);
         let mut pace = TransferPace::default();
         for _ in 0..100_000 {
             pace.add(OCTETS_PER_SECOND_MIN as usize, second);
         }
-        assert_eq!(pace.patience(0), WAIT_MAX);
-        assert_eq!(pace.patience(OCTETS_PER_SECOND_MIN as usize), WAIT_MAX + second);
+        assert_eq!(pace.time_limit(0), WAIT_MAX);
+        assert_eq!(pace.time_limit(OCTETS_PER_SECOND_MIN as usize), WAIT_MAX + second);
         // At half the required rate, the allowance lasts twice as long.
         let mut waits = 0;
-        while pace.patience(0) > Duration::ZERO {
+        while pace.time_limit(0) > Duration::ZERO {
             pace.add(OCTETS_PER_SECOND_MIN as usize / 2, second);
             waits += 1;
         }

@@ -24,14 +24,14 @@ pub(super) const WAKE: Duration = Duration::from_millis(197);
 /// Batches that are still answered after the signal to stop, so that queries which have already arrived are
 /// not lost.
 const LAST_BATCHES_MAX: usize = 256;
-/// Wait after a receive error that may pass, such as a lack of kernel memory.
+/// Pause after a transient receive error, such as a lack of kernel memory.
 const FAULT_PAUSE: Duration = Duration::from_millis(10);
 
 /// A UDP socket, and what the thread that serves it needs.
 pub(super) struct Worker {
     pub(super) socket: UdpSocket,
     /// Whether the socket is bound to all addresses, so that the kernel says which one a query was sent to.
-    pub(super) informed: bool,
+    pub(super) has_packet_info: bool,
     /// Response rate limiter, shared by all UDP threads.
     pub(super) limiter: Limiter,
     pub(super) table: Arc<ArcSwap<Table>>,
@@ -42,17 +42,17 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Answers queries until told to stop.
+    /// Answers queries until shutdown.
     pub(super) fn run(self) {
-        let Self { socket, informed, limiter, table, stop, published, updates, mut tap } = self;
+        let Self { socket, has_packet_info, limiter, table, stop, published, updates, mut tap } = self;
         let socket = Arc::new(socket);
         // Dynamic updates in a batch: their number, the message and the client.
         let mut taken: Vec<(usize, Vec<u8>, IpAddr)> = Vec::new();
         let mut table = Cache::new(table);
-        let mut batch = Batch::new(informed);
-        batch.join_alike(&*socket);
+        let mut batch = Batch::new(has_packet_info);
+        batch.enable_segmentation(&*socket);
         let mut worker = WorkerState { limiter, ..WorkerState::new(Rng::new(), Clock.seconds()) };
-        // Batches that may still be answered once told to stop.
+        // Batches that may still be answered during shutdown.
         let mut left = LAST_BATCHES_MAX;
         loop {
             let stopping = stop.load(Ordering::Relaxed);
@@ -95,7 +95,7 @@ impl Worker {
             for (nth, message, client) in taken.drain(..) {
                 let to = batch.return_address(nth);
                 let request = UpdateRequest::datagram(message, client, Arc::clone(&socket), to);
-                // If too many wait, this one is lost like any datagram, and the client asks again.
+                // If the queue is full, the update is lost like any datagram, and the client retries.
                 if let Some(updates) = &updates {
                     updates.offer(request);
                 }

@@ -1,4 +1,4 @@
-//! Dynamic updates on their way to the control loop, which answers them: that takes longer than an answer from the table.
+//! Passes dynamic updates to the control loop. Applying an update takes too long for the threads that answer queries.
 
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl UpdateRequest {
         Self { message, client, to: ReplyTo::Datagram(socket, Box::new(to)) }
     }
 
-    /// An update that came over a connection; the answer comes out of the receiver.
+    /// An update that came over a connection, and the receiver for its reply.
     pub(super) fn connection(message: Vec<u8>, client: IpAddr) -> (Self, oneshot::Receiver<Vec<u8>>) {
         let (reply, answered) = oneshot::channel();
         (Self { message, client, to: ReplyTo::Connection(reply) }, answered)
@@ -57,10 +57,10 @@ impl UpdateRequest {
     }
 }
 
-/// Where updates are handed over; `None` if nobody takes them.
+/// The sender for updates; `None` if nothing processes them.
 pub(super) type Updates = Option<UpdateSender>;
 
-/// Most updates that wait to be taken from the queue.
+/// Capacity of the update queue.
 const QUEUED_MAX: usize = 1024;
 
 /// Hands updates over to an [`UpdateQueue`].
@@ -78,7 +78,7 @@ pub struct UpdateQueue {
 }
 
 impl UpdateSender {
-    /// Queues an update, or drops and counts it if too many wait.
+    /// Queues an update, or drops and counts it if the queue is full.
     pub(super) fn offer(&self, request: UpdateRequest) {
         if self.requests.try_send(request).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);

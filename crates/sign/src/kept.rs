@@ -1,7 +1,7 @@
-//! Signatures that were made earlier, so that after a change, or after a restart, only new records are signed.
+//! A cache of earlier signatures, so that only new records are signed after a change or a restart.
 //!
-//! A signature is found by what it signs and by its key. Its times do not matter for that: an earlier
-//! signature that stays valid for long enough is as good as a new one.
+//! The cache key covers the signed data and the signing key, but not the validity period. An earlier signature that
+//! stays valid for long enough is reused.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use ring::digest::{Context, SHA256, digest};
 use super::validity::{SKEW, Validity};
 use super::{SIGNATURE_OCTETS, Signature, SignatureTimes, SigningKey};
 
-/// How much of a SHA-256 digest is used: more than enough to tell the sets of a zone apart.
+/// Bytes of the SHA-256 digest that are used: more than enough to distinguish the record sets of a zone.
 const DIGEST_OCTETS: usize = 16;
 /// Size of an entry: digest, inception, expiration, signature.
 const ENTRY: usize = DIGEST_OCTETS + 8 + SIGNATURE_OCTETS;
@@ -33,7 +33,7 @@ pub struct Made {
 pub struct Kept(HashMap<Digest, Made>);
 
 impl Kept {
-    /// Reads what [`Kept::octets`] has written. Damaged data count as empty.
+    /// Parses the output of [`Kept::octets`]. Damaged data gives an empty cache.
     pub fn read(octets: &[u8]) -> Self {
         let whole =
             octets.split_last_chunk::<32>().filter(|(rest, sum)| digest(&SHA256, rest).as_ref() == *sum);

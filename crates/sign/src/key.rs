@@ -18,7 +18,7 @@ pub(crate) const DIGEST_SHA256: u8 = 2;
 /// The only value of the protocol field (RFC 4034 §2.1.2).
 const PROTOCOL: u8 = 3;
 
-/// A signature as it stands in an RRSIG record.
+/// The signature field of an RRSIG record.
 pub type Signature = [u8; SIGNATURE_OCTETS];
 
 /// The algorithms that keys can have: the two that are recommended for signing and small enough for UDP
@@ -68,7 +68,7 @@ impl fmt::Display for Algorithm {
 pub enum Flags {
     /// A zone key: 256.
     Zone = 256,
-    /// A zone key that the parent may point at: 257, the secure entry point.
+    /// A zone key that the parent's DS record may refer to: 257, the secure entry point.
     SecureEntryPoint = 257,
 }
 
@@ -82,22 +82,23 @@ impl Flags {
 /// A private key as a PKCS#8 document (RFC 5958), in DER. `Debug` does not reveal it.
 pub struct Pkcs8(Box<[u8]>);
 
-/// PKCS#8 up to the private half of a P-256 key, and between its halves (RFC 5208, RFC 5915).
+/// The PKCS#8 bytes before the private part of a P-256 key, and between the private and public parts (RFC 5208, RFC
+/// 5915).
 const P256_HEAD: [u8; 36] = [
     0x30, 0x81, 0x87, 2, 1, 0, 0x30, 0x13, 6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1, 6, 8, 0x2a, 0x86, 0x48,
     0xce, 0x3d, 3, 1, 7, 4, 0x6d, 0x30, 0x6b, 2, 1, 1, 4, 0x20,
 ];
 const P256_MIDDLE: [u8; 6] = [0xa1, 0x44, 3, 0x42, 0, 4];
-/// PKCS#8 up to the private half of an Ed25519 key (RFC 8410 §7).
+/// PKCS#8 bytes before the private part of an Ed25519 key (RFC 8410 §7).
 const ED25519_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
 impl Pkcs8 {
-    /// A P-256 key by its halves, as DNS software writes them: the private number, and both public coordinates.
+    /// Builds a P-256 key from the form that DNS software writes: the private scalar and both public coordinates.
     pub fn p256(private: &[u8; 32], public: &[u8; 64]) -> Self {
         Self::new([&P256_HEAD[..], private, &P256_MIDDLE, public].concat())
     }
 
-    /// An Ed25519 key by its private half.
+    /// Builds an Ed25519 key from its private part.
     pub fn ed25519(private: &[u8; 32]) -> Self {
         Self::new([&ED25519_HEAD[..], private].concat())
     }
@@ -122,7 +123,7 @@ impl fmt::Debug for Pkcs8 {
 /// Why a key cannot be made or used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyError {
-    /// The document is no PKCS#8, or contains another kind of key.
+    /// The document is not PKCS#8, or contains another kind of key.
     #[error("not a private key for {algorithm} in PKCS#8: {why}")]
     Rejected {
         /// The algorithm that was expected.
@@ -130,11 +131,11 @@ pub enum KeyError {
         /// The reason that the library gives.
         why: String,
     },
-    /// The system gave no random octets.
-    #[error("the system has no random octets to make a key of")]
+    /// The system's random number generator failed.
+    #[error("cannot generate a key: the system's random number generator failed")]
     NoRandom,
     /// The key does not verify its own signatures.
-    #[error("the private and the public half do not belong together")]
+    #[error("the private key does not match the public key")]
     Halves,
 }
 
@@ -152,10 +153,10 @@ enum Pair {
 }
 
 impl SigningKey {
-    /// Makes a new key, and the document that must be kept of it.
+    /// Generates a key, and the PKCS#8 document in which to store it.
     ///
     /// # Errors
-    /// The system gave no random octets.
+    /// The system's random number generator failed.
     pub fn generate(
         algorithm: Algorithm,
         flags: Flags,
@@ -166,8 +167,8 @@ impl SigningKey {
                 let made = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, random);
                 Pkcs8::new(made.map_err(|_| KeyError::NoRandom)?.as_ref())
             }
-            // Any 32 octets are a private key (RFC 8032 §5.1.5). The library would write both halves, in a
-            // form that OpenSSL 3.0 does not read.
+            // Any 32 octets are a private key (RFC 8032 §5.1.5). The library would write the public key too, in a form
+            // that OpenSSL 3.0 does not read.
             Algorithm::Ed25519 => {
                 let private = ring::rand::generate::<[u8; 32]>(random).map_err(|_| KeyError::NoRandom)?;
                 Pkcs8::ed25519(&private.expose())
@@ -179,7 +180,7 @@ impl SigningKey {
     /// Reads a key from its document. Its first signature is made and verified here, so that later ones cannot fail.
     ///
     /// # Errors
-    /// The document is not one for this algorithm, or its halves do not match.
+    /// The document is not one for this algorithm, or its private and public keys do not match.
     pub fn from_pkcs8(algorithm: Algorithm, flags: Flags, document: &[u8]) -> Result<Self, KeyError> {
         let rejected = |why: &dyn fmt::Display| KeyError::Rejected { algorithm, why: why.to_string() };
         let pair = match algorithm {
@@ -188,7 +189,7 @@ impl SigningKey {
                 let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, document, &random);
                 Pair::Ecdsa(Box::new(pair.map_err(|why| rejected(&why))?), random)
             }
-            // OpenSSL writes the form without the public half.
+            // OpenSSL writes the form without the public key.
             Algorithm::Ed25519 => Pair::Ed25519(
                 Ed25519KeyPair::from_pkcs8_maybe_unchecked(document).map_err(|why| rejected(&why))?,
             ),
@@ -211,8 +212,9 @@ impl SigningKey {
     /// Signs a message. ECDSA mixes fresh random octets with the key and the message, so that two signatures
     /// of one message differ; Ed25519 gives the same one each time.
     pub fn sign(&self, message: &[u8]) -> Signature {
-        self.try_sign(message)
-            .expect("only missing randomness makes it fail, and getrandom(2) fails never once it has worked")
+        self.try_sign(message).expect(
+            "signing fails only without randomness, and getrandom(2) never fails after it has worked once",
+        )
     }
 
     fn try_sign(&self, message: &[u8]) -> Option<Signature> {
@@ -254,7 +256,7 @@ impl SigningKey {
         self.tag
     }
 
-    /// The public half, as it stands in a DNSKEY record.
+    /// The public key field of the DNSKEY record.
     pub fn public(&self) -> &[u8] {
         self.pair.public()
     }
@@ -435,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_key() {
+    fn rejects_invalid_keys() {
         let (_, document) =
             SigningKey::generate(Algorithm::Ed25519, Flags::Zone, &SystemRandom::new()).unwrap();
         let refused = SigningKey::from_pkcs8(Algorithm::EcdsaP256Sha256, Flags::Zone, document.reveal());

@@ -1,12 +1,11 @@
-//! Keys and signatures of signed zones (DNSSEC, RFC 4033–4035), all in memory.
+//! DNSSEC keys, key rollovers and signatures (RFC 4033–4035).
 //!
-//! A [`SigningKey`] makes signatures, and its own DNSKEY and DS records (`key`). [`ZoneKeys`] are what a
-//! signer needs to know of a zone's keys at one moment: which are published, which sign what, and which the
-//! parent is asked to point at (`zone_keys`). The operator's settings for keys are a [`KeyPolicy`]
-//! (`policy`). The stored state of each key (`life`) changes with time, and with what is seen at the parent
-//! (`rollover`). The parent's DS records are compared with the keys (`parent`), and a [`ZoneView`] shows all
-//! of it (`view`). Key files are read by `sys`; sites can share them (`shared`). A [`Signer`] signs sets of records (`rrset`), and NSEC
-//! records prove what does not exist (`nsec`).
+//! The crate reads no files and no clock. Rollovers keep one invariant: any combination of answers that caches may
+//! still hold must validate. Private keys never appear in `Debug` output, and are encrypted before sites share them.
+//!
+//! A [`KeyRing`] holds the state of a zone's keys, and advances it according to a [`KeyPolicy`] and the DS records at
+//! the parent. The ring yields [`ZoneKeys`]: which keys are published, which sign, and which the parent should refer
+//! to. A [`Signer`] signs record sets with those keys. A [`ZoneView`] shows the state to operators.
 
 mod kept;
 mod key;

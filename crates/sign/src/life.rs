@@ -1,4 +1,4 @@
-//! What is remembered of a key, what it waits for, and why an order about keys may be refused.
+//! The stored state of a key, what it waits for, and why a key command can be refused.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{Algorithm, Role};
 
-/// How long a removed key is remembered, and its file kept: if it was removed too soon, by a clock that was
-/// wrong, an operator can still bring it back.
+/// How long the state and file of a removed key are retained, so that an operator can restore a key that a wrong clock
+/// removed too early.
 pub const KEPT_AFTER_REMOVAL: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// State of a key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyState {
-    /// Made, and not in the zone yet.
+    /// Generated, but not yet in the zone.
     Generated,
     /// In the zone, but not all caches know it yet.
     Published,
@@ -59,7 +59,7 @@ pub struct Life {
     /// When all caches knew it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<Timestamp>,
-    /// When it came into use; for a key that the parent points at: when its DS was seen there.
+    /// When the key became active. For a KSK or CSK: when its DS record was seen at the parent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active: Option<Timestamp>,
     /// When its successor came into use.
@@ -70,7 +70,7 @@ pub struct Life {
     pub removed: Option<Timestamp>,
 }
 
-/// A key in the stored state of a zone's keys, which has everything but the private half.
+/// The stored state of a key: everything except the key material.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeyRecord {
     /// Key tag; no other key of the zone has the same.
@@ -127,7 +127,7 @@ impl KeyRecord {
     }
 }
 
-/// A zone's return to unsigned.
+/// The progress of making a zone unsigned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Unsign {
     /// When it was ordered: since then CDS and CDNSKEY ask the parent to remove the zone's DS.
@@ -144,7 +144,7 @@ pub struct Turn {
     pub tag: u16,
     /// Role of the key.
     pub role: Role,
-    /// The new state; `None`: the key is forgotten.
+    /// The new state; `None` if the key is deleted.
     pub to: Option<KeyState>,
 }
 
@@ -156,7 +156,7 @@ pub enum WaitFor {
     Service,
     /// For caches to learn of it.
     Caches,
-    /// For the parent to point at it.
+    /// For the parent to publish its DS record.
     Parent,
     /// For the end of its lifetime, when a successor takes over.
     Successor,
@@ -176,31 +176,33 @@ pub struct Wait {
     pub until: Option<Timestamp>,
 }
 
-/// Why an order about a zone's keys is refused.
+/// Why a command for a zone's keys is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
     /// There is no such key.
     #[error("there is no key {0}")]
     NoSuchKey(u16),
-    /// No key of this role is in use, so that there is none to succeed.
-    #[error("there is no active {0} to succeed; a zone's first key is active once the parent points at it")]
-    NothingToRoll(Role),
-    /// A new key is on its way already, and only one rollover may run at a time.
-    #[error("key {0} is already on its way in: one rollover at a time")]
-    UnderWay(u16),
-    /// It is a zone-signing key: the parent points at KSK and CSK only.
-    #[error("key {0} is a zone-signing key: the parent does not point at it")]
-    NoEntry(u16),
-    /// The parent must not point at the key yet: caches may not know it.
+    /// The role has no active key to replace.
     #[error(
-        "key {0} is {word}, not ready: until all caches know it, a DS at the parent would break the zone; take the DS away",
+        "there is no active {0} to replace; a zone's first key becomes active once the parent has its DS record"
+    )]
+    NothingToRoll(Role),
+    /// A rollover is already in progress, and only one may run at a time.
+    #[error("key {0} is already being introduced; only one rollover can run at a time")]
+    UnderWay(u16),
+    /// The key is a zone-signing key. Only a KSK or CSK has a DS record.
+    #[error("key {0} is a zone-signing key: it has no DS record at the parent")]
+    NoEntry(u16),
+    /// The parent must not publish the DS record yet, because caches may not know the key.
+    #[error(
+        "key {0} is {word}, not ready: until all caches know it, a DS at the parent would break the zone; remove the DS record",
         word = .1.word()
     )]
     NotReady(u16, KeyState),
-    /// The zone is on its way back to unsigned.
-    #[error("the zone is on its way back to unsigned; end that first with `pointsman keys unsign --cancel`")]
+    /// The zone is being unsigned.
+    #[error("the zone is being unsigned; cancel that first with `pointsman keys unsign --cancel`")]
     Unsigning,
-    /// The zone is not on its way back to unsigned.
-    #[error("the zone is not on its way back to unsigned")]
+    /// The zone is not being unsigned.
+    #[error("the zone is not being unsigned")]
     NotUnsigning,
 }

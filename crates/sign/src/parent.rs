@@ -25,7 +25,7 @@ pub enum ParentView {
         /// Tags of the keys that are named.
         tags: Vec<u16>,
     },
-    /// The DS records do not fit the keys: validating resolvers cannot resolve the zone, or take it for unsigned.
+    /// The DS records do not match the keys: validating resolvers cannot resolve the zone, or treat it as unsigned.
     Differs {
         /// When the parent was asked.
         at: Timestamp,
@@ -49,7 +49,7 @@ impl ParentView {
     pub const WORDS: [&str; 4] = ["unknown", "without", "agrees", "differs"];
 }
 
-/// The DS sets that the servers of a parent have answered.
+/// The DS sets that the parent's name servers returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ParentSays {
     /// RDATA of the DS records, one list for each server that answered.
@@ -114,7 +114,7 @@ mod tests {
     use crate::{Algorithm, Flags, KeyRecord, Role};
 
     #[test]
-    fn compares_what_is_said() {
+    fn compares_ds_sets_with_keys() {
         let zone = Name::parse("example").unwrap();
         let random = ring::rand::SystemRandom::new();
         let make = || SigningKey::generate(Algorithm::Ed25519, Flags::SecureEntryPoint, &random).unwrap().0;

@@ -9,9 +9,9 @@ use super::{Algorithm, Flags, SignatureTimes};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Combined: the parent points at it, and it signs everything.
+    /// Combined signing key: has a DS record at the parent, and signs everything.
     Csk,
-    /// Key-signing: the parent points at it, and it signs the DNSKEY set.
+    /// Key-signing key: has a DS record at the parent, and signs the DNSKEY set.
     Ksk,
     /// Zone-signing: it signs everything else.
     Zsk,
@@ -21,7 +21,7 @@ impl Role {
     /// All roles.
     pub const ALL: [Role; 3] = [Role::Csk, Role::Ksk, Role::Zsk];
 
-    /// Whether the parent points at keys of this role.
+    /// Whether keys of this role have a DS record at the parent.
     pub fn is_entry(self) -> bool {
         self != Self::Zsk
     }
@@ -86,7 +86,7 @@ pub struct Timing {
     pub ds_ttl: Duration,
     /// Time until every server of the parent answers with a change (DprpP).
     pub parent_propagation: Duration,
-    /// Added to each wait, for clocks and caches that are a little off.
+    /// Added to each wait, as a margin for inaccurate clocks and caches.
     pub safety: Duration,
 }
 
@@ -125,7 +125,7 @@ impl Timing {
         self.keys_known().max(self.data_known()).max(self.ds_known())
     }
 
-    /// The longer one of each time.
+    /// The field-wise maximum.
     pub fn max(self, other: Self) -> Self {
         Self {
             dnskey_ttl: self.dnskey_ttl.max(other.dnskey_ttl),
@@ -169,7 +169,7 @@ pub struct KeyPolicy {
     pub layout: Layout,
     /// How long keys are used.
     pub lifetimes: Lifetimes,
-    /// How long signatures hold.
+    /// How long signatures are valid.
     pub signatures: SignatureTimes,
     /// How long caches and other servers take to learn of a change.
     pub timing: Timing,

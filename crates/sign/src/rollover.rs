@@ -12,12 +12,11 @@
 //!   signs data (Z, C)      ○            ○            ●                 ○ only where none is active: a
 //!   CDS, CDNSKEY (K, C)                 ●            ○                   zone's first key
 //! ```
-//! A zone-signing key is published before it signs (pre-publication, RFC 7583 §3.2.1), and stays until its
-//! signatures have left all caches. A key that the parent points at is published, and signs the DNSKEY set
-//! beside its predecessor (double-KSK, §3.3.1). The parent is asked to point at it, by CDS and CDNSKEY
-//! (RFC 7344), only when all caches know it; and the predecessor retires only when the parent is seen to do
-//! so. A combined key does both at once. Before the parent is asked for a zone's first key, unsigned answers
-//! must have left all caches.
+//! A zone-signing key is published before it signs (pre-publication, RFC 7583 §3.2.1), and stays until its signatures
+//! have left all caches. A key that the parent points at is published, and signs the DNSKEY set together with its
+//! predecessor (double-KSK, §3.3.1). The parent is asked to point at it, by CDS and CDNSKEY (RFC 7344), only when all
+//! caches know it. The predecessor retires only when the new DS record is seen at the parent. A combined key does both
+//! at once. Before the parent is asked for a zone's first key, unsigned answers must have left all caches.
 //!
 //! Waits begin when a change is *in force*, which means that the zone is served with it: if a daemon is
 //! killed between writing a change and serving it, the wait begins when it is served. While a change is not
@@ -40,14 +39,14 @@ use super::{
 pub struct KeyRing {
     /// The keys, in the order in which they were made.
     pub keys: Vec<KeyRecord>,
-    /// Set while the zone is on its way back to unsigned.
+    /// Set while the zone is being unsigned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsign: Option<Unsign>,
-    /// The times of the configuration that was last adopted.
+    /// The timing of the configuration that was last applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timing: Option<Timing>,
-    /// Longer times of earlier configurations, and until when they apply: what was served with a longer TTL
-    /// is still in caches.
+    /// The longer timing of earlier configurations, and until when it applies. Records served with a longer TTL are
+    /// still cached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<(Timing, Timestamp)>,
     /// Whether the zone is served with everything above.
@@ -61,8 +60,7 @@ impl KeyRing {
         Self { keys: Vec::new(), unsign: None, timing: None, before: None, in_force: true }
     }
 
-    /// The times that apply now, including longer ones of before: what was served under those may still be in
-    /// caches.
+    /// The effective timing. It includes longer earlier values while records served under them may still be cached.
     pub fn timing(&self, policy: &KeyPolicy, now: Timestamp) -> Timing {
         let mut timing = policy.timing;
         if let Some(kept) = self.timing {
@@ -71,14 +69,14 @@ impl KeyRing {
         self.longer_before(now).map_or(timing, |before| timing.max(before))
     }
 
-    /// Longer times of earlier configurations, as long as they apply. Until the newest change is in force,
-    /// the zone is still served under them.
+    /// The longer timing of earlier configurations, while it applies. The zone is served under it until the newest
+    /// change is in force.
     fn longer_before(&self, now: Timestamp) -> Option<Timing> {
         self.before.filter(|(_, until)| now < *until || !self.in_force).map(|(before, _)| before)
     }
 
-    /// Adopts the times of the configuration. Shorter ones apply only once everything that was served under
-    /// the longer ones has left all caches.
+    /// Applies the configured timing. Shorter values take effect only after all records served under the longer values
+    /// have expired from caches.
     fn keep_timing(&mut self, timing: Timing, now: Timestamp) {
         let before = self.longer_before(now);
         let Some(kept) = self.timing.filter(|kept| *kept != timing) else {
@@ -135,7 +133,7 @@ impl KeyRing {
         turns
     }
 
-    /// Notes that from now on the zone is served with all changes: the waits begin.
+    /// Records that the zone is served with all changes, which starts the waiting periods.
     pub fn put_in_force(&mut self, now: Timestamp) {
         for key in self.keys.iter_mut().filter(|key| key.pending) {
             let (state, since) = key.state();
@@ -246,7 +244,7 @@ impl KeyRing {
     /// Whether the active key of a role can be replaced now.
     ///
     /// # Errors
-    /// The reason why not.
+    /// The zone is being unsigned, a rollover is in progress, or the role has no active key.
     pub fn can_roll(&self, role: Role) -> Result<(), Refused> {
         if self.unsign.is_some() {
             return Err(Refused::Unsigning);
@@ -259,10 +257,10 @@ impl KeyRing {
         if self.any_active(role) { Ok(()) } else { Err(Refused::NothingToRoll(role)) }
     }
 
-    /// Notes that the parent points at a key, as all of its servers answer, or as an operator has confirmed.
+    /// Records that the parent has the key's DS record, as reported by all its servers or confirmed by an operator.
     ///
     /// # Errors
-    /// The parent cannot, or must not, point at this key now.
+    /// The key cannot have a DS record, or must not have one yet.
     pub fn ds_seen(&mut self, tag: u16, now: Timestamp) -> Result<Vec<Turn>, Refused> {
         let at = self.keys.iter().position(|key| key.tag == tag).ok_or(Refused::NoSuchKey(tag))?;
         let key = &self.keys[at];
@@ -332,7 +330,7 @@ impl KeyRing {
     /// Begins the return to an unsigned zone: the parent is asked to remove the zone's DS.
     ///
     /// # Errors
-    /// It has begun already.
+    /// The zone is already being unsigned.
     pub fn unsign(&mut self, now: Timestamp) -> Result<(), Refused> {
         if self.unsign.is_some() {
             return Err(Refused::Unsigning);
@@ -342,20 +340,20 @@ impl KeyRing {
         Ok(())
     }
 
-    /// Notes that the parent has removed the zone's DS.
+    /// Records that the parent has removed the zone's DS.
     ///
     /// # Errors
-    /// The parent was not asked to.
+    /// The zone is not being unsigned.
     pub fn ds_gone(&mut self, now: Timestamp) -> Result<(), Refused> {
         let unsign = self.unsign.as_mut().ok_or(Refused::NotUnsigning)?;
         unsign.ds_gone.get_or_insert(now);
         Ok(())
     }
 
-    /// Keeps the zone signed after all. If the parent has removed the DS, it is asked for a new one.
+    /// Cancels unsigning. If the parent has removed the DS, it is asked for a new one.
     ///
     /// # Errors
-    /// The zone is not on its way back to unsigned.
+    /// The zone is not being unsigned.
     pub fn stay_signed(&mut self) -> Result<(), Refused> {
         let unsign = self.unsign.take().ok_or(Refused::NotUnsigning)?;
         if unsign.ds_gone.is_some() {
@@ -367,14 +365,14 @@ impl KeyRing {
         Ok(())
     }
 
-    /// Whether the parent may point at a key in the zone: it is asked to once a key is ready.
+    /// Whether the parent may have a DS record for a published key. The parent is asked for one once a key is ready.
     pub fn is_entered(&self) -> bool {
-        let told = |key: &KeyRecord| key.role.is_entry() && key.life.ready.is_some();
-        self.keys.iter().any(|key| told(key) && key.state().0.is_published())
+        let was_offered_to_parent = |key: &KeyRecord| key.role.is_entry() && key.life.ready.is_some();
+        self.keys.iter().any(|key| was_offered_to_parent(key) && key.state().0.is_published())
     }
 
-    /// Treats keys that were in the zone, and that no parent points at, as new: their waits begin again.
-    /// Returns false if there are no such keys.
+    /// Resets published keys without a DS record at the parent, so that their waiting periods restart. Returns false
+    /// if there are no such keys.
     pub fn begin_anew(&mut self) -> bool {
         let in_zone = self.keys.iter().any(|key| key.state().0.is_published());
         let forgotten = self.unsign.is_some_and(|unsign| unsign.ds_gone.is_some());

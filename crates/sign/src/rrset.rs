@@ -25,8 +25,8 @@ pub struct SetName<'a> {
     pub owner: &'a [u8],
     /// Record type.
     pub rtype: RecordType,
-    /// TTL in the zone. What is sent may have a lower one, and validates all the same (RFC 4034 §3.1.4), but
-    /// never a higher one.
+    /// The TTL in the zone. An answer with a lower TTL still validates (RFC 4034 §3.1.4), but an answer must never
+    /// have a higher one.
     pub ttl: u32,
 }
 
@@ -36,7 +36,7 @@ pub struct Signer {
     message: Vec<u8>,
     kept: Option<Arc<Kept>>,
     made: Vec<Made>,
-    anew: usize,
+    new_signatures: usize,
     due_in: Option<u32>,
 }
 
@@ -68,8 +68,8 @@ impl Signer {
 
     /// The account of everything that was signed since the last call.
     pub fn account(&mut self) -> Account {
-        let Self { made, anew, due_in, .. } = self;
-        Account { made: std::mem::take(made), anew: std::mem::take(anew), due_in: due_in.take() }
+        let Self { made, new_signatures, due_in, .. } = self;
+        Account { made: std::mem::take(made), anew: std::mem::take(new_signatures), due_in: due_in.take() }
     }
 
     /// Signs a set with each key that signs such sets, and passes the RDATA of each RRSIG record to `each`:
@@ -90,7 +90,7 @@ impl Signer {
         let labels = label_count(set.owner) - usize::from(is_wildcard(set.owner));
         let (whole, times) = (validity, keys.times());
         let validity = validity.jittered(pointsman_wire::hash_name(set.owner) ^ u64::from(set.rtype.0) << 40);
-        let Self { message, kept, made, anew, due_in } = self;
+        let Self { message, kept, made, new_signatures, due_in } = self;
         message.clear();
         message.extend(set.rtype.0.to_be_bytes());
         message.extend([0, labels as u8]);
@@ -121,7 +121,7 @@ impl Signer {
             };
             let digest = digest_of(message, TIMES, key);
             let known = kept.find(&digest, whole, times).copied().unwrap_or_else(|| {
-                *anew += 1;
+                *new_signatures += 1;
                 Made::new(digest, validity, key.sign(message))
             });
             let left = known.expiration.wrapping_sub(whole.inception.wrapping_add(SKEW));
@@ -144,7 +144,7 @@ mod tests {
     /// Signatures are already valid for validators whose clocks are an hour behind. None is valid for longer
     /// than configured, or expires before it is renewed.
     #[test]
-    fn signatures_hold_early_enough_and_until_they_are_made_anew() {
+    fn signatures_are_valid_from_before_signing_until_renewal() {
         const MADE: u32 = 1_800_000_000;
         let day = std::time::Duration::from_secs(24 * 3600);
         for (validity, refresh) in [(14 * day, 5 * day), (14 * day, day / 24), (day, day / 2)] {

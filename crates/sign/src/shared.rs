@@ -1,4 +1,5 @@
-//! The keys of a zone as sites share them: encrypted, because whoever can read their store could sign the zone.
+//! Zone keys as sites share them. They are encrypted, because anyone who can read the shared store could otherwise
+//! sign the zone.
 
 use std::collections::BTreeMap;
 
@@ -27,17 +28,17 @@ pub struct KeyCipher {
     digests: hmac::Key,
 }
 
-/// The keys of a zone in the store of all sites.
+/// The keys of a zone in the shared store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SharedKeys {
-    /// Which keys these are.
+    /// The version of the keys.
     #[serde(flatten)]
     pub mark: KeyMark,
     /// The keys, encrypted.
     sealed: String,
 }
 
-/// Tells the keys of a zone from those of before, without showing them.
+/// Identifies a version of a zone's keys without revealing them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct KeyMark {
     /// Grows with each change.
@@ -49,11 +50,11 @@ pub struct KeyMark {
 /// What a site has to do so that all sites have the same keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeySync {
-    /// It has the keys of the store, or there are none.
+    /// Nothing: the site and the store have the same keys, or neither has any.
     Same,
-    /// Its directory gets the keys of the store.
+    /// Copy the keys from the store to the site's key directory.
     Take,
-    /// The store gets the keys of its directory.
+    /// Copy the keys from the site's key directory to the store.
     Offer,
 }
 
@@ -66,7 +67,8 @@ impl KeySync {
             (None, Some(_)) => Self::Offer,
             (Some(_), None) => Self::Take,
             (Some(shared), Some(ours)) if shared.digest == ours => Self::Same,
-            // A store that was restored from a copy must not bring back older keys: a parent may point at newer ones.
+            // A store that was restored from a backup must not bring back older keys: a parent may point at newer
+            // ones.
             (Some(shared), Some(_)) => {
                 match last.is_some_and(|last| last.digest == shared.digest || last.version > shared.version) {
                     true => Self::Offer,
@@ -104,7 +106,7 @@ impl KeyCipher {
         random: &dyn SecureRandom,
     ) -> Result<SharedKeys, String> {
         let mut nonce = [0; NONCE_LEN];
-        random.fill(&mut nonce).map_err(|_| "the system has no randomness".to_owned())?;
+        random.fill(&mut nonce).map_err(|_| "the system's random number generator failed".to_owned())?;
         let mut octets = text(keys);
         let sealed = self.key.seal_in_place_append_tag(
             Nonce::assume_unique_for_key(nonce),
@@ -123,15 +125,15 @@ impl KeyCipher {
     pub fn open(&self, zone: &Name, keys: &SharedKeys) -> Result<KeyBundle, String> {
         let mut octets = from_base64(&keys.sealed).unwrap_or_default();
         let (nonce, sealed) =
-            octets.split_first_chunk_mut().ok_or("the keys in the sites' store are damaged")?;
+            octets.split_first_chunk_mut().ok_or("the keys in the shared store are damaged")?;
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let opened = self.key.open_in_place(nonce, Aad::from(zone.as_wire()), sealed);
         let opened = opened.map_err(|_| {
-            "the keys in the sites' store were encrypted with another secret: all sites need the same one \
+            "the keys in the shared store were encrypted with another secret: all sites need the same one \
              (`store: {etcd: {secret: …}}`)"
         })?;
         serde_json::from_slice(opened)
-            .map_err(|why| format!("the keys in the sites' store cannot be read: {why}"))
+            .map_err(|why| format!("the keys in the shared store cannot be read: {why}"))
     }
 }
 

@@ -103,7 +103,7 @@ fn a_combined_key_comes_and_goes() {
 }
 
 #[test]
-fn a_zone_signing_key_comes_of_age() {
+fn a_zone_signing_key_rolls_at_the_end_of_its_lifetime() {
     let mut policy = policy(Layout::KskZsk, Timing::default());
     policy.lifetimes.zsk = Some(seconds(90 * 24 * 3600));
     let mut ring = KeyRing::new();
@@ -129,7 +129,7 @@ fn a_zone_signing_key_comes_of_age() {
 }
 
 #[test]
-fn waits_begin_when_a_change_is_answered_with() {
+fn waits_begin_when_a_change_is_served() {
     let policy = policy(Layout::Csk, Timing::default());
     let mut ring = KeyRing::new();
     ring.keys.push(record(1, Role::Csk, at(0)));
@@ -182,7 +182,7 @@ fn the_way_back_to_unsigned() {
     assert!(later.signs_zone(1));
     // The operator keeps the zone signed after all: the parent must be asked again.
     ring.stay_signed().unwrap();
-    assert!(!ring.clone().begin_anew(), "keys that a parent may know go on");
+    assert!(!ring.clone().begin_anew(), "keys that a parent may know are kept");
     assert_eq!(states(&ring), [(1, KeyState::Ready)]);
     assert!(ring.signs_zone(1));
 }
@@ -397,7 +397,7 @@ fn random_timing(rng: &mut fastrand::Rng) -> Timing {
         propagation: seconds(7),
         ds_ttl: seconds(90),
         parent_propagation: seconds(11),
-        // A margin is for the world outside; here it would only hide mistakes.
+        // A safety margin would only hide bugs here.
         safety: Duration::ZERO,
     }
 }
@@ -441,7 +441,7 @@ proptest! {
 }
 
 #[test]
-fn worlds_do_roll() {
+fn simulations_include_rollovers() {
     let rolled: usize = (0..100).map(|seed| live(seed, 150).unwrap()).sum();
     assert!(rolled > 100, "only {rolled} keys came into use: the worlds above prove nothing");
 }

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use pointsman_base::Timestamp;
 
-/// Signatures are valid from this many seconds before they are made: clocks of validators are wrong by as
-/// much, and more often by whole hours than by less (RFC 6781 §4.4.2 asks for some margin).
+/// Signatures are backdated by this many seconds. Validators' clocks are often wrong by a whole hour (RFC 6781 §4.4.2
+/// asks for a margin).
 pub(super) const SKEW: u32 = 3600;
 
-/// Signatures that are made together expire at different times within the last of this many parts of their
-/// validity: a validator with a wrong clock does not lose the whole zone at once.
+/// Expiration times are spread over the last 1/`JITTER_PARTS` of the validity period, so that a validator with a wrong
+/// clock does not lose the whole zone at once.
 const JITTER_PARTS: u32 = 20;
 
 /// When signatures are valid, in seconds since 1970 modulo 2³² (RFC 4034 §3.1.5).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Validity {
-    /// Begin of the validity.
+    /// Start of the validity period.
     pub inception: u32,
     /// End of the validity.
     pub expiration: u32,
@@ -60,7 +60,7 @@ impl SignatureTimes {
 }
 
 impl Default for SignatureTimes {
-    /// Two weeks, renewed five days before the end: a weekend and more to repair what broke.
+    /// Two weeks, renewed five days before expiration. That leaves more than a weekend to fix a failure.
     fn default() -> Self {
         const DAY: u64 = 24 * 3600;
         Self { validity: Duration::from_secs(14 * DAY), refresh: Duration::from_secs(5 * DAY) }

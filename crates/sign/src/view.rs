@@ -15,16 +15,16 @@ pub struct ZoneView {
     pub in_force: bool,
     /// The state of the zone's DS records at the parent.
     pub parent: ParentView,
-    /// Set while the zone is on its way back to unsigned.
+    /// Set while the zone is being unsigned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsign: Option<Unsign>,
     /// When the zone may be served unsigned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsigned_from: Option<Timestamp>,
-    /// When the next change happens by itself.
+    /// When the next automatic change is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Timestamp>,
-    /// What keeps the keys from being maintained.
+    /// The error that prevents key maintenance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
     /// The keys, in the order in which they were made.
@@ -34,12 +34,12 @@ pub struct ZoneView {
 /// A key, at one moment.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct KeyView {
-    /// What is stored of it.
+    /// The key's stored state.
     #[serde(flatten)]
     pub record: KeyRecord,
     /// Its current state.
     pub state: KeyState,
-    /// Since when it is in this state.
+    /// When the key entered this state.
     pub since: Timestamp,
     /// It signs the zone's data.
     pub signs_zone: bool,

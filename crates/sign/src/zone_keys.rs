@@ -49,8 +49,8 @@ pub enum ZoneKeysError {
     /// Nothing but the keys could be validated.
     #[error("no key signs the zone's data")]
     NoZoneSigner,
-    /// The private half of a key is missing.
-    #[error("key {0} is in the zone, and its private half is missing")]
+    /// A private key is missing.
+    #[error("key {0} is in the zone, but its private key is missing")]
     Missing(u16),
     /// A key signs, but is not published: its signatures could not be validated.
     #[error("key {0} signs and is not published")]
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_could_validate_is_no_value() {
+    fn rejects_key_sets_that_cannot_be_validated() {
         let old = key(Algorithm::EcdsaP256Sha256, Flags::SecureEntryPoint);
         let new = key(Algorithm::Ed25519, Flags::SecureEntryPoint);
         assert_eq!(zone(&[used(&old, true, false, true)]), Err(ZoneKeysError::NoKeySigner));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parent_can_be_asked_to_forget() {
+    fn the_parent_can_be_asked_to_remove_the_ds() {
         let csk = key(Algorithm::Ed25519, Flags::SecureEntryPoint);
         let name = Name::parse("example").unwrap();
         let uses = [used(&csk, true, true, true)];

@@ -1,7 +1,7 @@
 //! Brings an image up to date with dynamic updates.
 //!
-//! An image knows the updates that it has, so the work depends only on the names that differ from those. The same
-//! function applies one update, catches up with many, and puts all stored updates into a zone that was just loaded.
+//! An image records which updates it contains, so only the names that differ are compiled. The same function applies
+//! one update, catches up with many, and puts all stored updates into a zone that was just loaded.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use super::views::ViewNode;
 use super::zone::{Changed, ZoneImage};
 
 impl Image {
-    /// The same files with these updates.
+    /// An image of the same zone files with these updates applied.
     #[must_use]
     pub fn with_updates(self: &Arc<Self>, updates: &Updates) -> Arc<Self> {
         if self.updates.is_copy_of(updates) {
@@ -39,8 +39,8 @@ impl Image {
         Arc::new(image)
     }
 
-    /// Takes over the zones of another image that were compiled from the very same files, with their updates. That saves
-    /// [`Image::with_updates`] the work for those zones.
+    /// Reuses the zones of another image that were compiled from the identical files, including their updates.
+    /// [`Image::with_updates`] then has no work for those zones.
     #[must_use]
     pub fn reusing(self: &Arc<Self>, other: &Self) -> Arc<Self> {
         if self.file_targets != other.file_targets {

@@ -5,7 +5,7 @@
 //!             where draws start 32 │ where records start 32
 //! sets        type 16 │ record count 16 │ set id 32 │ start 32 │ length 32        … once per set
 //! draws       by class:  decision 32 for each class
-//!             by lot:    number of parts 32, then per part: sum of the shares up to and including
+//!             random:    number of parts 32, then per part: sum of the shares up to and including
 //!                        its own 64 │ decision 32 │ 0 32
 //!             sticky:    salt 64 │ IPv4 bits 8 │ IPv6 bits 8 │ number of candidates 16 │
 //!                        decision 32 for each candidate │ candidate of each bucket 8 (see `buckets`)
@@ -15,9 +15,9 @@
 //! answer by a service costs only one or two cache misses more than one from a zone. Only if answers depend
 //! on where clients are, their class is looked up elsewhere.
 //!
-//! A decision has 32 bits: its kind in the highest three, then what it leads to. A variant is a run of sets
-//! (their number in five bits, the first one in 24); a draw is the offset where it starts. Every answer
-//! begins with the root decision, and follows decisions until one is a variant, or says to answer nothing.
+//! A decision has 32 bits: its kind in the highest three, then its target. A variant is a run of sets (their number in
+//! five bits, the first one in 24); a draw is the offset where it starts. Every answer begins with the root decision,
+//! and follows decisions until one is a variant, or says to answer nothing.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use super::set::Set;
 pub(super) const HEAD: usize = 6 * 4;
 pub(super) const ENTRY: usize = 16;
 pub(super) const PART: usize = 16;
-pub(super) const LOT_HEAD: usize = 4;
+pub(super) const WEIGHTED_HEAD: usize = 4;
 pub(super) const STICKY_HEAD: usize = 12;
 
 /// Longest chain of decisions. Policies are refused before they get this deep.
@@ -48,7 +48,7 @@ pub struct Answers {
     audience: Option<Arc<Audience>>,
 }
 
-/// The client that gets the answer.
+/// The client to be answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Client {
     /// Address of the sender, which is mostly a resolver.
@@ -62,9 +62,9 @@ pub struct Client {
 pub enum Drawn<'t> {
     /// These record sets. Types that are not among them have no records.
     Sets(Variant<'t>),
-    /// No records, because the all-down policy says so.
+    /// NODATA, as the all-down policy requires.
     Nodata,
-    /// SERVFAIL, because the all-down policy says so.
+    /// SERVFAIL, as the all-down policy requires.
     Servfail,
 }
 
@@ -120,19 +120,19 @@ impl Answers {
         self.head()[1] & (asked | CNAME_BIT) != 0
     }
 
-    /// Decides the answer to one question. Also returns its scope: the prefix length, around the subnet that
-    /// a resolver asks for, of the network that gets the same decision; 0 if everybody does.
+    /// Chooses the answer to one question. Also returns the ECS scope: the prefix length of the network, around the
+    /// client subnet, that gets the same decision. The scope is 0 if all clients get that decision.
     #[inline]
     pub fn draw(&self, client: &Client, rng: &mut Rng) -> (Drawn<'_>, u8) {
         let [_, types, _, root, draws, _] = self.head();
         // Where the client is: in the subnet that the resolver asks for, if there is one and the service uses
         // it, otherwise at the sender's address. With a subnet of length 0 a resolver says that its client
         // wants to stay unknown (RFC 7871 §7.1.2).
-        let told = client.told.filter(|told| types & TAKES_SUBNETS != 0 && told.len() > 0);
-        let network = || told.unwrap_or_else(|| Prefix::host(client.address));
+        let subnet = client.told.filter(|subnet| types & TAKES_SUBNETS != 0 && subnet.len() > 0);
+        let network = || subnet.unwrap_or_else(|| Prefix::host(client.address));
         let class = self.audience.as_ref().map(|audience| audience.class_of(&network()));
         // A decision by the resolver's own address is valid for all of its clients (RFC 7871 §7.2.1).
-        let scope = class.filter(|_| told.is_some()).map_or(0, |class| class.scope);
+        let scope = class.filter(|_| subnet.is_some()).map_or(0, |class| class.scope);
         let mut decision = Decision(root);
         for _ in 0..DEPTH_MAX {
             let draw = || self.octets.get(draws as usize + decision.offset()..).unwrap_or_default();
@@ -143,8 +143,8 @@ impl Answers {
                     let entries = entries.get(first..first + count).unwrap_or_default();
                     return (Drawn::Sets(Variant { entries, records }), scope);
                 }
-                Decision::LOT => cast(draw(), rng),
-                Decision::STICKY => bound(draw(), &network()),
+                Decision::WEIGHTED => draw_weighted(draw(), rng),
+                Decision::STICKY => sticky_decision(draw(), &network()),
                 Decision::CLASSES => class.and_then(|class| decision_at(draw(), usize::from(class.number))),
                 Decision::NODATA => return (Drawn::Nodata, scope),
                 _ => return (Drawn::Servfail, scope),
@@ -183,28 +183,28 @@ impl Answers {
     }
 }
 
-/// Draws one part of a lot, with a probability in proportion to its share.
+/// Picks one part at random, weighted by its share.
 #[inline]
-fn cast(draw: &[u8], rng: &mut Rng) -> Option<Decision> {
-    let (count, rest) = draw.split_first_chunk::<LOT_HEAD>()?;
+fn draw_weighted(draw: &[u8], rng: &mut Rng) -> Option<Decision> {
+    let (count, rest) = draw.split_first_chunk::<WEIGHTED_HEAD>()?;
     let count = u32::from_ne_bytes(*count) as usize;
     let (parts, _) = rest.get(..count * PART)?.as_chunks::<PART>();
-    let lot = rng.u64(0..upto(parts.last()?).max(1));
+    let point = rng.u64(0..upto(parts.last()?).max(1));
     let [_, _, _, _, _, _, _, _, a, b, c, d, _, _, _, _] =
-        *parts.get(parts.partition_point(|part| upto(part) <= lot))?;
+        *parts.get(parts.partition_point(|part| upto(part) <= point))?;
     Some(Decision(u32::from_ne_bytes([a, b, c, d])))
 }
 
 /// The decision that the client's bucket is bound to.
 #[inline]
-fn bound(draw: &[u8], network: &Prefix) -> Option<Decision> {
+fn sticky_decision(draw: &[u8], network: &Prefix) -> Option<Decision> {
     let (head, rest) = draw.split_first_chunk::<STICKY_HEAD>()?;
     let [s0, s1, s2, s3, s4, s5, s6, s7, ipv4, ipv6, t0, t1] = *head;
     let salt = u64::from_ne_bytes([s0, s1, s2, s3, s4, s5, s6, s7]);
-    let things = usize::from(u16::from_ne_bytes([t0, t1]));
+    let candidates = usize::from(u16::from_ne_bytes([t0, t1]));
     let bucket = bucket_of(network, StickyPrefix { ipv4, ipv6 }, salt);
-    let thing = *rest.get(things * 4..things * 4 + BUCKETS)?.get(bucket)?;
-    decision_at(rest.get(..things * 4)?, usize::from(thing))
+    let candidate = *rest.get(candidates * 4..candidates * 4 + BUCKETS)?.get(bucket)?;
+    decision_at(rest.get(..candidates * 4)?, usize::from(candidate))
 }
 
 #[inline]
@@ -240,7 +240,7 @@ pub(super) struct Decision(pub(super) u32);
 
 impl Decision {
     pub(super) const VARIANT: u32 = 0;
-    pub(super) const LOT: u32 = 1;
+    pub(super) const WEIGHTED: u32 = 1;
     pub(super) const STICKY: u32 = 2;
     pub(super) const CLASSES: u32 = 3;
     pub(super) const NODATA: u32 = 4;
@@ -281,7 +281,7 @@ impl Decision {
 }
 
 const CNAME_BIT: u32 = 4;
-/// Set beside the type bits if the service uses the client subnet that a resolver passes on.
+/// Set in addition to the type bits if the service uses EDNS Client Subnet.
 pub(super) const TAKES_SUBNETS: u32 = 1 << 31;
 
 /// The bit of a record type that services can provide; 0 for others.

@@ -1,5 +1,5 @@
-//! Binds each client to one of several candidates (`things` in the code, mostly regions) by weighted
-//! rendezvous hashing, calculated in advance for a fixed number of buckets of clients.
+//! Binds each client to one of several candidates (usually regions) by weighted rendezvous hashing, calculated in
+//! advance for a fixed number of buckets of clients.
 //!
 //! Each candidate has a score in each bucket, which depends only on the candidate's name and the bucket's
 //! number; the best score gets the bucket (Thaler and Ravishankar 1998; weights as in Schindelhauer and
@@ -26,21 +26,21 @@ pub(super) struct Buckets {
 }
 
 impl Buckets {
-    /// For each bucket, the position in `things` of the candidate that it is bound to. A candidate is given
-    /// as the hash of its name and its weight, which is above zero; there are at most 256.
-    pub(super) fn of(&mut self, things: &[(u64, u32)]) -> Arc<[u8; BUCKETS]> {
-        if let Some(known) = self.known.get(things) {
+    /// For each bucket, the position in `candidates` of the candidate that it is bound to. A candidate is given as the
+    /// hash of its name and its weight, which is above zero; there are at most 256.
+    pub(super) fn of(&mut self, candidates: &[(u64, u32)]) -> Arc<[u8; BUCKETS]> {
+        if let Some(known) = self.known.get(candidates) {
             return Arc::clone(known);
         }
         let mut buckets = [0; BUCKETS];
         for (number, bucket) in buckets.iter_mut().enumerate() {
-            *bucket = winner(number as u64, things) as u8;
+            *bucket = winner(number as u64, candidates) as u8;
         }
         if self.known.len() >= REMEMBERED_MAX {
             self.known.clear();
         }
         let buckets = Arc::new(buckets);
-        self.known.insert(things.to_vec(), Arc::clone(&buckets));
+        self.known.insert(candidates.to_vec(), Arc::clone(&buckets));
         buckets
     }
 }
@@ -59,8 +59,8 @@ pub(super) fn bucket_of(client: &Prefix, prefix: StickyPrefix, salt: u64) -> usi
     (hash >> (u64::BITS - BUCKET_BITS)) as usize
 }
 
-fn winner(bucket: u64, things: &[(u64, u32)]) -> usize {
-    let scores = things.iter().map(|(name, weight)| (cost(mix(name ^ mix(bucket))), *weight, *name));
+fn winner(bucket: u64, candidates: &[(u64, u32)]) -> usize {
+    let scores = candidates.iter().map(|(name, weight)| (cost(mix(name ^ mix(bucket))), *weight, *name));
     let mut best: Option<(usize, u64, u32, u64)> = None;
     for (position, (cost, weight, name)) in scores.enumerate() {
         let better = best.is_none_or(|(_, least, of, named)| {
@@ -75,12 +75,12 @@ fn winner(bucket: u64, things: &[(u64, u32)]) -> usize {
     best.map_or(0, |(position, ..)| position)
 }
 
-/// −log2(number / 2⁶⁴), as a fixed-point number with 32 bits behind the point.
+/// −log2(number / 2⁶⁴), as a fixed-point number with 32 bits after the binary point.
 fn cost(number: u64) -> u64 {
     const DIGITS: u32 = 32;
     let number = number | 1;
     let whole = u64::from(number.leading_zeros());
-    // Scaled to between 1 and 2, with 63 bits behind the point. Each squaring yields the next binary digit of
+    // Scaled to between 1 and 2, with 63 bits after the binary point. Each squaring yields the next binary digit of
     // the logarithm.
     let mut rest = number << whole;
     let mut digits = 0u64;
@@ -98,14 +98,14 @@ fn cost(number: u64) -> u64 {
 mod tests {
     use super::*;
 
-    fn things(weights: &[(&str, u32)]) -> Vec<(u64, u32)> {
+    fn candidates(weights: &[(&str, u32)]) -> Vec<(u64, u32)> {
         weights.iter().map(|(name, weight)| (pointsman_base::stable_hash(name.as_bytes()), *weight)).collect()
     }
 
-    fn shares(things: &[(u64, u32)]) -> Vec<f64> {
-        let buckets = Buckets::default().of(things);
+    fn shares(candidates: &[(u64, u32)]) -> Vec<f64> {
+        let buckets = Buckets::default().of(candidates);
         let count = |position| buckets.iter().filter(|bucket| usize::from(**bucket) == position).count();
-        (0..things.len()).map(|position| count(position) as f64 / BUCKETS as f64).collect()
+        (0..candidates.len()).map(|position| count(position) as f64 / BUCKETS as f64).collect()
     }
 
     #[test]
@@ -122,9 +122,9 @@ mod tests {
         // Five standard deviations of 4096 draws.
         for weights in [&[("a", 1), ("b", 1)][..], &[("a", 70), ("b", 30)], &[("a", 1), ("b", 2), ("c", 97)]]
         {
-            let things = things(weights);
+            let candidates = candidates(weights);
             let total: f64 = weights.iter().map(|(_, weight)| f64::from(*weight)).sum();
-            for (is, (name, weight)) in shares(&things).into_iter().zip(weights) {
+            for (is, (name, weight)) in shares(&candidates).into_iter().zip(weights) {
                 let wanted = f64::from(*weight) / total;
                 let slack = 5.0 * (wanted * (1.0 - wanted) / BUCKETS as f64).sqrt();
                 assert!((is - wanted).abs() < slack, "{name} of {weights:?}: {is}");
@@ -133,8 +133,8 @@ mod tests {
     }
 
     #[test]
-    fn only_clients_of_what_is_gone_move() {
-        let all = things(&[("a", 5), ("b", 3), ("c", 2), ("d", 1)]);
+    fn only_clients_of_a_removed_candidate_move() {
+        let all = candidates(&[("a", 5), ("b", 3), ("c", 2), ("d", 1)]);
         let mut buckets = Buckets::default();
         let before = buckets.of(&all);
         for gone in 0..all.len() {
@@ -156,17 +156,17 @@ mod tests {
     }
 
     #[test]
-    fn a_heavier_weight_only_takes() {
-        let (light, heavy) = (things(&[("a", 1), ("b", 1)]), things(&[("a", 2), ("b", 1)]));
+    fn a_higher_weight_only_gains_buckets() {
+        let (light, heavy) = (candidates(&[("a", 1), ("b", 1)]), candidates(&[("a", 2), ("b", 1)]));
         let mut buckets = Buckets::default();
         let (before, after) = (buckets.of(&light), buckets.of(&heavy));
         assert!(before.iter().zip(after.iter()).all(|(before, after)| before == after || *after == 0));
     }
 
     #[test]
-    fn stays_as_it_is() {
+    fn results_never_change() {
         // All sites and all versions must agree on these values.
-        let buckets = Buckets::default().of(&things(&[("eu-west", 1), ("us-east", 1), ("ap-south", 1)]));
+        let buckets = Buckets::default().of(&candidates(&[("eu-west", 1), ("us-east", 1), ("ap-south", 1)]));
         // Expected values from an independent implementation.
         assert_eq!(buckets[..16], [0, 0, 1, 1, 0, 1, 1, 2, 2, 2, 2, 0, 0, 0, 1, 0]);
         let client = |text: &str| Prefix::host(text.parse().unwrap());

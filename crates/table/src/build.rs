@@ -25,8 +25,8 @@ impl Image {
     /// Compiles zones and the names of services. The zones are not needed afterwards.
     ///
     /// # Errors
-    /// All mistakes: a zone that is loaded twice or lies below another's DNAME; names of services that lie
-    /// outside the zones or below a delegation, or have addresses of their own.
+    /// All diagnostics. Errors are: a zone that is loaded twice or lies below another's DNAME; names of services that
+    /// lie outside the zones or below a delegation, or have addresses of their own.
     pub fn build(zones: &[Zone], config: &Config) -> Built {
         build(zones, &config.services, &config.zones)
     }
@@ -53,8 +53,8 @@ impl Image {
         assemble(zones, Arc::clone(&self.layout), std::slice::from_ref(zone), services, diagnostics)
     }
 
-    /// Why a name cannot be the target of an alias, and the fix; `None` if it can. A target in our own zones needs
-    /// addresses of its own: what a service answers depends on the client, and another alias could lead back.
+    /// Why a name cannot be an alias target, with a hint; `None` if it can. A target in our own zones needs static
+    /// addresses, because a service's answer depends on the client, and another alias could form a loop.
     pub fn alias_problem(&self, target: &Name) -> Option<AliasProblem> {
         let problem =
             |message: String, help: String| Some(AliasProblem { message, help, lacks_address: false });
@@ -67,7 +67,8 @@ impl Image {
             let name = &self.layout.services[service.position()].name;
             return problem(
                 format!("{target} belongs to service `{name}`, whose answers differ by client"),
-                "list the name that is to be answered alike under the `names` of that service".to_owned(),
+                "to get the same answers, list the alias's own name under the `names` of that service"
+                    .to_owned(),
             );
         }
         if let Some(next) = node.and_then(|node| self.aliases().get(self.alias_position(&node)?)) {
@@ -159,7 +160,7 @@ fn service_names<'s>(
         if let Some((_, place)) = service.names.get(SERVICE_NAMES_MAX) {
             diagnostics
                 .error(place, format!("more than {SERVICE_NAMES_MAX} names of one service"))
-                .help("lead the others here with CNAME records");
+                .help("use CNAME records for the other names");
             continue;
         }
         for (nth, (name, place)) in service.names.iter().enumerate() {
@@ -176,8 +177,8 @@ fn service_names<'s>(
     by_zone
 }
 
-/// Puts compiled zones together and checks them against each other. `read`: the zones that were just read, where
-/// mistakes are reported.
+/// Combines compiled zones and checks them against each other. Diagnostics are reported in `read`, the zones that were
+/// just parsed.
 fn assemble(
     zones: Vec<Arc<ZoneImage>>,
     layout: Arc<Layout>,

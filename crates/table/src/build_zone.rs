@@ -54,7 +54,7 @@ pub(super) fn compile(
 ) -> ZoneImage {
     let file = FileImage {
         apex: zone.apex().clone(),
-        // The least that the names and records take. Memory that is reserved but not used costs nothing.
+        // A lower bound for the size of the names and records. Unused reserved memory costs nothing.
         octets: Vec::with_capacity((zone.octets() + zone.len() * 16).min(OCTETS_MAX)),
         end: 0,
         index: NameIndex::with_capacity(zone.owners().len()),
@@ -108,7 +108,7 @@ impl Builder<'_> {
         let name = owner.name();
         let flags = Flags::of(owner.sets().map(|set| set.rtype()), name == self.zone.apex().as_wire());
         self.covers += usize::from(flags.has(Flags::CUT | Flags::DNAME));
-        // Clients get the addresses instead, so that an ALIAS record is none of the node's sets.
+        // Clients get the target's addresses, so the ALIAS record is not one of the node's sets.
         let sets = owner.sets().filter(|set| set.rtype() != RecordType::ALIAS);
         let at = self.add_node(name, flags, sets.clone().count() as u8);
         for (nth, set) in sets.enumerate() {
@@ -117,7 +117,7 @@ impl Builder<'_> {
                 Some(encoded) => fill_entry(out, at, nth, encoded),
                 None => {
                     let message =
-                        format!("the {} records of {} do not fit a message", set.rtype(), ShowName(name));
+                        format!("the {} records of {} do not fit in a message", set.rtype(), ShowName(name));
                     self.diagnostics.error(&set.place(0), message);
                 }
             }
@@ -219,8 +219,10 @@ impl Builder<'_> {
         }
         let set = self.zone.find(name.as_wire())?.sets().find(|set| excludes(given, set.rtype()))?;
         let help = match leads {
-            true => "delete that record: the service gives a CNAME, which stands alone",
-            false => "delete that record: the service gives this type",
+            true => {
+                "delete that record: the service answers with a CNAME, which cannot coexist with other records"
+            }
+            false => "delete that record: the service provides this type",
         };
         Some((format!("{name} has a record of type {} at {}", set.rtype(), set.place(0)), Some(help)))
     }
@@ -330,7 +332,7 @@ pub(super) fn excludes(given: &BTreeSet<RecordType>, rtype: RecordType) -> bool 
         || matches!(rtype, RecordType::CNAME | RecordType::ALIAS)
 }
 
-/// Where mistakes about a zone as a whole are reported: at its SOA record.
+/// The location for diagnostics about a whole zone: its SOA record.
 pub(super) fn apex_place(zone: &Zone) -> SourceSpan {
     match zone.set(zone.apex().as_wire(), RecordType::SOA) {
         Some(soa) => soa.place(0),

@@ -7,7 +7,7 @@ use super::set::{QUESTION_AT, Set};
 /// The data of a set's records, in canonical form and order. It is reused for its buffers.
 #[derive(Debug, Default)]
 pub struct Canonical {
-    /// The set in a message behind its owner's name, so that compressed names in it can be read.
+    /// The set in a message after its owner's name, so that compressed names in it can be read.
     message: Vec<u8>,
     data: Vec<u8>,
     spans: Vec<(usize, usize)>,

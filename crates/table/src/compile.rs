@@ -10,12 +10,12 @@ use pointsman_region::{Audience, Choice, Pick, Sticky};
 use pointsman_wire::RecordType;
 
 use super::answers::{
-    Answers, Decision, ENTRY, HEAD, LOT_HEAD, PART, STICKY_HEAD, SetId, TAKES_SUBNETS, type_bit,
+    Answers, Decision, ENTRY, HEAD, PART, STICKY_HEAD, SetId, TAKES_SUBNETS, WEIGHTED_HEAD, type_bit,
 };
 use super::buckets::{BUCKETS, Buckets};
 use super::set::{FRAME, push_record};
 
-/// Most records of one type in an answer: what fits a message over TCP.
+/// Maximum number of records of one type in an answer, so that the answer fits in a TCP message.
 const RECORDS_MAX: usize = 2000;
 
 /// Makes [`Answers`]. It is kept from flip to flip, because it caches results and reuses its buffers.
@@ -52,8 +52,8 @@ impl Scratch {
 impl Compiler {
     /// Encodes what a service answers by this choice, which was made for this audience.
     ///
-    /// If a pick names no region with records, all regions of the service are answered. To answer nothing
-    /// takes [`Pick::Nodata`] or [`Pick::Servfail`].
+    /// If a pick names no region with records, all regions of the service are answered. An answer without records
+    /// requires [`Pick::Nodata`] or [`Pick::Servfail`].
     pub fn answers(&mut self, service: &Service, audience: &Arc<Audience>, choice: &Choice) -> Answers {
         let octets = Encoding::new(self, service, choice.ttl).encode(choice);
         Answers::new(octets, audience.narrows(choice).then(|| Arc::clone(audience)))
@@ -133,14 +133,14 @@ impl<'s> Encoding<'s> {
                 let parts = shares.iter().filter(|(_, share)| *share > 0);
                 let parts: Vec<_> =
                     parts.filter_map(|(region, share)| Some((*share, self.variant(&[*region])?))).collect();
-                self.lot(&parts)
+                self.weighted(&parts)
             }
             Pick::All(regions) => self.together(regions),
             Pick::Lot(parts) => {
                 let parts = parts.iter().filter(|(_, share)| *share > 0);
                 let parts: Vec<_> =
                     parts.filter_map(|(pick, share)| Some((*share, self.given(pick)?))).collect();
-                self.lot(&parts)
+                self.weighted(&parts)
             }
             Pick::Sticky(sticky) => self.sticky(sticky),
         }
@@ -149,12 +149,12 @@ impl<'s> Encoding<'s> {
     /// A draw that binds each client to one of several picks.
     fn sticky(&mut self, sticky: &Sticky) -> Option<Decision> {
         let among = sticky.among.iter().filter(|(_, weight, _)| *weight > 0);
-        let (things, decisions): (Vec<_>, Vec<_>) =
+        let (candidates, decisions): (Vec<_>, Vec<_>) =
             among.filter_map(|(name, weight, pick)| Some(((*name, *weight), self.given(pick)?))).unzip();
-        if things.len() < 2 {
+        if candidates.len() < 2 {
             return decisions.first().copied();
         }
-        let buckets = self.buckets.of(&things);
+        let buckets = self.buckets.of(&candidates);
         let decision = Decision::draw(Decision::STICKY, self.scratch.draws.len());
         self.scratch.draws.reserve(STICKY_HEAD + decisions.len() * 4 + BUCKETS);
         self.scratch.draws.extend(sticky.salt.to_ne_bytes());
@@ -175,7 +175,7 @@ impl<'s> Encoding<'s> {
         if regions.iter().any(has_cname) {
             let parts: Vec<_> =
                 regions.iter().filter_map(|region| Some((1, self.variant(&[*region])?))).collect();
-            return self.lot(&parts);
+            return self.weighted(&parts);
         }
         self.variant(&regions)
     }
@@ -184,14 +184,14 @@ impl<'s> Encoding<'s> {
         self.service.answers.get(&region).is_some_and(|records| !records.is_empty())
     }
 
-    /// Draws one of these parts by their shares. A single part needs no draw.
-    fn lot(&mut self, parts: &[(u32, Decision)]) -> Option<Decision> {
+    /// A weighted random choice among these parts. A single part needs no draw.
+    fn weighted(&mut self, parts: &[(u32, Decision)]) -> Option<Decision> {
         let [(_, first), rest @ ..] = parts else { return None };
         if rest.is_empty() {
             return Some(*first);
         }
-        let decision = Decision::draw(Decision::LOT, self.scratch.draws.len());
-        self.scratch.draws.reserve(LOT_HEAD + parts.len() * PART);
+        let decision = Decision::draw(Decision::WEIGHTED, self.scratch.draws.len());
+        self.scratch.draws.reserve(WEIGHTED_HEAD + parts.len() * PART);
         self.scratch.draws.extend((parts.len() as u32).to_ne_bytes());
         let mut upto = 0u64;
         for (share, decision) in parts {

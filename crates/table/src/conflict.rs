@@ -55,7 +55,7 @@ impl fmt::Display for ConflictReason {
         match self {
             Self::LowerZone(zone) => write!(f, "the name belongs to the zone {zone}"),
             Self::Signing => f.write_str("only signing makes records of this type"),
-            Self::Service(service) => write!(f, "the name is given by the service {service}"),
+            Self::Service(service) => write!(f, "the name belongs to the service {service}"),
             Self::HidesService => f.write_str("it would hide the name of a service"),
             Self::Wildcard => f.write_str("a wildcard cannot be delegated"),
             Self::Excluded(RecordType::ALIAS) => {
@@ -64,7 +64,10 @@ impl fmt::Display for ConflictReason {
             Self::Excluded(other) => write!(f, "the name has {other} records, and cannot have both"),
             Self::Several => f.write_str("a name can have only one record of this type"),
             Self::TooLarge => {
-                write!(f, "a set takes at most {SET_OCTETS_MAX} bytes, and a name {TYPES_MAX} types")
+                write!(
+                    f,
+                    "a record set can have at most {SET_OCTETS_MAX} bytes, and a name at most {TYPES_MAX} types"
+                )
             }
             Self::AliasTarget => f.write_str("the name is the target of an alias, and needs its addresses"),
             Self::Delegation => f.write_str("a signed zone must delegate the zones below it"),

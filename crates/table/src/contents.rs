@@ -93,8 +93,8 @@ impl Image {
         &self.aliases.local_targets
     }
 
-    /// The zone as if it had been read from a file with the records that are served now. Comments and
-    /// positions in the original file are lost.
+    /// The zone as if it had been read from a file with the records that are currently served. Comments and positions
+    /// in the original file are lost.
     pub fn restored(&self, apex: &Name) -> Zone {
         let mut records = Vec::new();
         if let Some(zone) = self.zone(apex.as_wire()) {
@@ -111,8 +111,8 @@ impl Image {
         zone::restore(apex, parts).with_views(views.collect())
     }
 
-    /// The zone as a complete master file, in pieces: first the SOA record, then the lines of one name after
-    /// the other, and at last all ALIAS records.
+    /// The zone as a complete master file, in pieces: first the SOA record, then the lines of one name after the
+    /// other, and finally all ALIAS records.
     pub fn texts(&self, zone: u16) -> impl Iterator<Item = String> + use<'_> {
         let mut walk = self.contents(zone);
         let names = std::iter::from_fn(move || {
@@ -175,9 +175,9 @@ impl Image {
         changes_at(now, before, names.into_iter())
     }
 
-    /// The records at the names of services in a zone, for secondary servers, which know neither shares nor
-    /// where clients are: each name gets all records that any client may get. `given` returns the answers of
-    /// a service and the TTL for its records, in seconds.
+    /// The records at the names of services in a zone, for secondary servers, which support neither weights nor client
+    /// locations: each name gets all records that any client may get. `given` returns the answers of a service and the
+    /// TTL for its records, in seconds.
     pub fn dynamic_records(&self, zone: u16, given: &dyn Fn(ServiceId) -> Option<(Answers, u32)>) -> Vec<u8> {
         let mut out = Vec::new();
         let Some(zone) = self.numbered(zone) else { return out };
@@ -304,7 +304,7 @@ pub(super) fn push_set(owner: &[u8], set: &Set<'_>, out: &mut Vec<u8>) {
 
 /// Appends a record set uncompressed, with another TTL.
 fn push_set_kept_for(ttl: u32, owner: &[u8], set: &Set<'_>, out: &mut Vec<u8>) {
-    // Put the set into a message behind its owner's name, so that compressed names in it can be read.
+    // Put the set into a message after its owner's name, so that compressed names in it can be read.
     let mut message = vec![0; QUESTION_AT];
     message.extend_from_slice(owner);
     message.extend([0; 4]);

@@ -5,15 +5,16 @@ use pointsman_wire::Name;
 use super::node::{Node, zone_tag};
 use super::set::Set;
 
-/// An ALIAS record of a zone: its name is answered with the addresses of another one. They change while the
-/// image stays, so that a service answers them: services after those of the configuration, one for each record.
+/// An ALIAS record: its name is answered with the addresses of its target. Those addresses change while the image does
+/// not, so each ALIAS record is answered by an implicit service. These services are numbered after the configured
+/// ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AliasRecord {
     /// The name that has the record.
     pub name: Name,
     /// The name whose addresses are answered.
     pub target: Name,
-    /// How long caches may keep them at most, in seconds.
+    /// The maximum TTL of the addresses, in seconds.
     pub ttl: u32,
     /// The zone that has the record.
     pub zone: u16,

@@ -46,7 +46,7 @@ pub(super) struct ZoneRules {
     pub(super) takes_updates: bool,
 }
 
-/// What the records of zones must leave to a service.
+/// The record types and alias targets of a service, which zone records must not conflict with.
 pub(super) struct ServiceRules {
     pub(super) name: String,
     pub(super) types: BTreeSet<RecordType>,
@@ -124,7 +124,7 @@ impl Image {
         zone.locate(zone.view(labels), name, above_cuts)
     }
 
-    /// What the zone above has at the apex of a zone, if that is ours too (RFC 4035 §3.1.4.1).
+    /// The parent zone's node at the apex of a zone, if we also serve the parent (RFC 4035 §3.1.4.1).
     #[cold]
     fn parent_side(&self, labels: &[Arc<str>], apex: &[u8]) -> Option<Found<'_>> {
         let above = self.zone_of(parent(apex)?)?;
@@ -159,7 +159,7 @@ impl Image {
         self.numbered(node.zone()).map(ZoneImage::apex)
     }
 
-    /// The service that answers for a node, be it one of the configuration or that of an ALIAS record.
+    /// The service that answers for a node: a configured service, or the implicit service of an ALIAS record.
     #[inline]
     pub fn service_at(&self, node: &Node<'_>) -> Option<ServiceId> {
         if !node.flags().has(Flags::ALIAS) {
@@ -174,7 +174,7 @@ impl Image {
         Some(*self.aliases.first.get(usize::from(node.zone()))? as usize + within)
     }
 
-    /// The service that answers for a name, if it is the name of one, or matched by one that is a wildcard.
+    /// The service that answers for a name, directly or through a wildcard.
     pub fn service(&self, name: &Name) -> Option<ServiceId> {
         match self.locate(name.as_wire(), false) {
             Found::Node(node) => self.service_at(&node),

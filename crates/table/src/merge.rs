@@ -1,8 +1,8 @@
 //! Decides which record sets a name has, from those of the zone's file and those that updates have changed.
 //!
-//! The same rules judge an update before it is accepted, and the stored sets whenever the file or the configuration
-//! changes. An update that would cause a conflict is refused. A stored set that comes into conflict later stays stored,
-//! and the file's set is served in its place.
+//! The same rules validate an update before it is accepted, and the stored sets whenever the file or the configuration
+//! changes. An update that would cause a conflict is refused. A stored set that comes into conflict later stays
+//! stored, and the file's set is served in its place.
 
 use pointsman_base::Index as _;
 use pointsman_update::{Rrset, UpdatedSet};
@@ -43,17 +43,19 @@ impl Image {
         let Some(zone) = self.numbered(zone) else { return Merged::default() };
         let (file, mut conflicts) = (zone.file_sets(name), Vec::new());
         let mut applied: Vec<&UpdatedSet> = updated.iter().collect();
-        // Of two updated sets that exclude each other, the older one gives way.
+        // If two updated sets exclude each other, the newer one wins.
         applied.sort_by_key(|updated| updated.at);
-        // A set that gives way brings back the file's, which may exclude another one.
+        // Dropping an updated set restores the file's set, which may exclude another updated set.
         let mut sets = loop {
             let kept = file.iter().filter(|set| applied.iter().all(|updated| updated.set.rtype != set.rtype));
             let changed = applied.iter().map(|updated| &updated.set).filter(|set| !set.records.is_empty());
             let sets: Vec<&Rrset> = kept.chain(changed).collect();
-            let alone = |nth: usize| Some((nth, self.conflict_alone(zone, name, &applied[nth].set)?));
-            let beside =
-                |nth: usize| Some((nth, self.conflict_beside(name, &applied[nth].set, &sets, &file)?));
-            match (0..applied.len()).find_map(alone).or_else(|| (0..applied.len()).find_map(beside)) {
+            let alone = |nth: usize| Some((nth, self.intrinsic_conflict(zone, name, &applied[nth].set)?));
+            let with_other_sets = |nth: usize| {
+                Some((nth, self.conflict_with_other_sets(name, &applied[nth].set, &sets, &file)?))
+            };
+            match (0..applied.len()).find_map(alone).or_else(|| (0..applied.len()).find_map(with_other_sets))
+            {
                 Some((nth, reason)) => {
                     conflicts.push(Conflict { rtype: applied.remove(nth).set.rtype, reason })
                 }
@@ -61,7 +63,7 @@ impl Image {
             }
         };
         sets.sort_by_key(|set| set.rtype);
-        // A rollover waits for `max_ttl`. Lowering the TTL keeps that promise without taking the records away.
+        // A key rollover waits for `max_ttl`. Capping the TTL keeps the rollover safe without removing the records.
         if let Some(max) = self.layout.zones[usize::from(zone.number)].max_ttl {
             let is_updated = |rtype: RecordType| applied.iter().any(|updated| updated.set.rtype == rtype);
             for set in sets.iter_mut().filter(|set| set.ttl > max && is_updated(set.rtype)) {
@@ -73,7 +75,7 @@ impl Image {
     }
 
     /// What a set conflicts with, whatever other sets its name has.
-    fn conflict_alone(&self, zone: &ZoneImage, name: &[u8], set: &Rrset) -> Option<ConflictReason> {
+    fn intrinsic_conflict(&self, zone: &ZoneImage, name: &[u8], set: &Rrset) -> Option<ConflictReason> {
         let (layout, rtype) = (&self.layout, set.rtype);
         let is_signed = layout.zones[usize::from(zone.number)].max_ttl.is_some();
         let lower = layout.zone_of(name).filter(|lower| *lower != zone.number);
@@ -113,7 +115,7 @@ impl Image {
     }
 
     /// What a set conflicts with, if its name has `sets` and has `file` in the zone's file.
-    fn conflict_beside(
+    fn conflict_with_other_sets(
         &self,
         name: &[u8],
         set: &Rrset,

@@ -57,11 +57,11 @@ impl Flags {
 /// How many bits of a service name's link hold its position among the service's names; the rest is the
 /// service's number.
 const NAME_BITS: u32 = 13;
-/// Most names that a service can have …
+/// Maximum number of names per service.
 pub(super) const SERVICE_NAMES_MAX: usize = 1 << NAME_BITS;
-/// … and most services.
+/// Maximum number of services.
 pub(super) const SERVICES_MAX: usize = 1 << (32 - NAME_BITS);
-/// Most record types that a name can have; their number is stored in 8 bits.
+/// Maximum number of record types per name, because the count is stored in 8 bits.
 pub(super) const TYPES_MAX: usize = 255;
 
 const HEAD: usize = 7;

@@ -124,7 +124,7 @@ impl<'t> Set<'t> {
         owner: &[u8],
         buffer: &'n mut [u8; NAME_OCTETS_MAX],
     ) -> Option<&'n [u8]> {
-        // Pointers lead into the question, or to an earlier place in the records behind it.
+        // Pointers lead into the question, or to an earlier place in the records after it.
         let records_at = QUESTION_AT + owner.len() + 4;
         let (mut rest, mut len) = (self.records.get(at..)?, 0);
         for _ in 0..NAME_OCTETS_MAX {
@@ -146,7 +146,7 @@ impl<'t> Set<'t> {
         None
     }
 
-    /// Whether the target at this offset means the owner itself: `.` in a service binding that is no alias
+    /// Whether the target at this offset means the owner itself: `.` in a service binding that is not in alias mode
     /// (RFC 9460 §2.5.2).
     pub fn is_own_target(&self, at: usize) -> bool {
         let record =
@@ -356,8 +356,8 @@ mod tests {
         Set::new(encoded.rtype, encoded.count, records, tail, owner.as_wire().len())
     }
 
-    /// Appends a set to a message behind `padding`, for the owner whose full name is at `owner_at`, and reads
-    /// the message back.
+    /// Appends a set to a message after `padding`, for the owner whose full name is at `owner_at`, and reads the
+    /// message back.
     fn sent(set: &Set<'_>, qname: &Name, padding: &[u8], owner_at: usize, owner_len: usize) -> Vec<String> {
         let mut message = vec![0, 0, 0x84, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         message[6..8].copy_from_slice(&set.count.to_be_bytes());

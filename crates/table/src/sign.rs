@@ -25,7 +25,7 @@ use super::signed::{BlockWriter, FileSignatures, Kind, Part, SetDigest, Signed, 
 use super::union::{UnionSigner, original_ttl, unions};
 use super::zone::Changed;
 
-/// Most regions of a service for which the sets of all regions but one are signed in advance.
+/// Up to this number of regions, each combination of all regions but one is signed in advance.
 const BUT_ONE_MAX: usize = 8;
 
 const ADDRESSES: [RecordType; 2] = [RecordType::A, RecordType::AAAA];
@@ -167,8 +167,7 @@ impl<'a> Signing<'a> {
         self.accounted(shares).0
     }
 
-    /// Like [`Signing::finish`], but also returns how much had to be signed anew, if earlier signatures are
-    /// known.
+    /// Like [`Signing::finish`], but also reports how many signatures were reused and how many are new.
     pub fn accounted(mut self, mut shares: Vec<Share>) -> (Signed, Account) {
         let mut account = Account::default();
         shares.iter_mut().for_each(|share| account.add(std::mem::take(&mut share.account)));
@@ -374,10 +373,10 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Signs what a service may answer, region by region, so that no flip has to wait for a signature. There
-    /// are too many combinations of regions to sign them all: signed are the sets of all regions together,
-    /// and with up to [`BUT_ONE_MAX`] regions also those of all but one. What has alias targets is signed when
-    /// their addresses are known, see `union`.
+    /// Signs a service's possible answers region by region, so that a flip does not wait for a signature. There are
+    /// too many combinations of regions to sign them all. This signs the combination of all regions and, with up to
+    /// [`BUT_ONE_MAX`] regions, each combination of all but one. Services with alias targets are signed once the
+    /// addresses are known (see `union`).
     fn service(&mut self, zone: &SignedZone, node: &Node<'_>, service: &Service) {
         if !service.aliases.is_empty() {
             return;

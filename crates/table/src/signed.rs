@@ -1,6 +1,5 @@
-//! The signatures of an image. They are stored beside it, because they are renewed while the records
-//! stay. Like a zone, they have one layer for its file and one for the names that updates have changed.
-//! Sizes are in bits:
+//! The signatures of an image. They are stored separately, because they are renewed while the records stay. Like a
+//! zone, they have one layer for its file and one for the names that updates have changed. Sizes are in bits:
 //!
 //! ```text
 //! node 32 │ number of entries 16

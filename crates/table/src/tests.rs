@@ -173,7 +173,7 @@ fn the_root_is_a_zone_too() {
 }
 
 #[test]
-fn targets_lead_to_addresses_that_may_be_told() {
+fn targets_resolve_to_authoritative_addresses_or_glue() {
     let text = "@ MX 1 a\n@ MX 2 b\n@ MX 3 ns.c\n@ MX 4 far.away.\nb TXT x\na A 192.0.2.1\nc NS ns.c\nc NS a\nns.c A 192.0.2.1";
     let image = image(&[("x", text)]);
     let targets = |owner: &str, rtype| -> Vec<String> {
@@ -358,7 +358,7 @@ fn one_pick_serves_both_families() {
 }
 
 #[test]
-fn the_lot_falls_by_shares() {
+fn random_draws_follow_the_shares() {
     let mut rng = Rng::with_seed(1);
     let answers = compiled(Pick::One(vec![(RegionId(0), 1), (RegionId(1), 3), (RegionId(2), 0)]));
     let mut seen: HashMap<usize, u32> = HashMap::new();

@@ -74,8 +74,8 @@ pub(super) fn original_ttl(service: &Service) -> u32 {
     u32::try_from(service.ttl.max.as_secs()).unwrap_or(u32::MAX)
 }
 
-/// The sets of these answers that combine regions. They are numbered after the sets of single regions. With alias
-/// targets it is all sets: their addresses change, so that none can be signed with the zone.
+/// The sets of these answers that combine regions. They are numbered after the sets of single regions. For a service
+/// with alias targets this returns all sets, because their addresses change and cannot be signed with the zone.
 pub(super) fn unions<'a>(
     service: &Service,
     answers: &'a Answers,

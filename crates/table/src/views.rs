@@ -1,9 +1,9 @@
 //! Views: records of a zone that some clients get in place of the common ones.
 //!
-//! A view has nodes of its own for the names that differ, and an index that leads to them; for all other names the
-//! common nodes count. So a view costs memory only for what it changes, and clients without one are answered as if there
-//! were none. A client's views follow from the address that its query comes from. The subnet that a resolver names does
-//! not count: anybody can name any.
+//! A view has nodes of its own for the names that differ, and an index that leads to them; all other names use the
+//! common nodes. So a view costs memory only for what it changes, and clients without one are answered as if there
+//! were none. A client's views follow from the address that its query comes from. EDNS Client Subnet is ignored,
+//! because any client can claim any subnet.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -64,7 +64,8 @@ impl ViewNode {
     /// Combines a view's sets at a name with the zone's: `common`, which are those of `node`.
     pub(super) fn new(own: Owner<'_>, common: &[Rrset], node: Option<Node<'_>>, layout: &Layout) -> Self {
         let has = |rtype: RecordType| own.set(rtype).is_some();
-        // A CNAME stands alone (RFC 1034 §3.6.2), so that it replaces all other records and gives way to any.
+        // A CNAME cannot coexist with other records (RFC 1034 §3.6.2). A CNAME in the view replaces all common
+        // records, and any record in the view replaces a common CNAME.
         let leads = has(RecordType::CNAME);
         let stays = |set: &&Rrset| {
             !leads && !matches!(set.rtype, RecordType::CNAME | RecordType::ALIAS) && !has(set.rtype)

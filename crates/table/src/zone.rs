@@ -33,7 +33,7 @@ pub(super) struct FileImage {
     pub(super) services: Vec<u32>,
     /// The file's ALIAS records, ordered by name in wire form.
     pub(super) aliases: Arc<Vec<AliasRecord>>,
-    /// What some clients find instead, in the order in which a client's view is looked for.
+    /// The views, in the order in which they are matched against a client.
     pub(super) views: Vec<ViewNames>,
     /// The zone could not be loaded, and has no names.
     pub(super) is_vacant: bool,
@@ -195,7 +195,7 @@ impl ZoneImage {
 
 /// The nodes of a view.
 pub(super) struct ViewNames {
-    /// What the zone's files say.
+    /// The view as parsed from its file.
     pub(super) view: ZoneView,
     /// The names with a node of their own.
     pub(super) index: NameIndex,

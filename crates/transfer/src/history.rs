@@ -6,10 +6,9 @@ use std::sync::Arc;
 use super::Serial;
 use super::record::Records;
 
-/// Limit in octets for all steps of a zone together. A secondary that is further behind fetches the whole
-/// zone.
+/// Limit in octets for all deltas of a zone together. A secondary that is further behind fetches the whole zone.
 const HISTORY_OCTETS_MAX: usize = 1 << 20;
-/// Most steps that are kept.
+/// Maximum number of deltas kept.
 const STEPS_MAX: usize = 512;
 
 /// The change from one version to the next. Records are in the form that [`Records`] reads.
@@ -46,18 +45,18 @@ impl Step {
     }
 }
 
-/// The newest steps, the oldest first. Each begins with the version that the one before ends with.
+/// The most recent deltas, oldest first. Each starts at the version where the previous one ends.
 #[derive(Clone, Debug, Default)]
 pub struct History(VecDeque<Arc<Step>>);
 
 impl History {
-    /// Adds a step. If it does not begin where the last one ends, all earlier steps are dropped. If it is too
-    /// big by itself, no step is left, and every secondary has to fetch the whole zone.
+    /// Adds a delta. If it does not start where the last one ends, all earlier deltas are dropped. If it alone exceeds
+    /// the size limit, the history becomes empty, and every secondary has to fetch the whole zone.
     pub fn push(&mut self, step: Step) {
         if self.0.back().is_some_and(|last| last.to != step.from) {
             self.0.clear();
         }
-        // If a serial is used again, the new version must not be taken for the old one with that number.
+        // If a serial is reused, the new version must not be confused with the old version that had the same serial.
         if let Some(at) = self.0.iter().rposition(|old| old.from == step.to) {
             self.0.drain(..=at);
         }
@@ -69,19 +68,18 @@ impl History {
         }
     }
 
-    /// Number of steps.
+    /// Number of deltas.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are no steps.
+    /// Whether there are no deltas.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The difference between this version and the newest, with all steps condensed into one (RFC 1995 §5): a
-    /// record that was added and deleted again in between is left out. `None` if no step begins with this
-    /// version.
+    /// The difference between this version and the newest, with all deltas condensed into one (RFC 1995 §5): a record
+    /// that was added and deleted again in between is left out. `None` if no delta begins with this version.
     pub fn since(&self, from: Serial) -> Option<Difference> {
         let start = self.0.iter().position(|step| step.from == from)?;
         let mut steps = self.0.range(start..);
@@ -149,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn several_steps_are_told_as_one() {
+    fn several_deltas_are_condensed() {
         let mut history = History::default();
         history.push(step(1, 2, "a", "bc"));
         history.push(step(2, 5, "b", "ad"));
@@ -162,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_starts_anew() {
+    fn a_gap_clears_the_history() {
         let mut history = History::default();
         history.push(step(1, 2, "a", "b"));
         history.push(step(3, 4, "c", "d"));

@@ -1,9 +1,8 @@
-//! What it takes to provide zones to secondary servers: keys and signatures (`key`, `signature`; RFC 8945),
-//! serials (`serial`; RFC 1982), the changes from version to version (`history`; RFC 1995), and the state of
-//! each zone as secondaries see it (`zones`).
+//! The data needed to provide zones to secondary servers: TSIG keys and signatures (RFC 8945), serial arithmetic (RFC
+//! 1982), the IXFR history (RFC 1995), and the state of each zone as secondaries see it.
 //!
-//! All of this is plain data in memory. `table` reads a zone's records from its image, `dns` answers
-//! requests, `serve` sends the messages, and `notify` tells secondaries about new versions.
+//! The crate does no I/O and reads no clock. A [`ZoneState`] is immutable, and its [`History`] has a bounded size.
+//! `pointsman_dns` answers transfer requests from this data, and `pointsman_notify` announces new versions.
 
 mod history;
 mod key;

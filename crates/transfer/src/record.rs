@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_told_apart() {
+    fn splits_concatenated_records() {
         let both = records(b"ab");
         let read: Vec<_> = Records(&both).collect();
         assert_eq!(read.len(), 2);

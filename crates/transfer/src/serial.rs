@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_go_round() {
+    fn serials_wrap_around() {
         let newer = |a, b| Serial(a).is_newer_than(Serial(b));
         assert!(newer(2, 1) && !newer(1, 2) && !newer(1, 1));
         assert!(newer(0, u32::MAX) && newer(5, u32::MAX - 5) && !newer(u32::MAX, 0));

@@ -72,7 +72,7 @@ pub struct Signature {
 #[derive(Clone, Debug)]
 pub struct Signer {
     key: Arc<Key>,
-    /// The signature before the next one; `None` before a request.
+    /// The previous signature in the exchange; `None` before a request.
     prior: Option<Vec<u8>>,
     /// Whether the next message is a request, or the first one of an answer.
     first: bool,
@@ -198,7 +198,7 @@ impl Signer {
     /// Checks the answer to the request that was signed last. `now` is in seconds since 1970.
     ///
     /// # Errors
-    /// A sentence: the answer is not signed, or its signature is not valid.
+    /// The answer is not signed, or its signature is not valid.
     pub fn verify(&self, answer: &[u8], now: u64) -> Result<(), String> {
         let (at, tsig) = match Tsig::find(answer) {
             Ok(Some(found)) => found,
@@ -215,10 +215,13 @@ impl Signer {
         first.first = true;
         let covered = first.covered(&tsig.stripped(answer, at), &tsig);
         if !equal(&self.key.mac(&covered), &tsig.mac) {
-            return Err("the signature does not fit the answer".to_owned());
+            return Err("the signature does not match the answer".to_owned());
         }
         if now.abs_diff(tsig.time) > u64::from(tsig.fudge) {
-            return Err("the answer was signed at another time: compare the clocks".to_owned());
+            return Err(
+                "the time in the answer's signature is out of range: compare the clocks of both servers"
+                    .to_owned(),
+            );
         }
         Ok(())
     }
@@ -301,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_apart() {
+    fn distinguishes_tsig_errors() {
         let ring =
             TsigKeys::new([key("k", TsigAlgorithm::Sha256, 1), key("other", TsigAlgorithm::Sha512, 1)]);
         let right = Arc::clone(ring.find(b"\x01k\x00").unwrap());

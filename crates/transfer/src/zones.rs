@@ -18,7 +18,7 @@ pub struct ZoneState {
     pub name: Name,
     /// Who may fetch the zone, and who is notified of changes.
     pub rules: Arc<TransferRules>,
-    /// Why nobody may fetch the zone at present; `None` if it may be fetched.
+    /// The reason why transfers of the zone are suspended; `None` if they are allowed.
     pub withheld: Option<String>,
     /// Whether some client may change the zone by dynamic updates.
     pub takes_updates: bool,

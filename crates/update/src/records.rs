@@ -65,11 +65,11 @@ pub enum Format {
     /// All in one value. Every release reads this.
     #[default]
     OneValue,
-    /// Each under a key of its own.
+    /// One store key per record set.
     KeyPerSet,
 }
 
-/// How much the updated sets of a zone hold.
+/// The total size of a zone's updated sets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Size {
     /// Number of sets.
@@ -85,7 +85,7 @@ pub struct Size {
 pub struct ZoneUpdates {
     /// The zone's serial after the last update.
     pub serial: Serial,
-    /// When the last update was accepted; `None` if an earlier release has accepted it.
+    /// When the last update was accepted; `None` if an earlier release accepted it.
     pub at: Option<Timestamp>,
     /// How the sets are stored.
     pub format: Format,
@@ -114,7 +114,7 @@ impl ZoneUpdates {
         self.size
     }
 
-    /// Replaces a set. With `None` the zone's file decides again.
+    /// Replaces a set. With `None`, the set from the zone file applies again.
     pub fn set(&mut self, name: &[u8], rtype: RecordType, updated: Option<UpdatedSet>) {
         let old = self.get(name, rtype);
         if old == updated.as_ref() {

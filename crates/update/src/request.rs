@@ -15,7 +15,7 @@ use crate::records::Rrset;
 /// The implementation, `pointsman_rfc2136::evaluate`, is passed in because it depends on Tokio.
 pub type Evaluate = fn(&Name, &Request, &dyn Fn(&Name) -> Known) -> Result<Vec<(Name, Rrset)>, Rcode>;
 
-/// The most records in the prerequisites and in the changes of one update.
+/// Maximum number of records in the prerequisite section of an update, and separately in its update section.
 const RECORDS_MAX: usize = 2000;
 
 /// An update message that was read.
@@ -27,7 +27,7 @@ pub struct Request(Message);
 pub struct Known {
     /// Its record sets.
     pub sets: Vec<Rrset>,
-    /// The sets that a service gives there. Prerequisites see them, and changes do not.
+    /// The sets that a service provides at the name. Prerequisites see these sets, but changes do not.
     pub given: Vec<Rrset>,
 }
 
@@ -118,7 +118,7 @@ pub fn rdata_of(record: &Record) -> Option<Vec<u8>> {
     record.data.emit(&mut encoder).ok()?;
     let (rtype, mut out) = (RecordType(record.record_type().into()), Vec::new());
     expand_rdata(rtype, &wire, 0, wire.len(), &mut out)?;
-    // Reading its text makes it what a zone file would give.
+    // A round trip through text normalises the data to what a zone file would give.
     let text = pointsman_wire::ShowRdata { rtype, rdata: &out }.to_string();
     pointsman_zone::parse_rdata(rtype, &text, &[0]).ok()
 }

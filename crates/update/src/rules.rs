@@ -16,7 +16,7 @@ const OF_THE_ZONE: [RecordType; 3] = [RecordType::SOA, RecordType::NS, RecordTyp
 pub struct Sender {
     /// The key that has signed it; `None` if it is not signed.
     pub key: Option<Name>,
-    /// The client's address. `None` if nothing proves it, as for an unsigned datagram.
+    /// The client's address; `None` if it is unverified, as for an unsigned datagram.
     pub address: Option<IpAddr>,
 }
 
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_zone_is_made_of_must_be_named() {
+    fn soa_ns_and_ds_need_an_explicit_rule() {
         let zone = Name::parse("x.test").unwrap();
         let rule = |types: &[RecordType]| UpdateRule {
             key: None,

@@ -1,5 +1,5 @@
-//! The numbers of the DNS and their names: record types, classes, opcodes, response codes
-//! (IANA "Domain Name System (DNS) Parameters").
+//! DNS codes and their mnemonics: record types, classes, opcodes, response codes (IANA "Domain Name System (DNS)
+//! Parameters").
 
 use std::fmt;
 
@@ -54,7 +54,7 @@ mnemonics! { RecordType {
     NXNAME = 128 "NXNAME", TKEY = 249 "TKEY", TSIG = 250 "TSIG", IXFR = 251 "IXFR", AXFR = 252 "AXFR",
     MAILB = 253 "MAILB", MAILA = 254 "MAILA", ANY = 255 "ANY", URI = 256 "URI", CAA = 257 "CAA",
     RESINFO = 261 "RESINFO", WALLET = 262 "WALLET",
-    // No message carries it. The number is for private use, and PowerDNS gives it the same meaning.
+    // Never sent in a message. The number is in the private-use range, and PowerDNS also uses it for ALIAS.
     ALIAS = 65401 "ALIAS",
 } }
 

@@ -138,8 +138,8 @@ impl RecordType {
         }
     }
 
-    /// The types of that name's records that go there: addresses, and further service bindings (RFC 9460
-    /// §4.1).
+    /// The record types of the target that go into the additional section: addresses, and further service bindings
+    /// (RFC 9460 §4.1).
     pub fn beside(self) -> &'static [Self] {
         match self {
             Self::SVCB => &[Self::A, Self::AAAA, Self::SVCB],

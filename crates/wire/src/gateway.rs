@@ -8,7 +8,7 @@ use super::encoding::{append_base64, from_hex, write_base64, write_hex};
 use super::raw::{ShowName, append_name, name_len};
 use super::words::{Word, Words};
 
-/// Flag beside the type of a relay: it may be contacted without a discovery message first (RFC 8777 §4.2.2).
+/// Flag in the relay type octet: the relay may be contacted without a discovery message first (RFC 8777 §4.2.2).
 const DISCOVERY: u8 = 0x80;
 /// Length of what precedes a host's tag: the tag's length, the algorithm, the key's length.
 const HOST_HEAD: usize = 4;
@@ -120,7 +120,7 @@ fn address_len(kind: u8, rest: &[u8]) -> Option<usize> {
 
 fn parse_address(kind: u8, word: &Word<'_>, origin: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
     let text = std::str::from_utf8(word.text).unwrap_or_default();
-    let wrong = |what: &str| format!("`{}` is not {what}, which type {kind} says it is", word.shown());
+    let wrong = |what: &str| format!("`{}` is not {what}, as type {kind} requires", word.shown());
     match kind {
         0 if text == "." => {}
         0 => return Err(wrong("`.`")),

@@ -1,9 +1,8 @@
-//! Names with letters beyond ASCII (RFC 5890): converts between what people write and the A-labels that
-//! queries contain.
+//! Internationalized domain names (RFC 5890): converts A-labels to Unicode for display.
 
 use super::raw::suffixes;
 
-/// A name as people write it, such as `bücher.example.`; `None` if that is the same as in queries.
+/// The Unicode form of a name, such as `bücher.example.`; `None` if the name has no A-labels.
 pub fn to_unicode(name: &[u8]) -> Option<String> {
     let labels = suffixes(name).filter_map(|suffix| {
         let (len, rest) = suffix.split_first().filter(|(len, _)| **len > 0)?;

@@ -39,10 +39,10 @@ impl NameIndex {
         self.slots.len() * size_of::<Slot>()
     }
 
-    /// The number of the name with this hash for which `is_it` returns true. About once in four billion,
-    /// `is_it` is called for a different name, of which half of the hash is the same.
+    /// The number of the name with this hash for which `matches` returns true. About once in four billion, `matches`
+    /// is called for a different name, of which half of the hash is the same.
     #[inline]
-    pub fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
+    pub fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
         let mut at = self.home(hash);
         // There is always a free slot where the search ends. The bound is for an index without any slots.
         for _ in 0..self.slots.len() {
@@ -50,7 +50,7 @@ impl NameIndex {
             if slot.value == 0 {
                 return None;
             }
-            if slot.tag == hash as u32 && is_it(slot.value - 1) {
+            if slot.tag == hash as u32 && matches(slot.value - 1) {
                 return Some(slot.value - 1);
             }
             at = if at + 1 == self.slots.len() { 0 } else { at + 1 };
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_apart_names_with_the_same_hash() {
+    fn distinguishes_names_with_the_same_hash() {
         let mut index = NameIndex::with_capacity(3);
         for n in 0..3 {
             index.insert(u64::MAX, n, |_| u64::MAX);

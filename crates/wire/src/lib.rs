@@ -1,14 +1,8 @@
-//! Names, records and messages in wire form. Code on the hot path does not allocate.
+//! DNS names, records and messages in wire format, and their conversion to and from text.
 //!
-//! - `code`: the numbers of the DNS and their mnemonics
-//! - `name`, `raw`, `idn`: names as a type of their own, as plain octets, and with letters beyond ASCII
-//! - `hash`, `index`: finding names
-//! - `field`, `rdata`: the parts of each record type, and how they are read and printed; longer ones are in
-//!   `encoding`, `types`, `svcb`, `location`, `gateway` and `prefixes`
-//! - `query`, `option`: reading a query in place
-//! - `writer`: writing a reply
-//! - `tsig`: the signatures of messages
-//! - `message`, `dig`: whole messages for people, and printing them
+//! The crate does no I/O. [`Query`], [`Writer`] and the lookups in [`NameIndex`] and [`NameMap`] are on the query path
+//! and do not allocate. Malformed input gives an error, never a panic. A [`Name`] is always absolute, uncompressed and
+//! in lower case. [`Message`] allocates freely, and is for code outside the query path.
 
 mod code;
 mod dig;

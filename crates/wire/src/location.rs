@@ -21,7 +21,7 @@ pub(super) fn wire_len(rest: &[u8]) -> Option<usize> {
 pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result<(), String> {
     let latitude = angle(words, 90, [b'N', b'S'])?;
     let longitude = angle(words, 180, [b'E', b'W'])?;
-    let altitude = words.next_word()?.ok_or("LOC lacks an altitude, like 12.00m")?;
+    let altitude = words.next_word()?.ok_or("the LOC record needs an altitude, such as 12.00m")?;
     let altitude = centimetres(&altitude)? + DEEPEST;
     let altitude =
         u32::try_from(altitude).map_err(|_| "the altitude is not between -100000m and 42849672.95m")?;
@@ -29,7 +29,7 @@ pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result
     for (size, default) in sizes.iter_mut().zip(DEFAULTS) {
         let metres = words.next_word()?.map(|word| centimetres(&word)).transpose()?;
         let metres = metres.map_or(Ok(default), u64::try_from);
-        *size = metres.ok().and_then(pack).ok_or("sizes and precisions lie between 0m and 90000000m")?;
+        *size = metres.ok().and_then(pack).ok_or("sizes and precisions must be between 0m and 90000000m")?;
     }
     out.push(0);
     out.extend(sizes);
@@ -73,7 +73,9 @@ fn angle<'a>(words: &mut impl Words<'a>, degrees_max: u64, sides: [u8; 2]) -> Re
     // Thousandths of a second in a degree, a minute, a second.
     let units = [(3_600_000, degrees_max), (60_000, 59), (1000, 59)];
     for position in 0..=3 {
-        let word = words.next_word()?.ok_or("LOC is cut short: degrees, minutes, seconds, N or S, E or W")?;
+        let word = words
+            .next_word()?
+            .ok_or("the LOC record is incomplete: expected degrees, minutes, seconds, N or S, E or W")?;
         if position > 0
             && let [side] = word.text
             && let Some(side) = sides.iter().position(|known| known.eq_ignore_ascii_case(side))
@@ -158,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_nowhere() {
+    fn rejects_invalid_locations() {
         for bad in [
             "91 N 0 E 0m",
             "90 0 0.001 N 0 E 0m",

@@ -1,4 +1,4 @@
-//! Parses whole messages, for people and tests. It allocates freely and checks everything.
+//! Parses whole messages outside the query path. The parser allocates freely and validates everything.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use super::{Class, Name, Opcode, Rcode, RecordType, ShowName, ShowRdata, expand_
 pub struct Message {
     /// The ID, which the client chose.
     pub id: u16,
-    /// The 16 bits behind the ID (RFC 1035 §4.1.1).
+    /// The 16 bits after the ID (RFC 1035 §4.1.1).
     pub flags: u16,
     /// The questions: name in wire form with its case kept, type, class.
     pub questions: Vec<(Vec<u8>, RecordType, Class)>,
@@ -55,7 +55,7 @@ impl Message {
     /// Parses a message.
     ///
     /// # Errors
-    /// A sentence that says which part cannot be read.
+    /// A message that says which part cannot be read.
     pub fn read(message: &[u8]) -> Result<Self, String> {
         let header = message.first_chunk::<HEADER_OCTETS>().ok_or("shorter than a header")?;
         let (shorts, _) = header.as_chunks();
@@ -83,7 +83,7 @@ impl Message {
                     continue;
                 }
                 if section != 2 || record.owner != [0] {
-                    return Err("the OPT record is out of its place".into());
+                    return Err("the OPT record is misplaced".into());
                 }
                 let opt = Opt::read(&record).ok_or("the options cannot be read")?;
                 if read.opt.replace(opt).is_some() {
@@ -185,7 +185,7 @@ pub fn ask(id: u16, name: &Name, rtype: RecordType, payload: Option<u16>) -> Vec
     ask_by_edns(id, name, rtype, edns.as_ref())
 }
 
-/// [`ask`] with all that EDNS can express. Options beyond 64 KiB are left out.
+/// Like [`ask`], with full control of EDNS. Options beyond 64 KiB are left out.
 pub fn ask_by_edns(id: u16, name: &Name, rtype: RecordType, edns: Option<&AskEdns>) -> Vec<u8> {
     let mut message = Vec::with_capacity(HEADER_OCTETS + name.as_wire().len() + 4 + 11);
     message.extend(id.to_be_bytes());

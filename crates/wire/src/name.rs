@@ -17,8 +17,8 @@ impl Name {
         Self(Box::new([0]))
     }
 
-    /// Reads a name as people write it; taken as absolute whether or not it ends in a dot.
-    /// Escapes are those of RFC 1035 §5.1 (`\.`, `\032`).
+    /// Parses a name in presentation format. The name is absolute whether or not it ends in a dot. Escapes are those
+    /// of RFC 1035 §5.1 (`\.`, `\032`).
     pub fn parse(text: &str) -> Result<Self, NameError> {
         let mut wire = Vec::with_capacity(text.len() + 2);
         append_labels(text.as_bytes(), &mut wire)?;
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_none() {
+    fn rejects_invalid_names() {
         assert_eq!(Name::parse(""), Err(NameError::Empty));
         assert_eq!(Name::parse("a..b"), Err(NameError::EmptyLabel));
         assert_eq!(Name::parse(".a"), Err(NameError::EmptyLabel));

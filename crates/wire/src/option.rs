@@ -138,7 +138,7 @@ impl<'a> ClientSubnet<'a> {
         self.octets.len()
     }
 
-    /// The option's data for the reply: the part up to the scope, and the address behind it.
+    /// The option's data for the reply: the part up to the scope, and the address after it.
     ///
     /// `scope` is counted in the family of [`ClientSubnet::prefix`]. If a resolver sent an IPv4 network as
     /// IPv4-mapped IPv6 addresses (RFC 4291 §2.5.5.2), the scope is converted to the family that the resolver
@@ -146,8 +146,8 @@ impl<'a> ClientSubnet<'a> {
     #[inline]
     pub fn echo(&self, scope: u8) -> Option<([u8; 4], &'a [u8])> {
         let ([family_high, family_low, source, _], address) = self.octets.split_first_chunk::<4>()?;
-        let clothed = *family_low == 2 && self.prefix.is_ipv4();
-        let scope = if clothed && scope > 0 { scope.saturating_add(96) } else { scope };
+        let is_ipv4_mapped = *family_low == 2 && self.prefix.is_ipv4();
+        let scope = if is_ipv4_mapped && scope > 0 { scope.saturating_add(96) } else { scope };
         Some(([*family_high, *family_low, *source, scope], address))
     }
 }
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_a_kind_counts_and_all_must_be_sound() {
+    fn the_first_duplicate_is_used_and_all_must_be_valid() {
         let one = option(option_code::CLIENT_SUBNET, &[0, 1, 8, 0, 10]);
         let two = option(option_code::CLIENT_SUBNET, &[0, 1, 8, 0, 11]);
         let both = [one.clone(), two].concat();

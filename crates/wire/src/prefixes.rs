@@ -8,7 +8,7 @@ use super::words::{Word, Words};
 /// Length of what precedes an address: the family, the prefix length, and the negation flag with the
 /// address's length.
 const HEAD: usize = 4;
-/// Flag beside the address's length: this network is excluded.
+/// Flag in the address length octet: the network is excluded.
 const NOT: u8 = 0x80;
 
 /// Whether these octets are a valid list.

@@ -1,17 +1,17 @@
 //! A query in wire form, read in place: nothing is copied or allocated.
 //!
-//! Messages that are not proper queries are sorted out here:
+//! Messages that are not valid queries are rejected here:
 //!
 //! | message | reaction |
 //! |---|---|
-//! | shorter than a header, or a response (QR=1) | no answer, which could start a loop |
-//! | another opcode than QUERY | NOTIMP (RFC 1035 §4.1.1), with the question and OPT if such can be read |
+//! | shorter than a header, or a response (QR=1) | no answer, because an answer could start a loop |
+//! | an opcode other than QUERY | NOTIMP (RFC 1035 §4.1.1), with the question and OPT if they can be read |
 //! | no question, but a cookie | NOERROR: the client asks for a server cookie (RFC 7873 §5.4) |
 //! | no question, or more than one | FORMERR (RFC 9619 §4), header and OPT |
 //! | a question that cannot be read | FORMERR, header alone |
 //! | records before the additional section (except the one SOA record of IXFR) | FORMERR |
 //! | records that cannot be read, octets left over | FORMERR |
-//! | a record behind a TSIG record | FORMERR (RFC 8945 §5.1) |
+//! | a record after a TSIG record | FORMERR (RFC 8945 §5.1) |
 //! | two OPT records, one not at the root, options cut short | FORMERR (RFC 6891 §6.1.1) |
 //! | an option that breaks its own rules | FORMERR, see [`Options`] |
 //! | EDNS version above 0 | BADVERS (RFC 6891 §6.1.3) |
@@ -21,7 +21,7 @@ use super::{Class, Opcode, Options, Rcode, RecordType, name_len};
 /// Length of a message's header (RFC 1035 §4.1.1).
 pub const HEADER_OCTETS: usize = 12;
 
-/// A query in proper form.
+/// A valid query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Query<'a> {
     /// The question.
@@ -59,12 +59,12 @@ pub struct Edns<'a> {
     pub options: Options<'a>,
 }
 
-/// Why a message gets no proper answer.
+/// How to respond to a message that is not a valid query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault<'a> {
-    /// It gets no answer at all.
+    /// Send no reply.
     Silence,
-    /// It gets a reply without records.
+    /// Send a reply without records.
     Told {
         /// The response code.
         rcode: Rcode,
@@ -89,12 +89,12 @@ impl<'a> Query<'a> {
         if flags & 0x80 != 0 {
             return Err(Fault::Silence);
         }
-        let told = |rcode, question, edns| Fault::Told { rcode, question, edns };
+        let error_reply = |rcode, question, edns| Fault::Told { rcode, question, edns };
         if Opcode(flags >> 3 & 15) != Opcode::QUERY || (qd_high, qd_low) != (0, 1) {
-            return Err(strange(header, rest));
+            return Err(unusual_message_fault(header, rest));
         }
-        let question = Question::read(rest).ok_or(told(Rcode::FORMERR, None, None))?;
-        let malformed = |edns| told(Rcode::FORMERR, Some(question), edns);
+        let question = Question::read(rest).ok_or(error_reply(Rcode::FORMERR, None, None))?;
+        let malformed = |edns| error_reply(Rcode::FORMERR, Some(question), edns);
 
         let mut records = &rest[question.octets.len()..];
         // In an IXFR query, this is the SOA record of the client's version of the zone (RFC 1995 §3).
@@ -108,16 +108,16 @@ impl<'a> Query<'a> {
         let mut edns: Option<(Edns<'a>, Record<'a>)> = None;
         let mut has_tsig = false;
         for _ in 0..u16::from_be_bytes([ar_high, ar_low]) {
-            let told_edns = edns.map(|(edns, _)| edns);
-            let (record, after) = Record::read(records).ok_or(malformed(told_edns))?;
+            let edns_so_far = edns.map(|(edns, _)| edns);
+            let (record, after) = Record::read(records).ok_or(malformed(edns_so_far))?;
             records = after;
             // No record may follow a TSIG record (RFC 8945 §5.1).
             if has_tsig {
-                return Err(malformed(told_edns));
+                return Err(malformed(edns_so_far));
             }
             if record.rtype == RecordType::OPT {
-                if told_edns.is_some() || !record.at_root {
-                    return Err(malformed(told_edns));
+                if edns_so_far.is_some() || !record.at_root {
+                    return Err(malformed(edns_so_far));
                 }
                 edns = Some((Edns::without_options(&record), record));
             } else {
@@ -135,17 +135,17 @@ impl<'a> Query<'a> {
             return Err(malformed(Some(edns)));
         }
         if opt.edns_version() > 0 {
-            return Err(told(Rcode::BADVERS, Some(question), Some(edns)));
+            return Err(error_reply(Rcode::BADVERS, Some(question), Some(edns)));
         }
         edns.options = Options::read(opt.data).map_err(|_| malformed(Some(edns)))?;
         Ok(Query { question, edns: Some(edns), has_tsig })
     }
 }
 
-/// How to react to another opcode than QUERY, or to another number of questions than one. The reply repeats
+/// The response to a message whose opcode is not QUERY, or that does not have exactly one question. The reply repeats
 /// the question and has EDNS, if these can be read in their usual places.
 #[cold]
-fn strange<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> Fault<'a> {
+fn unusual_message_fault<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> Fault<'a> {
     let [_, _, flags, _, qd_high, qd_low, counts @ ..] = *header;
     let questions = u16::from_be_bytes([qd_high, qd_low]);
     let question = if questions == 1 { Question::read(rest) } else { None };
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn is_silent_to_what_could_start_a_loop() {
+    fn ignores_messages_that_could_start_a_loop() {
         assert_eq!(Query::read(&HEADER[..11]), Err(Fault::Silence));
         assert_eq!(rcode(&[(2, 0x81)], &[QUESTION]), None);
         assert_eq!(rcode(&[(2, 0xa8)], &[]), None);
@@ -301,18 +301,19 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_read_of_other_opcodes_is() {
-        let told = |change: &[(usize, u8)], parts: &[&[u8]]| match Query::read(&message(change, parts)) {
+    fn other_opcodes_are_parsed_as_far_as_possible() {
+        let error_reply = |change: &[(usize, u8)], parts: &[&[u8]]| match Query::read(&message(change, parts))
+        {
             Err(Fault::Told { question, edns, .. }) => (question.is_some(), edns.is_some()),
             other => panic!("{other:?}"),
         };
         let update = (2, 5 << 3);
         let record = b"\xc0\x0c\x00\x06\x00\x01\x00\x00\x00\x00\x00\x01a";
-        assert_eq!(told(&[update], &[QUESTION]), (true, false));
-        assert_eq!(told(&[update, (9, 1), (11, 1)], &[QUESTION, record, OPT]), (true, true));
-        assert_eq!(told(&[update, (9, 1), (11, 1)], &[QUESTION, &record[..12], OPT]), (true, false));
-        assert_eq!(told(&[update, (5, 0), (11, 1)], &[OPT]), (false, true));
-        assert_eq!(told(&[update, (5, 2), (11, 1)], &[QUESTION, QUESTION, OPT]), (false, false));
+        assert_eq!(error_reply(&[update], &[QUESTION]), (true, false));
+        assert_eq!(error_reply(&[update, (9, 1), (11, 1)], &[QUESTION, record, OPT]), (true, true));
+        assert_eq!(error_reply(&[update, (9, 1), (11, 1)], &[QUESTION, &record[..12], OPT]), (true, false));
+        assert_eq!(error_reply(&[update, (5, 0), (11, 1)], &[OPT]), (false, true));
+        assert_eq!(error_reply(&[update, (5, 2), (11, 1)], &[QUESTION, QUESTION, OPT]), (false, false));
         // A later version of EDNS may encode its options differently.
         let mut next = OPT.to_vec();
         for (version, has_cookie) in [(0, true), (1, false)] {
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_stands_there_in_full() {
+    fn the_question_must_be_complete() {
         for bad in [
             &b""[..],
             b"\x03ww",
@@ -360,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_stands_before_or_behind_the_additional_section() {
+    fn only_the_additional_section_may_have_records() {
         let record = b"\xc0\x0c\x00\x06\x00\x01\x00\x00\x00\x00\x00\x01a";
         assert_eq!(rcode(&[(7, 1)], &[QUESTION, record]), Some(Rcode::FORMERR));
         assert_eq!(rcode(&[(9, 1)], &[QUESTION, record]), Some(Rcode::FORMERR));

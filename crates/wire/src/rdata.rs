@@ -26,8 +26,7 @@ pub(crate) const RDATA_OCTETS_MAX: usize = 65_535;
 /// be valid for it (RFC 3597 §5).
 ///
 /// # Errors
-/// A sentence about the word that was read last, or about one that is missing. What was appended to `out` is
-/// then undefined.
+/// A message about the last word read, or about a missing word. The content appended to `out` is then unspecified.
 pub fn parse_rdata<'a>(
     rtype: RecordType,
     words: &mut impl Words<'a>,
@@ -84,7 +83,7 @@ fn parse_generic<'a>(rtype: RecordType, words: &mut impl Words<'a>, out: &mut Ve
     }
     if rtype.fields().is_some() {
         let parts = split_rdata(rtype, &out[start..]);
-        let parts = parts.ok_or_else(|| format!("these octets are no {rtype} record"))?;
+        let parts = parts.ok_or_else(|| format!("these octets are not a valid {rtype} record"))?;
         // Names are stored in lower case, like those that are written as text.
         let mut at = start;
         let spans: Vec<_> = parts.iter().map(|(field, part)| (field.is_name(), part.len())).collect();
@@ -122,7 +121,7 @@ fn parse_field<'a>(
         Field::OldName | Field::Name => {
             let word = next()?;
             if word.kind != WordKind::Plain {
-                return Err(format!("\"{}\" is quoted, which no name may be", word.shown()));
+                return Err(format!("\"{}\" is quoted, but a name must not be", word.shown()));
             }
             append_name(word.text, origin, out).map_err(|why| format!("`{}`: {why}", word.shown()))?;
         }
@@ -163,7 +162,7 @@ fn parse_field<'a>(
         Field::Tag => {
             let word = next()?;
             if !(1..=255).contains(&word.text.len()) || !word.text.iter().all(u8::is_ascii_alphanumeric) {
-                return Err(format!("`{}` is not a tag: letters and digits alone", word.shown()));
+                return Err(format!("`{}` is not a tag: use only letters and digits", word.shown()));
             }
             out.push(word.text.len() as u8);
             out.extend_from_slice(word.text);
@@ -191,7 +190,7 @@ fn parse_field<'a>(
                 word = words.next_word()?;
             }
             if !append_base64(&text, out) {
-                return Err("the base 64 text is cut short or wrongly padded".into());
+                return Err("the base 64 text is incomplete or wrongly padded".into());
             }
         }
         Field::Salt | Field::Hash => {
@@ -263,7 +262,7 @@ fn missing(rtype: RecordType, field: Field) -> String {
         Field::Locator => "a locator",
         Field::Location => "a location",
     };
-    format!("the {rtype} record is cut short: {what} must follow")
+    format!("the {rtype} record is incomplete: {what} must follow")
 }
 
 fn character_string(word: &Word<'_>, out: &mut Vec<u8>) -> Result<(), String> {
@@ -271,7 +270,7 @@ fn character_string(word: &Word<'_>, out: &mut Vec<u8>) -> Result<(), String> {
     out.push(0);
     word.octets(out)?;
     out[length_at] = u8::try_from(out.len() - length_at - 1)
-        .map_err(|_| "a text is longer than 255 octets; cut it into several in quotes")?;
+        .map_err(|_| "a text is longer than 255 octets; split it into several quoted strings")?;
     Ok(())
 }
 

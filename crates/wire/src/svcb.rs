@@ -33,11 +33,11 @@ pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result
     }
     params.sort();
     if let Some(pair) = params.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-        return Err(format!("the parameter {} stands there twice", ShowKey(pair[0].0)));
+        return Err(format!("the parameter {} appears twice", ShowKey(pair[0].0)));
     }
     let has = |key| params.iter().any(|(known, _)| *known == key);
     if has(NO_DEFAULT_ALPN) && !has(ALPN) {
-        return Err("no-default-alpn needs alpn beside it".into());
+        return Err("no-default-alpn also needs alpn".into());
     }
     if let Some((MANDATORY, listed)) = params.first()
         && let Some(missing) = shorts(listed).find(|key| !has(*key))
@@ -191,7 +191,7 @@ fn parse_value(key: u16, text: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), S
         DOHPATH if std::str::from_utf8(&value).is_err() => return Err("is not UTF-8".into()),
         _ => out.extend(value),
     }
-    if is_value(key, out) { Ok(()) } else { Err("has not the form that its key demands".into()) }
+    if is_value(key, out) { Ok(()) } else { Err("does not have the form that its key requires".into()) }
 }
 
 /// Splits a list at its commas; `\,` and `\\` are not separators (RFC 9460 appendix A.1).
@@ -217,7 +217,9 @@ fn list(value: &[u8]) -> Result<Vec<Vec<u8>>, String> {
 
 fn addresses<A: std::str::FromStr>(value: &[u8]) -> Result<Vec<A>, String> {
     let text = std::str::from_utf8(value).map_err(|_| "is not a list of addresses")?;
-    text.split(',').map(|one| one.parse().map_err(|_| format!("`{one}` is not such an address"))).collect()
+    text.split(',')
+        .map(|one| one.parse().map_err(|_| format!("`{one}` is not an address of the required family")))
+        .collect()
 }
 
 struct Params<'a>(&'a [u8]);

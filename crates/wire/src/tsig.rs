@@ -1,6 +1,6 @@
 //! The TSIG record (RFC 8945 §4.2): finding it in a message, reading and writing it.
 //!
-//! Whether a signature is valid is checked elsewhere (`transfer::signature`).
+//! Whether a signature is valid is checked in `pointsman_transfer`.
 
 use super::field::expand_name;
 use super::query::{HEADER_OCTETS, skip_name};
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn one_in_pieces_or_out_of_place_is_malformed() {
+    fn a_truncated_or_misplaced_record_is_malformed() {
         let (plain, message) = signed(Some(1232));
         for len in plain.len()..message.len() {
             assert_eq!(Tsig::find(&message[..len]), Err(MalformedTsig), "{len}");

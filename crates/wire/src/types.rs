@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_bitmap() {
+    fn rejects_invalid_bitmaps() {
         assert!(is_bitmap(&[]));
         for bad in [&[0][..], &[0, 0], &[0, 1, 0], &[0, 2, 0x40], &[1, 1, 1, 0, 1, 1], &[0, 1, 1, 0, 1, 1]] {
             assert!(!is_bitmap(bad), "{bad:?}");

@@ -1,4 +1,4 @@
-//! The words of a master file, which RDATA is written with.
+//! The words (tokens) of a master file, from which RDATA is parsed.
 
 use super::raw::unescape;
 
@@ -27,7 +27,7 @@ pub trait Words<'a> {
     /// The next word; `None` at the end of the record.
     ///
     /// # Errors
-    /// A sentence that says why the text there is not a word.
+    /// A message that describes the syntax error.
     fn next_word(&mut self) -> Result<Option<Word<'a>>, String>;
 }
 
@@ -51,7 +51,7 @@ impl<'a> Word<'a> {
     /// Appends the octets that the word stands for, with its escapes resolved.
     ///
     /// # Errors
-    /// A sentence: an escape is invalid, or there is a quote in the middle.
+    /// An escape is invalid, or there is a quote in the middle.
     pub fn octets(&self, out: &mut Vec<u8>) -> Result<(), String> {
         if self.kind == WordKind::Pair {
             return Err(format!("`{}` has a quote in the middle; put all of it in quotes", self.shown()));
@@ -62,7 +62,7 @@ impl<'a> Word<'a> {
     /// The value of a decimal number.
     ///
     /// # Errors
-    /// A sentence that names the range.
+    /// A message that gives the allowed range.
     pub fn number<N: TryFrom<u64> + Into<u64>>(&self, max: N) -> Result<N, String> {
         let max = max.into();
         decimal(self.text)

@@ -13,10 +13,9 @@ pub(super) struct MisleadingCharacter {
     pub help: &'static str,
 }
 
-/// The text with ordinary blanks and quotes in place of characters that look like them, and what to report
-/// about it. The text keeps its length, so that offsets stay valid. Invisible characters inside words stay,
-/// because names are read without them.
-pub(super) fn undisguised(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingCharacter>) {
+/// Replaces look-alike spaces and quotes with ASCII ones, and returns a warning for each. The text keeps its length,
+/// so that offsets stay valid. Invisible characters inside words stay, because name parsing ignores them.
+pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingCharacter>) {
     let mut found = Vec::new();
     if text.is_ascii() {
         return (Cow::Borrowed(text), found);
@@ -56,15 +55,18 @@ pub(super) fn undisguised(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingCharacte
                     }
                     '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
                         say(
-                            format!("an invisible character ({code}) stands here"),
-                            "delete it together with the characters beside it, and type those again",
+                            format!("an invisible character ({code}) is at this position"),
+                            "delete it together with the adjacent characters, and type those again",
                         );
                     }
                     '\u{201c}'..='\u{201f}' => {
                         match open.take() {
                             None if closes(&text[at + len..]) => open = Some(at),
                             None => {
-                                say(format!("a typographic quote ({code}) is no quote here"), "write `\"`");
+                                say(
+                                    format!("a typographic quote ({code}) is not read as a quote here"),
+                                    "write `\"`",
+                                );
                                 at += len;
                                 continue;
                             }
@@ -96,7 +98,7 @@ fn end_of_line(text: &[u8], at: usize) -> usize {
     text[at..].iter().position(|octet| *octet == b'\n').map_or(text.len(), |more| at + more)
 }
 
-/// The offset behind the closing quote; the end of the line if there is none.
+/// The offset after the closing quote; the end of the line if there is none.
 fn end_of_quotes(text: &[u8], open: usize) -> usize {
     let mut at = open + 1;
     while at < text.len() {
@@ -120,14 +122,14 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> (String, Vec<String>) {
-        let (plain, found) = undisguised(text.as_bytes());
+        let (plain, found) = replace_lookalikes(text.as_bytes());
         assert_eq!(plain.len(), text.len(), "places stay what they are");
         let said = found.iter().map(|one| format!("{} {}", one.at, one.message)).collect();
         (String::from_utf8(plain.into_owned()).unwrap(), said)
     }
 
     #[test]
-    fn what_looks_like_a_blank_or_a_quote_is_one() {
+    fn lookalike_spaces_and_quotes_are_replaced() {
         let (plain, said) = read("www\u{a0}A 192.0.2.1");
         assert_eq!(
             (plain.as_str(), said),
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_itself_stays() {
+    fn literal_characters_are_kept() {
         for text in [
             "\u{feff}www A 192.0.2.1",
             "@ TXT \"\u{201c}a\u{a0}b\u{201d}\"",
@@ -152,6 +154,6 @@ mod tests {
         }
         let lost = "@ TXT \u{201c}a";
         let (plain, said) = read(lost);
-        assert!(plain == lost && said[0].contains("no quote"), "{said:?}");
+        assert!(plain == lost && said[0].contains("not read as a quote"), "{said:?}");
     }
 }

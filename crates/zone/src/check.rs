@@ -8,13 +8,13 @@ use pointsman_wire::{RecordType, ShowName, is_at_or_under, is_wildcard, parent, 
 use super::model::{Owner, RecordSet, Zone};
 use super::notes::ZoneFindings;
 
-/// Longest time in seconds for which negative answers may be cached without a warning. A client that got a
-/// negative answer does not notice a flip for as long.
+/// The highest negative TTL, in seconds, that gets no warning. A client that has cached a negative answer misses a
+/// flip for this long.
 const NEGATIVE_TTL_SANE: u32 = 3600;
 /// Largest record set in octets: a set must fit into one message, even over TCP, with room for the rest of
 /// it.
 pub const SET_OCTETS_MAX: usize = 64_000;
-/// Most record types that a name can have; their number is stored in 8 bits.
+/// Maximum number of record types per name, because the count is stored in 8 bits.
 const TYPES_MAX: usize = 255;
 
 /// Checks a zone that was read without errors. Missing records are reported at `whole`.
@@ -23,7 +23,7 @@ pub(super) fn check(zone: &Zone, whole: &SourceSpan, notes: &mut ZoneFindings) {
     let apex = zone.apex().as_wire();
     let twice = [&apex[..apex.len() - 1], apex].concat();
     for owner in zone.owners() {
-        check_full(owner, &twice, notes);
+        check_missing_final_dot(owner, &twice, notes);
         for set in owner.sets() {
             match set.rtype() {
                 RecordType::SOA => check_soa(zone, owner, set, notes),
@@ -46,12 +46,12 @@ pub(super) fn check(zone: &Zone, whole: &SourceSpan, notes: &mut ZoneFindings) {
     check_covered(zone, notes);
 }
 
-/// Checks the records of a view, which stand in place of some of its zone's.
+/// Checks the records of a view, which replace some records of the zone.
 pub(super) fn check_view(view: &Zone, notes: &mut ZoneFindings) {
     let apex = view.apex().as_wire();
     let twice = [&apex[..apex.len() - 1], apex].concat();
     for owner in view.owners() {
-        check_full(owner, &twice, notes);
+        check_missing_final_dot(owner, &twice, notes);
         for set in owner.sets() {
             let refused = match set.rtype() {
                 RecordType::SOA => Some("delete it: the zone's SOA record is the same in all views"),
@@ -65,29 +65,32 @@ pub(super) fn check_view(view: &Zone, notes: &mut ZoneFindings) {
                 }
                 _ => None,
             };
-            if let Some(cure) = refused {
-                let message = format!("no view can have this {} record", set.rtype());
-                notes.error(&set.place(0), message, Some(cure.into()));
+            if let Some(hint) = refused {
+                let message = format!("a view cannot have this {} record", set.rtype());
+                notes.error(&set.place(0), message, Some(hint.into()));
             }
             check_size(owner, set, notes);
         }
     }
 }
 
-/// Warns of names that were written in full, but without the final dot: `mail.shop.test` in the zone
-/// shop.test means mail.shop.test.shop.test. `twice` is the apex below itself.
-fn check_full(owner: Owner<'_>, twice: &[u8], notes: &mut ZoneFindings) {
+/// Warns of names that were written in full, but without the final dot: `mail.shop.test` in the zone shop.test means
+/// mail.shop.test.shop.test. `twice` is the apex appended to itself.
+fn check_missing_final_dot(owner: Owner<'_>, twice: &[u8], notes: &mut ZoneFindings) {
     if twice.len() < 3 {
         return;
     }
-    let cure = |name: &[u8]| {
+    let hint = |name: &[u8]| {
         let full = &name[..name.len() - twice.len() / 2 - 1];
-        Some(format!("if it is meant in full, end it with a dot: `{}`", ShowName(&[full, &[0]].concat())))
+        Some(format!(
+            "if the name is fully qualified, end it with a dot: `{}`",
+            ShowName(&[full, &[0]].concat())
+        ))
     };
     if let Some(first) = owner.sets().next().filter(|_| is_at_or_under(owner.name(), twice)) {
         let message =
             format!("this is the name {}, which ends in the zone's name twice", ShowName(owner.name()));
-        notes.warn(&first.place(0), message, cure(owner.name()));
+        notes.warn(&first.place(0), message, hint(owner.name()));
     }
     for set in
         owner.sets().filter(|set| set.rtype().fields().is_some_and(|all| all.iter().any(|it| it.is_name())))
@@ -97,11 +100,11 @@ fn check_full(owner: Owner<'_>, twice: &[u8], notes: &mut ZoneFindings) {
             let names = parts.into_iter().filter(|(field, _)| field.is_name()).map(|(_, name)| name);
             for name in names.filter(|name| is_at_or_under(name, twice)) {
                 let message = format!(
-                    "this {} record leads to {}, which ends in the zone's name twice",
+                    "this {} record points to {}, which ends in the zone's name twice",
                     set.rtype(),
                     ShowName(name)
                 );
-                notes.warn(&set.place(nth), message, cure(name));
+                notes.warn(&set.place(nth), message, hint(name));
             }
         }
     }
@@ -117,7 +120,7 @@ fn check_apex(zone: &Zone, whole: &SourceSpan, notes: &mut ZoneFindings) {
         notes.error(whole, format!("the zone has no SOA record at {apex}"), Some(help));
     }
     if !has(RecordType::NS) {
-        let help = "name its servers: `@ IN NS ns1`";
+        let help = "list its name servers: `@ IN NS ns1`";
         notes.error(whole, format!("the zone has no NS record at {apex}"), Some(help.into()));
     }
 }
@@ -136,7 +139,7 @@ fn check_soa(zone: &Zone, owner: Owner<'_>, soa: RecordSet<'_>, notes: &mut Zone
     let kept = minimum.map_or(0, |octets| u32::from_be_bytes(*octets)).min(soa.ttl());
     if kept > NEGATIVE_TTL_SANE {
         let span = show_span(Duration::from_secs(kept.into()));
-        let help = "a resolver that has one misses a flip for that long; lower the last number of the SOA";
+        let help = "a resolver that has cached a negative answer misses a flip for that long; lower the last number of the SOA";
         notes.warn(&soa.place(0), format!("resolvers keep negative answers for {span}"), Some(help.into()));
     }
 }
@@ -145,9 +148,12 @@ fn check_soa(zone: &Zone, owner: Owner<'_>, soa: RecordSet<'_>, notes: &mut Zone
 /// records (RFC 4035 §2.5).
 fn check_cname(owner: Owner<'_>, cname: RecordSet<'_>, notes: &mut ZoneFindings) {
     let shown = ShowName(owner.name());
-    let beside = [RecordType::CNAME, RecordType::RRSIG, RecordType::NSEC];
-    if let Some(other) = owner.sets().find(|set| !beside.contains(&set.rtype())) {
-        let message = format!("{shown} has a CNAME and {} records; a CNAME stands alone", other.rtype());
+    let allowed_with_cname = [RecordType::CNAME, RecordType::RRSIG, RecordType::NSEC];
+    if let Some(other) = owner.sets().find(|set| !allowed_with_cname.contains(&set.rtype())) {
+        let message = format!(
+            "{shown} has a CNAME and {} records; a CNAME cannot coexist with other records",
+            other.rtype()
+        );
         notes.error(&cname.place(0), message, None);
     }
     if cname.rdatas().len() > 1 {
@@ -160,9 +166,11 @@ fn check_alias(owner: Owner<'_>, alias: RecordSet<'_>, notes: &mut ZoneFindings)
     let shown = ShowName(owner.name());
     let is_address = |set: &RecordSet<'_>| matches!(set.rtype(), RecordType::A | RecordType::AAAA);
     if let Some(other) = owner.sets().find(is_address) {
-        let message =
-            format!("{shown} has an ALIAS and {} records: which of them gives its addresses?", other.rtype());
-        notes.error(&alias.place(0), message, Some("delete the one or the other".into()));
+        let message = format!(
+            "{shown} has an ALIAS and {} records; only one of them can provide its addresses",
+            other.rtype()
+        );
+        notes.error(&alias.place(0), message, Some("delete either the ALIAS or the address records".into()));
     }
     if alias.rdatas().len() > 1 {
         let message = format!("a second ALIAS at {shown}; a name has at most one");
@@ -170,7 +178,7 @@ fn check_alias(owner: Owner<'_>, alias: RecordSet<'_>, notes: &mut ZoneFindings)
         notes.error(&alias.place(1), message, Some(help.into()));
     }
     if alias.rdatas().any(|target| target == owner.name()) {
-        notes.error(&alias.place(0), format!("this ALIAS leads from {shown} to itself"), None);
+        notes.error(&alias.place(0), format!("this ALIAS points from {shown} to itself"), None);
     }
 }
 
@@ -181,23 +189,19 @@ fn check_dname(zone: &Zone, owner: Owner<'_>, dname: RecordSet<'_>, notes: &mut 
         notes.error(&dname.place(1), format!("a second DNAME at {shown}; a name has at most one"), None);
     }
     if owner.is_cut(zone) {
-        let message = format!("{shown} is delegated and has a DNAME, which belongs into the child zone");
+        let message = format!("{shown} is delegated and has a DNAME, which belongs in the child zone");
         notes.error(&dname.place(0), message, None);
     }
     if is_wildcard(owner.name()) {
         // RFC 4592 §4.4: there is no agreement on what it does to names that the wildcard matches.
-        notes.warn(
-            &dname.place(0),
-            "a DNAME at a wildcard redirects nothing but what lies below `*` itself",
-            None,
-        );
+        notes.warn(&dname.place(0), "a DNAME at a wildcard redirects only the names below `*` itself", None);
     }
 }
 
 fn check_ns(zone: &Zone, owner: Owner<'_>, ns: RecordSet<'_>, notes: &mut ZoneFindings) {
     if is_wildcard(owner.name()) {
         // RFC 4592 §4.2: there is no agreement on what a delegation at a wildcard means.
-        let message = format!("{} cannot be delegated: a wildcard is no zone", ShowName(owner.name()));
+        let message = format!("{} cannot be delegated: a wildcard cannot be a zone", ShowName(owner.name()));
         notes.error(&ns.place(0), message, None);
     }
     check_targets(zone, ns, notes);
@@ -219,7 +223,7 @@ fn check_targets(zone: &Zone, set: RecordSet<'_>, notes: &mut ZoneFindings) {
         let shown = ShowName(target);
         let answering = zone.answering(target);
         if answering.is_some_and(|owner| owner.set(RecordType::CNAME).is_some()) {
-            let message = format!("{shown} is a CNAME, where no {rtype} record may lead");
+            let message = format!("{shown} is a CNAME, which {rtype} records must not point to");
             notes.warn(&set.place(nth), message, Some("name the host itself (RFC 2181 section 10.3)".into()));
         } else if rtype == RecordType::NS
             && !answering.is_some_and(|owner| owner.has_address())
@@ -237,8 +241,9 @@ fn check_size(owner: Owner<'_>, set: RecordSet<'_>, notes: &mut ZoneFindings) {
     let octets: usize = set.rdatas().map(|rdata| rdata.len() + 12).sum();
     if octets > SET_OCTETS_MAX {
         let (shown, rtype) = (ShowName(owner.name()), set.rtype());
-        let message =
-            format!("the {rtype} records of {shown} take {octets} octets, {SET_OCTETS_MAX} fit a message");
+        let message = format!(
+            "the {rtype} records of {shown} take {octets} octets, but at most {SET_OCTETS_MAX} fit in a message"
+        );
         notes.error(&set.place(0), message, None);
     }
 }
@@ -251,13 +256,13 @@ fn check_covered(zone: &Zone, notes: &mut ZoneFindings) {
         return;
     }
     for owner in zone.owners() {
-        let (cover, speaks): (_, &[RecordType]) = match zone.cover(owner.name()) {
+        let (cover, answered_types): (_, &[RecordType]) = match zone.cover(owner.name()) {
             Some(cover) if cover.is_cut(zone) => (cover, &[RecordType::A, RecordType::AAAA]),
             Some(cover) => (cover, &[]),
             None if owner.is_cut(zone) => (owner, &AT_A_CUT),
             None => continue,
         };
-        let Some(idle) = owner.sets().find(|set| !speaks.contains(&set.rtype())) else { continue };
+        let Some(idle) = owner.sets().find(|set| !answered_types.contains(&set.rtype())) else { continue };
         let what = if cover.is_cut(zone) { "delegation of" } else { "DNAME at" };
         let (rtype, shown) = (idle.rtype(), ShowName(cover.name()));
         notes.warn(
@@ -290,7 +295,7 @@ impl Zone {
         owners.filter(|owner| owner.is_cut(self) || owner.set(RecordType::DNAME).is_some()).last()
     }
 
-    /// The owner whose records answer for a name: the name itself, or the wildcard beside it.
+    /// The owner whose records answer for a name: the name itself, or the wildcard under its parent.
     fn answering(&self, name: &[u8]) -> Option<Owner<'_>> {
         self.find(name).or_else(|| self.find(&[b"\x01*", parent(name)?].concat()))
     }

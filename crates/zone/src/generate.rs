@@ -8,7 +8,7 @@
 
 use pointsman_wire::decimal;
 
-/// Most lines that one directive may generate.
+/// Maximum number of lines that one directive generates.
 const LINES_MAX: u64 = 1 << 20;
 
 /// The numbers of a range.
@@ -23,7 +23,7 @@ impl Range {
     /// Reads `1-254` or `0-100/10`.
     ///
     /// # Errors
-    /// A sentence that says what is wrong.
+    /// The range is malformed or too large.
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
         let shown = String::from_utf8_lossy(text);
         let read = || {
@@ -37,7 +37,7 @@ impl Range {
         let range = read().ok_or_else(|| format!("`{shown}` is not a range like 1-254 or 0-100/10"))?;
         match u64::from(range.stop - range.start) / u64::from(range.step) < LINES_MAX {
             true => Ok(range),
-            false => Err(format!("`{shown}` makes more than {LINES_MAX} lines")),
+            false => Err(format!("`{shown}` generates more than {LINES_MAX} lines")),
         }
     }
 
@@ -49,7 +49,7 @@ impl Range {
 /// Appends a word with the number in place of each `$`.
 ///
 /// # Errors
-/// A sentence: the text in braces after a `$` is not a valid format.
+/// The text in braces after a `$` is not a valid format.
 pub(super) fn fill(word: &[u8], number: u32, out: &mut Vec<u8>) -> Result<(), String> {
     let mut rest = word;
     while let Some((octet, after)) = rest.split_first() {

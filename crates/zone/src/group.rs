@@ -17,7 +17,7 @@ const ZONE_MAX: usize = u32::MAX as usize;
 const RECORD_TEXT: usize = 24;
 
 /// The records read so far, in the order of the file.
-pub(super) struct Gathered {
+pub(super) struct ZoneBuilder {
     pub(super) apex: Name,
     pub(super) names: Vec<u8>,
     pub(super) data: Vec<u8>,
@@ -37,7 +37,7 @@ struct Draft {
     record: RecordEntry,
 }
 
-impl Gathered {
+impl ZoneBuilder {
     pub(super) fn new(apex: &Name) -> Self {
         Self {
             apex: apex.clone(),
@@ -171,21 +171,22 @@ impl Zone {
             let [a, b] = [pair[0], pair[1]].map(|nth| drafts[nth].record.data(&self.data));
             repeats[pair[1]] = a == b;
         }
-        let mut told = false;
+        let mut warned_of_ttl = false;
         for (draft, repeats) in drafts.iter().zip(repeats) {
             let place = || place(&self.files[usize::from(draft.record.file)], draft.record.at);
             // Signatures have the TTL of the set that they sign (RFC 4034 §3), so those at one name may
             // differ.
-            if draft.ttl != set.ttl && draft.rtype != RecordType::RRSIG && !told {
+            if draft.ttl != set.ttl && draft.rtype != RecordType::RRSIG && !warned_of_ttl {
                 let shown = ShowName(name_at(&self.names, self.owners[draft.owner as usize].name_at));
                 let message = format!("the {} records of {shown} have different TTLs", draft.rtype);
-                let help = "all of one set have the same (RFC 2181 section 5.2); the lowest is taken";
+                let help =
+                    "all records of a set must have the same TTL (RFC 2181 section 5.2); the lowest is used";
                 notes.warn(&place(), message, Some(help.into()));
-                told = true;
+                warned_of_ttl = true;
             }
             set.ttl = set.ttl.min(draft.ttl);
             if repeats {
-                notes.warn(&place(), "this record stands there twice", Some("the repeat is dropped".into()));
+                notes.warn(&place(), "this record appears twice", Some("the duplicate is ignored".into()));
             } else {
                 self.records.push(draft.record);
             }

@@ -1,15 +1,14 @@
-//! What to write instead of things in master files that only other servers understand.
+//! Hints for master file syntax that only other servers support.
 
-/// For a word in the place of a record type: what it means to other servers, and how to get that here.
+/// For an unsupported record type: what it means to other servers, and the equivalent in Pointsman.
 pub(super) fn of_type(word: &str) -> Option<(&'static str, &'static str)> {
-    let dynamic =
-        "write a service into the configuration that has this name under `names`: its `policy` chooses";
+    let dynamic = "configure a service that has this name under `names`; its `policy` chooses the answer";
     Some(match word.to_ascii_uppercase().as_str() {
         "DYNA" | "DYNC" => ("a dynamic record of gdnsd", dynamic),
         "LUA" => ("a record that PowerDNS computes", dynamic),
         "AWS" => (
             "an alias of Route 53",
-            "write a CNAME record to the name it leads to; at the top of a zone, where there can be none, an ALIAS record",
+            "write a CNAME record to the alias target, or an ALIAS record at the zone apex",
         ),
         _ => return None,
     })

@@ -32,7 +32,7 @@ enum Mark {
     Newline,
     /// Ends the word, and has a meaning of its own: `;` `(` `)`.
     Special,
-    /// `"`: allowed within a word only behind a `=`.
+    /// `"`: allowed within a word only after a `=`.
     Quote,
     /// `\`: escapes the next character.
     Escape,
@@ -88,7 +88,7 @@ impl<'a> Lexer<'a> {
     /// Skips the rest of the entry, whatever it contains.
     pub(super) fn skip_entry(&mut self) {
         while !self.ended {
-            // Mistakes here were already reported, or follow from one that was.
+            // Errors here were already reported, or follow from a reported error.
             let _ = self.next_word();
         }
     }
@@ -118,7 +118,7 @@ impl<'a> Lexer<'a> {
         Ok(Word { text: &self.text[inside], kind: WordKind::Quoted })
     }
 
-    /// Reads from behind an opening quote to behind the closing one. Returns the range between them.
+    /// Reads a quoted string, starting after the opening quote. Returns the range between the quotes.
     fn through_quotes(&mut self, start: usize) -> Result<Range<usize>, String> {
         let mut at = start;
         loop {

@@ -1,8 +1,9 @@
 //! Parses master files into a [`Zone`] (RFC 1035 §5).
 //!
-//! `lex` splits the text into entries and words, `read` turns these into records, `group` brings the records
-//! of a name together, and `check` examines the whole zone. All mistakes are reported at once, each with its
-//! file, line and column. Nothing here reads a file: the caller provides the texts.
+//! `lex` splits the text into entries and words, `read` turns these into records, `group` brings the records of a name
+//! together, and `check` examines the whole zone. All errors are reported at once, each with its file, line and
+//! column. The crate does no I/O: the caller provides the texts. A zone is returned only if it has no errors, and its
+//! names are in lower case.
 
 mod characters;
 mod check;
@@ -32,7 +33,7 @@ use pointsman_wire::{Name, RecordType};
 /// The zone and its warnings keep the texts in memory, because they refer to places in them.
 ///
 /// # Errors
-/// All mistakes in the file. If there are only warnings, they are returned with the zone.
+/// All diagnostics for the file. If there are only warnings, they are returned with the zone.
 pub fn parse(
     source: &Arc<SourceText>,
     origin: &Name,
@@ -44,7 +45,7 @@ pub fn parse(
 /// Parses the file of a view: the record sets of a zone that differ for some clients. Otherwise like [`parse`].
 ///
 /// # Errors
-/// All mistakes in the file. If there are only warnings, they are returned with the records.
+/// All diagnostics for the file. If there are only warnings, they are returned with the records.
 pub fn parse_view(
     source: &Arc<SourceText>,
     origin: &Name,
@@ -61,10 +62,10 @@ fn parse_with(
 ) -> Result<(Zone, Diagnostics), Diagnostics> {
     let mut reader = read::Reader::new(origin, include);
     reader.file(source, origin.as_wire().to_vec());
-    let read::Reader { gathered, mut notes, .. } = reader;
+    let read::Reader { builder, mut notes, .. } = reader;
     let mut zone = None;
-    if !notes.are_fatal() {
-        let grouped = gathered.group(&mut notes);
+    if !notes.has_errors() {
+        let grouped = builder.group(&mut notes);
         check(&grouped, &mut notes);
         zone = Some(grouped);
     }
@@ -76,21 +77,21 @@ pub fn restore<'r>(
     origin: &Name,
     records: impl Iterator<Item = (&'r [u8], RecordType, u32, &'r [u8])>,
 ) -> Zone {
-    let mut gathered = group::Gathered::new(origin);
-    gathered.start_file(&SourceText::new(format!("{origin} as it is served"), ""));
+    let mut builder = group::ZoneBuilder::new(origin);
+    builder.start_file(&SourceText::new(format!("{origin} as it is served"), ""));
     for (owner, rtype, ttl, rdata) in records {
-        let (name_at, data_at) = (gathered.names.len(), gathered.data.len());
-        gathered.names.extend_from_slice(owner);
-        gathered.data.extend_from_slice(rdata);
+        let (name_at, data_at) = (builder.names.len(), builder.data.len());
+        builder.names.extend_from_slice(owner);
+        builder.data.extend_from_slice(rdata);
         // This cannot fail: the zone was no smaller when it was first read.
-        if let Ok(owner) = gathered.intern(name_at) {
-            let _ = gathered.push(owner, rtype, ttl, data_at, 0, 0);
+        if let Ok(owner) = builder.intern(name_at) {
+            let _ = builder.push(owner, rtype, ttl, data_at, 0, 0);
         }
     }
-    gathered.group(&mut notes::ZoneFindings::default())
+    builder.group(&mut notes::ZoneFindings::default())
 }
 
-/// A vacant zone: it is ours but could not be loaded, and so has no records.
+/// A placeholder without records for a configured zone that could not be loaded (a vacant zone).
 pub fn vacant(origin: &Name) -> Zone {
     restore(origin, std::iter::empty())
 }

@@ -20,16 +20,16 @@ pub struct Zone {
     pub(super) records: Vec<RecordEntry>,
     pub(super) data: Vec<u8>,
     pub(super) files: Vec<Arc<SourceText>>,
-    /// The records that some clients get instead, in the order in which a client's view is looked for.
+    /// The views, in the order in which they are matched against a client.
     pub(super) views: Vec<ZoneView>,
 }
 
-/// The records of a zone that differ for some clients. The others are the same for everybody.
+/// Records that replace some records of a zone for certain clients.
 #[derive(Clone, Debug)]
 pub struct ZoneView {
     /// The label of the clients' networks.
     pub label: Arc<str>,
-    /// The record sets that they get in place of the zone's.
+    /// The record sets that these clients get instead of the zone's.
     pub records: Arc<Zone>,
 }
 
@@ -120,7 +120,7 @@ impl Zone {
         own || self.views.iter().any(|view| view.records.has(source))
     }
 
-    /// What differs for some clients.
+    /// The zone's views.
     pub fn views(&self) -> &[ZoneView] {
         &self.views
     }

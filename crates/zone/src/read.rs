@@ -9,9 +9,9 @@ use pointsman_wire::{
     parse_rdata, seconds,
 };
 
-use super::characters::{MisleadingCharacter, undisguised};
+use super::characters::{MisleadingCharacter, replace_lookalikes};
 use super::generate::{Range, fill};
-use super::group::Gathered;
+use super::group::ZoneBuilder;
 use super::hints;
 use super::lex::Lexer;
 use super::notes::ZoneFindings;
@@ -19,12 +19,12 @@ use super::notes::ZoneFindings;
 /// Provides the file that `$INCLUDE` names, a path below the zone's directory.
 ///
 /// # Errors
-/// A sentence that says why it cannot be read.
+/// A message that says why the file cannot be read.
 pub type Include<'i> = dyn FnMut(&Path) -> Result<Arc<SourceText>, String> + 'i;
 
 /// How many levels deep files may include files.
 const INCLUDE_DEPTH_MAX: usize = 8;
-/// Most files that a zone may consist of.
+/// Maximum number of files in a zone.
 const FILES_MAX: usize = u16::MAX as usize;
 /// Longest file in octets: places in it are stored in 32 bits.
 const FILE_OCTETS_MAX: usize = u32::MAX as usize;
@@ -35,7 +35,7 @@ const TTL_MAX: u32 = i32::MAX as u32;
 
 /// Reads a zone's file and the files that it includes.
 pub(super) struct Reader<'i> {
-    pub(super) gathered: Gathered,
+    pub(super) builder: ZoneBuilder,
     pub(super) notes: ZoneFindings,
     include: &'i mut Include<'i>,
     /// The files that are being read, the outermost first.
@@ -46,20 +46,20 @@ pub(super) struct Reader<'i> {
     last_ttl: Option<u32>,
 }
 
-/// What is wrong with an entry, and how to fix it. It is reported at the word that was read last.
-struct Wrong {
+/// An error in an entry, with an optional hint. It is reported at the last word read.
+struct EntryError {
     message: String,
     help: Option<String>,
 }
 
-impl From<String> for Wrong {
+impl From<String> for EntryError {
     fn from(message: String) -> Self {
         Self { message, help: None }
     }
 }
 
-fn wrong<T>(message: impl Into<String>, help: impl Into<String>) -> Result<T, Wrong> {
-    Err(Wrong { message: message.into(), help: Some(help.into()) })
+fn error_with_hint<T>(message: impl Into<String>, help: impl Into<String>) -> Result<T, EntryError> {
+    Err(EntryError { message: message.into(), help: Some(help.into()) })
 }
 
 const DIRECTIVES: [&str; 4] = ["$ORIGIN", "$TTL", "$INCLUDE", "$GENERATE"];
@@ -76,7 +76,7 @@ struct Scope {
 impl<'i> Reader<'i> {
     pub(super) fn new(apex: &Name, include: &'i mut Include<'i>) -> Self {
         Self {
-            gathered: Gathered::new(apex),
+            builder: ZoneBuilder::new(apex),
             notes: ZoneFindings::default(),
             include,
             open: Vec::new(),
@@ -92,12 +92,9 @@ impl<'i> Reader<'i> {
             let (what, help) = match line.contains('\0') {
                 true => (
                     "is full of NULs",
-                    "the file was not written to its end, as in a power cut: take it from a copy",
+                    "the file was not written completely, for example because of a power cut: restore it from a backup",
                 ),
-                false => (
-                    "is longer than 1 MiB",
-                    "no record needs that; a long one may go over several lines in parentheses",
-                ),
+                false => ("is longer than 1 MiB", "split a long record over several lines in parentheses"),
             };
             self.notes.error(
                 &SourceSpan::new(source, at..at),
@@ -106,7 +103,7 @@ impl<'i> Reader<'i> {
             );
             return;
         }
-        if source.text().len() > FILE_OCTETS_MAX || self.gathered.files.len() >= FILES_MAX {
+        if source.text().len() > FILE_OCTETS_MAX || self.builder.files.len() >= FILES_MAX {
             let place = SourceSpan::whole(source);
             self.notes.error(
                 &place,
@@ -115,40 +112,42 @@ impl<'i> Reader<'i> {
             );
             return;
         }
-        self.gathered.start_file(source);
-        let file = (self.gathered.files.len() - 1) as u16;
+        self.builder.start_file(source);
+        let file = (self.builder.files.len() - 1) as u16;
         self.open.push(Arc::clone(source));
         let mut scope = Scope { file, origin, owner: None };
-        let (text, disguises) = undisguised(source.octets());
-        for MisleadingCharacter { at, len, message, help } in disguises {
+        let (text, lookalikes) = replace_lookalikes(source.octets());
+        for MisleadingCharacter { at, len, message, help } in lookalikes {
             self.notes.warn(&SourceSpan::new(source, at..at + len), message, Some(help.to_owned()));
         }
         let mut lexer = Lexer::new(&text);
         while let Some(blank) = lexer.next_entry() {
-            if let Err(Wrong { message, help }) = self.entry(&mut lexer, blank, &mut scope) {
+            if let Err(EntryError { message, help }) = self.entry(&mut lexer, blank, &mut scope) {
                 self.notes.error(&SourceSpan::new(source, lexer.last()), message, help);
             }
-            if self.notes.are_enough() {
+            if self.notes.is_at_error_limit() {
                 break;
             }
         }
         self.open.pop();
     }
 
-    fn entry(&mut self, lexer: &mut Lexer<'_>, blank: bool, scope: &mut Scope) -> Result<(), Wrong> {
+    fn entry(&mut self, lexer: &mut Lexer<'_>, blank: bool, scope: &mut Scope) -> Result<(), EntryError> {
         let Some(first) = lexer.next_word()? else { return Ok(()) };
         let at = lexer.last().start as u32;
         if blank {
             if first.kind == WordKind::Plain && begins_no_data(first.text) {
-                return wrong(
+                return error_with_hint(
                     format!(
                         "this line begins with a blank, so that `{}` is read as a record type",
                         first.shown()
                     ),
-                    "let names and directives begin in the first column; a blank there repeats the name before",
+                    "start names and directives in the first column; a leading blank repeats the previous name",
                 );
             }
-            let owner = scope.owner.ok_or("no owner: no record stands before this one".to_owned())?;
+            let owner = scope
+                .owner
+                .ok_or("no owner: this is the first record, so it must start with a name".to_owned())?;
             return self.record(lexer, first, owner, at, scope);
         }
         if first.kind == WordKind::Plain && first.text.starts_with(b"$") {
@@ -160,36 +159,36 @@ impl<'i> Reader<'i> {
         }
         let owner = owner?;
         let Some(next) = lexer.next_word()? else {
-            return wrong(
-                "a name and nothing else",
-                "write `name TTL IN type data`; a blank before repeats the owner",
+            return error_with_hint(
+                "this line has a name but no record",
+                "write `name TTL IN type data`; a leading blank repeats the previous owner",
             );
         };
         self.record(lexer, next, owner, at, scope)
     }
 
     /// Reads the owner and returns its number.
-    fn owner(&mut self, word: Word<'_>, scope: &Scope) -> Result<u32, Wrong> {
+    fn owner(&mut self, word: Word<'_>, scope: &Scope) -> Result<u32, EntryError> {
         if word.kind != WordKind::Plain {
-            return Err(format!("\"{}\" is quoted, which no name may be", word.shown()).into());
+            return Err(format!("\"{}\" is quoted, but a name must not be", word.shown()).into());
         }
-        let names = &mut self.gathered.names;
+        let names = &mut self.builder.names;
         let start = names.len();
         if let Err(why) = append_name(word.text, &scope.origin, names) {
             names.truncate(start);
             return Err(bad_name(word, why));
         }
-        let apex = self.gathered.apex.as_wire();
+        let apex = self.builder.apex.as_wire();
         if !is_at_or_under(&names[start..], apex) {
             let shown = ShowName(&names[start..]).to_string();
             names.truncate(start);
-            let apex = &self.gathered.apex;
-            return wrong(
+            let apex = &self.builder.apex;
+            return error_with_hint(
                 format!("{shown} lies outside the zone {apex}"),
-                "a name that ends in a dot is taken as it stands",
+                "a name that ends in a dot is absolute",
             );
         }
-        Ok(self.gathered.intern(start)?)
+        Ok(self.builder.intern(start)?)
     }
 
     /// Reads what follows the owner: TTL and class in any order, type, data.
@@ -200,7 +199,7 @@ impl<'i> Reader<'i> {
         owner: u32,
         at: u32,
         scope: &Scope,
-    ) -> Result<(), Wrong> {
+    ) -> Result<(), EntryError> {
         let (mut ttl, mut class) = (None, None);
         let mut word = first;
         let rtype = loop {
@@ -232,15 +231,18 @@ impl<'i> Reader<'i> {
         }
         let known = |reader: &Self| ttl.or(reader.default_ttl).or(reader.last_ttl);
         if known(self).is_none() && rtype != RecordType::SOA {
-            return wrong("no TTL is known for this record", "put a line `$TTL 300` before the first record");
+            return error_with_hint(
+                "no TTL is known for this record",
+                "put a line `$TTL 300` before the first record",
+            );
         }
-        let data_at = self.gathered.data.len();
-        if let Err(why) = parse_rdata(rtype, lexer, &scope.origin, &mut self.gathered.data) {
-            self.gathered.data.truncate(data_at);
+        let data_at = self.builder.data.len();
+        if let Err(why) = parse_rdata(rtype, lexer, &scope.origin, &mut self.builder.data) {
+            self.builder.data.truncate(data_at);
             return Err(why.into());
         }
         if let (RecordType::TXT | RecordType::SPF | RecordType::CAA, Some(cut)) = (rtype, lexer.cut()) {
-            let this = &self.gathered.files[usize::from(scope.file)];
+            let this = &self.builder.files[usize::from(scope.file)];
             let message = "the text ends here: a `;` outside quotes begins a comment";
             self.notes.warn(
                 &SourceSpan::new(this, cut..cut + 1),
@@ -250,7 +252,7 @@ impl<'i> Reader<'i> {
         }
         let mut owner = owner;
         if rtype == RecordType::SOA {
-            let octets = self.gathered.data[data_at..].last_chunk().copied().unwrap_or_default();
+            let octets = self.builder.data[data_at..].last_chunk().copied().unwrap_or_default();
             // If no TTL is stated anywhere, the last number of the SOA record applies, as in BIND and NSD
             // (RFC 1035 §3.3.13).
             self.last_ttl =
@@ -258,31 +260,31 @@ impl<'i> Reader<'i> {
             owner = self.apex_for(owner)?;
         }
         let ttl = known(self).unwrap_or_default();
-        Ok(self.gathered.push(owner, rtype, ttl, data_at, scope.file, at)?)
+        Ok(self.builder.push(owner, rtype, ttl, data_at, scope.file, at)?)
     }
 
     /// The owner of an SOA record. If the apex was written in full without its final dot, as Cloudflare does,
     /// this is the apex itself.
-    fn apex_for(&mut self, owner: u32) -> Result<u32, Wrong> {
-        let apex = self.gathered.apex.as_wire().to_vec();
+    fn apex_for(&mut self, owner: u32) -> Result<u32, EntryError> {
+        let apex = self.builder.apex.as_wire().to_vec();
         let twice = [&apex[..apex.len() - 1], &apex].concat();
-        if self.gathered.owner(owner) != twice {
+        if self.builder.owner(owner) != twice {
             return Ok(owner);
         }
-        let start = self.gathered.names.len();
-        self.gathered.names.extend_from_slice(&apex);
-        Ok(self.gathered.intern(start)?)
+        let start = self.builder.names.len();
+        self.builder.names.extend_from_slice(&apex);
+        Ok(self.builder.intern(start)?)
     }
 
     /// Reads `$GENERATE range name [TTL] [class] type data`.
-    fn generate(&mut self, lexer: &mut Lexer<'_>, scope: &Scope) -> Result<(), Wrong> {
+    fn generate(&mut self, lexer: &mut Lexer<'_>, scope: &Scope) -> Result<(), EntryError> {
         let range = Range::parse(next(lexer, "a range")?.text)?;
         let place = lexer.last();
         let mut words = Vec::new();
         while let Some(word) = lexer.next_word()? {
             words.push(word);
         }
-        let this = Arc::clone(&self.gathered.files[usize::from(scope.file)]);
+        let this = Arc::clone(&self.builder.files[usize::from(scope.file)]);
         let mut line = Vec::new();
         for number in range.numbers() {
             line.clear();
@@ -293,11 +295,11 @@ impl<'i> Reader<'i> {
                 line.extend_from_slice(quote);
                 line.push(b' ');
             }
-            if let Err(Wrong { message, help }) = self.generated(&line, place.start as u32, scope) {
+            if let Err(EntryError { message, help }) = self.generated(&line, place.start as u32, scope) {
                 let line = String::from_utf8_lossy(&line).trim().to_owned();
                 self.notes.error(
                     &SourceSpan::new(&this, place),
-                    format!("it makes `{line}`: {message}"),
+                    format!("$GENERATE produces `{line}`: {message}"),
                     help,
                 );
                 break;
@@ -306,7 +308,7 @@ impl<'i> Reader<'i> {
         Ok(())
     }
 
-    fn generated(&mut self, line: &[u8], at: u32, scope: &Scope) -> Result<(), Wrong> {
+    fn generated(&mut self, line: &[u8], at: u32, scope: &Scope) -> Result<(), EntryError> {
         let mut lexer = Lexer::new(line);
         lexer.next_entry();
         let owner = next(&mut lexer, "a name")?;
@@ -315,7 +317,12 @@ impl<'i> Reader<'i> {
         self.record(&mut lexer, first, owner, at, scope)
     }
 
-    fn directive(&mut self, lexer: &mut Lexer<'_>, word: Word<'_>, scope: &mut Scope) -> Result<(), Wrong> {
+    fn directive(
+        &mut self,
+        lexer: &mut Lexer<'_>,
+        word: Word<'_>,
+        scope: &mut Scope,
+    ) -> Result<(), EntryError> {
         match &*word.text.to_ascii_uppercase() {
             b"$ORIGIN" => {
                 let word = next(lexer, "a name")?;
@@ -326,7 +333,7 @@ impl<'i> Reader<'i> {
             b"$GENERATE" => return self.generate(lexer, scope),
             _ => {
                 let shown = word.shown();
-                return Err(Wrong {
+                return Err(EntryError {
                     help: nearest(&shown, DIRECTIVES).map(|near| format!("did you mean {near}?")),
                     message: format!(
                         "{shown} is not a directive; there are $ORIGIN, $TTL, $INCLUDE and $GENERATE"
@@ -338,7 +345,7 @@ impl<'i> Reader<'i> {
     }
 
     /// Reads `$INCLUDE file [origin]`. Origin and owner of the including file stay as they are.
-    fn include(&mut self, lexer: &mut Lexer<'_>, scope: &Scope) -> Result<(), Wrong> {
+    fn include(&mut self, lexer: &mut Lexer<'_>, scope: &Scope) -> Result<(), EntryError> {
         let word = next(lexer, "a file")?;
         let mut path = Vec::new();
         word.octets(&mut path)?;
@@ -346,13 +353,13 @@ impl<'i> Reader<'i> {
         let path = Path::new(&path);
         let inside = path.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
         if !inside || path.as_os_str().is_empty() {
-            return wrong(
+            return error_with_hint(
                 format!("`{}` may lead out of the zone's directory", path.display()),
                 "name a file in the directory of the zone file, or below it, without `..`",
             );
         }
         if self.open.len() > INCLUDE_DEPTH_MAX {
-            return Err(format!("files include files more than {INCLUDE_DEPTH_MAX} deep").into());
+            return Err(format!("$INCLUDE is nested more than {INCLUDE_DEPTH_MAX} levels deep").into());
         }
         let file_place = lexer.last();
         let origin = match lexer.next_word()? {
@@ -360,7 +367,7 @@ impl<'i> Reader<'i> {
             None => scope.origin.clone(),
         };
         nothing_left(lexer)?;
-        let this = Arc::clone(&self.gathered.files[usize::from(scope.file)]);
+        let this = Arc::clone(&self.builder.files[usize::from(scope.file)]);
         let source = match (self.include)(path) {
             Ok(source) if self.open.iter().any(|open| open.name() == source.name()) => {
                 Err(format!("{} includes itself", source.name()))
@@ -385,32 +392,34 @@ fn begins_no_data(word: &[u8]) -> bool {
     !is_data && hints::of_type(&String::from_utf8_lossy(word)).is_none()
 }
 
-fn next<'a>(lexer: &mut Lexer<'a>, what: &str) -> Result<Word<'a>, Wrong> {
+fn next<'a>(lexer: &mut Lexer<'a>, what: &str) -> Result<Word<'a>, EntryError> {
     lexer.next_word()?.ok_or_else(|| format!("{what} must follow").into())
 }
 
-fn nothing_left(lexer: &mut Lexer<'_>) -> Result<(), Wrong> {
+fn nothing_left(lexer: &mut Lexer<'_>) -> Result<(), EntryError> {
     match lexer.next_word()? {
         None => Ok(()),
         Some(word) => Err(format!("`{}` is one word too many", word.shown()).into()),
     }
 }
 
-fn relative_to(word: Word<'_>, origin: &[u8]) -> Result<Vec<u8>, Wrong> {
+fn relative_to(word: Word<'_>, origin: &[u8]) -> Result<Vec<u8>, EntryError> {
     let mut name = Vec::new();
     append_name(word.text, origin, &mut name).map_err(|why| bad_name(word, why))?;
     Ok(name)
 }
 
-fn bad_name(word: Word<'_>, why: NameError) -> Wrong {
+fn bad_name(word: Word<'_>, why: NameError) -> EntryError {
     format!("`{}`: {why}", word.shown()).into()
 }
 
-fn read_ttl(word: Word<'_>) -> Result<u32, Wrong> {
+fn read_ttl(word: Word<'_>) -> Result<u32, EntryError> {
     match seconds(word.text) {
         Some(ttl) if ttl <= TTL_MAX => Ok(ttl),
         Some(_) => Err(format!("a TTL is at most {TTL_MAX}").into()),
-        None => wrong(format!("`{}` is not a TTL", word.shown()), "write seconds, or units like 1h30m"),
+        None => {
+            error_with_hint(format!("`{}` is not a TTL", word.shown()), "write seconds, or units like 1h30m")
+        }
     }
 }
 
@@ -420,7 +429,7 @@ fn type_named(word: &[u8]) -> Option<RecordType> {
     RecordType::parse(word).or_else(|| is_alias().then_some(RecordType::ALIAS))
 }
 
-fn record_type(word: Word<'_>) -> Result<RecordType, Wrong> {
+fn record_type(word: Word<'_>) -> Result<RecordType, EntryError> {
     match type_named(word.text).filter(|_| word.kind == WordKind::Plain) {
         Some(rtype) if rtype.is_meta() || rtype.0 == 0 => {
             Err(format!("{rtype} exists in messages only, never in a zone").into())
@@ -428,15 +437,15 @@ fn record_type(word: Word<'_>) -> Result<RecordType, Wrong> {
         Some(rtype) => Ok(rtype),
         None => {
             let shown = word.shown();
-            if let Some((what, cure)) = hints::of_type(&shown) {
-                return wrong(format!("`{shown}` is {what}"), cure);
+            if let Some((what, hint)) = hints::of_type(&shown) {
+                return error_with_hint(format!("`{shown}` is {what}"), hint);
             }
             let near = nearest(&shown.to_ascii_uppercase(), RecordType::mnemonics())
                 .map(|near| format!("did you mean {near}?"));
             let help = near.unwrap_or_else(|| {
                 "types without a name are written TYPE65280, with `\\# length hex`".into()
             });
-            wrong(format!("`{shown}` is not a record type"), help)
+            error_with_hint(format!("`{shown}` is not a record type"), help)
         }
     }
 }

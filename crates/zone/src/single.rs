@@ -8,7 +8,7 @@ use super::lex::Lexer;
 /// in lower case.
 ///
 /// # Errors
-/// A sentence that says what is wrong with it.
+/// A message that describes the syntax error.
 pub fn parse_rdata(rtype: RecordType, text: &str, origin: &[u8]) -> Result<Vec<u8>, String> {
     let mut lexer = Lexer::new(text.as_bytes());
     let mut rdata = Vec::new();

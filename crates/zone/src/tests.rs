@@ -52,7 +52,7 @@ fn diagnostics(text: &str) -> Vec<String> {
     }
 }
 
-/// The mistakes in lines that follow [`HEAD`].
+/// The diagnostics in lines that follow [`HEAD`].
 fn wrong(text: &str) -> Vec<String> {
     diagnostics(&format!("{HEAD}{text}"))
 }
@@ -110,7 +110,7 @@ fn names_that_look_like_words_of_the_syntax_are_owners() {
 }
 
 #[test]
-fn sets_come_together_wherever_they_stand() {
+fn scattered_records_are_grouped_into_sets() {
     let (lines, warnings) = read(&format!(
         "{HEAD}a A 192.0.2.2\nb A 192.0.2.9\na A 192.0.2.1\na 60 A 192.0.2.2\na 90 A 192.0.2.3"
     ));
@@ -125,7 +125,7 @@ fn sets_come_together_wherever_they_stand() {
     );
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     assert!(warnings[0].starts_with("zone:7:1: the A records of a.example.com. have different TTLs"));
-    assert!(warnings[1].starts_with("zone:7:1: this record stands there twice"));
+    assert!(warnings[1].starts_with("zone:7:1: this record appears twice"));
 }
 
 #[test]
@@ -160,9 +160,9 @@ fn any_octet_passes_as_it_is() {
     assert_eq!(lines(&zone)[3], "\\228.example.com. 300 A 192.0.2.1");
 
     octets.extend(b"b TXT \xe4\xf6 ; \xfc\nc TXT \"\xe4\xf6\xfc\" \"\n");
-    let told = parse(&SourceText::from_octets("zone", octets), &origin, &mut no_files).unwrap_err();
-    assert_eq!(told.to_string(), "zone:7:13: this quote is not closed on its line");
-    assert!(told.render(false).contains("c TXT \"???\""), "{}", told.render(false));
+    let messages = parse(&SourceText::from_octets("zone", octets), &origin, &mut no_files).unwrap_err();
+    assert_eq!(messages.to_string(), "zone:7:13: this quote is not closed on its line");
+    assert!(messages.render(false).contains("c TXT \"???\""), "{}", messages.render(false));
 }
 
 #[test]
@@ -196,28 +196,28 @@ fn includes_have_an_origin_of_their_own() {
 #[test]
 fn includes_stay_inside_and_end() {
     for path in ["/etc/passwd", "../x", "a/../../x", "..", "\"\""] {
-        let told = wrong(&format!("$INCLUDE {path}"));
-        assert!(told[0].contains("may lead out of the zone's directory"), "{told:?}");
+        let messages = wrong(&format!("$INCLUDE {path}"));
+        assert!(messages[0].contains("may lead out of the zone's directory"), "{messages:?}");
     }
     assert_eq!(wrong("$INCLUDE x"), ["zone:4:10: cannot include `x`: no such file: x"]);
     assert_eq!(wrong("$INCLUDE"), ["zone:4:9: a file must follow"]);
     assert_eq!(wrong("$INCLUDE x y z"), ["zone:4:14: `z` is one word too many"]);
 
     let text = format!("{HEAD}$INCLUDE zone\n");
-    let told = parse_with(&text, &mut |_| Ok(SourceText::new("zone", ""))).unwrap_err();
-    assert_eq!(told.to_string(), "zone:4:10: zone includes itself");
+    let messages = parse_with(&text, &mut |_| Ok(SourceText::new("zone", ""))).unwrap_err();
+    assert_eq!(messages.to_string(), "zone:4:10: zone includes itself");
 
     let mut n = 0;
     let mut chain = |_: &Path| {
         n += 1;
         Ok(SourceText::new(format!("f{n}"), "$INCLUDE next\n"))
     };
-    let told = parse_with(&text, &mut chain).unwrap_err();
-    assert_eq!(told.to_string(), "f8:1:10: files include files more than 8 deep");
+    let messages = parse_with(&text, &mut chain).unwrap_err();
+    assert_eq!(messages.to_string(), "f8:1:10: $INCLUDE is nested more than 8 levels deep");
 }
 
 #[test]
-fn every_mistake_is_told_with_its_place() {
+fn every_error_is_reported_with_its_location() {
     assert_eq!(
         wrong(
             "www A 192.0.2\nwww\nx.org. A 192.0.2.1\na BLA x\nb AAA ::1\n  MX mail\nc 3000000000 A 192.0.2.1\nd CH A 1\n$TTL x\n$ORIGN y\n\
@@ -225,8 +225,8 @@ fn every_mistake_is_told_with_its_place() {
         ),
         [
             "zone:4:7: `192.0.2` is not an IPv4 address",
-            "zone:5:4: a name and nothing else (write `name TTL IN type data`; a blank before repeats the owner)",
-            "zone:6:1: x.org. lies outside the zone example.com. (a name that ends in a dot is taken as it stands)",
+            "zone:5:4: this line has a name but no record (write `name TTL IN type data`; a leading blank repeats the previous owner)",
+            "zone:6:1: x.org. lies outside the zone example.com. (a name that ends in a dot is absolute)",
             "zone:7:3: `BLA` is not a record type (types without a name are written TYPE65280, with `\\# length hex`)",
             "zone:8:3: `AAA` is not a record type (did you mean AAAA?)",
             "zone:9:6: `mail` is not a number from 0 to 65535",
@@ -241,9 +241,9 @@ fn every_mistake_is_told_with_its_place() {
 }
 
 #[test]
-fn more_mistakes() {
+fn more_errors() {
     for (text, expected) in [
-        (" A 192.0.2.1", "zone:1:2: no owner: no record stands before this one"),
+        (" A 192.0.2.1", "zone:1:2: no owner: this is the first record, so it must start with a name"),
         (
             "a A 192.0.2.1",
             "zone:1:3: no TTL is known for this record (put a line `$TTL 300` before the first record)",
@@ -253,22 +253,22 @@ fn more_mistakes() {
         ("a 1 IN", "zone:1:7: a type must follow"),
         ("a 1 2 A 192.0.2.1", "zone:1:5: `2` is not a record type"),
         ("a..b 1 A 192.0.2.1", "zone:1:1: `a..b`: a label cannot be empty"),
-        ("\"a\" 1 A 192.0.2.1", "zone:1:1: \"a\" is quoted, which no name may be"),
+        ("\"a\" 1 A 192.0.2.1", "zone:1:1: \"a\" is quoted, but a name must not be"),
         ("a 1 \"A\" 192.0.2.1", "zone:1:5: `A` is not a record type"),
         ("$generate 9-1 a$ 1 A 192.0.2.$", "zone:1:11: `9-1` is not a range like 1-254 or 0-100/10"),
         ("$TTL 1 2", "zone:1:8: `2` is one word too many"),
         ("$ORIGIN", "zone:1:8: a name must follow"),
     ] {
-        let told = diagnostics(text);
-        assert!(told[0].starts_with(expected), "{told:?}");
+        let messages = diagnostics(text);
+        assert!(messages[0].starts_with(expected), "{messages:?}");
     }
 }
 
 #[test]
-fn a_flood_of_mistakes_ends() {
-    let told = wrong(&"a A x\n".repeat(5000));
-    assert_eq!(told.len(), 1001);
-    assert!(told[1000].contains("too many mistakes"), "{}", told[1000]);
+fn the_number_of_errors_is_limited() {
+    let messages = wrong(&"a A x\n".repeat(5000));
+    assert_eq!(messages.len(), 1001);
+    assert!(messages[1000].contains("too many errors"), "{}", messages[1000]);
 }
 
 #[test]
@@ -276,7 +276,7 @@ fn a_zone_has_one_soa_and_servers() {
     assert_eq!(
         diagnostics("$TTL 1\na A 192.0.2.1\n"),
         [
-            "zone:1:1: the zone has no NS record at example.com. (name its servers: `@ IN NS ns1`)",
+            "zone:1:1: the zone has no NS record at example.com. (list its name servers: `@ IN NS ns1`)",
             "zone:1:1: the zone has no SOA record at example.com. (write `example.com. IN SOA ns1 hostmaster 1 1h 10m 2w 30s`)",
         ]
     );
@@ -291,7 +291,7 @@ fn a_zone_has_one_soa_and_servers() {
 fn a_cname_stands_alone() {
     assert_eq!(
         wrong("a CNAME b\na A 192.0.2.1"),
-        ["zone:4:1: a.example.com. has a CNAME and A records; a CNAME stands alone"]
+        ["zone:4:1: a.example.com. has a CNAME and A records; a CNAME cannot coexist with other records"]
     );
     assert_eq!(
         wrong("a CNAME b\na CNAME c"),
@@ -299,7 +299,7 @@ fn a_cname_stands_alone() {
     );
     assert_eq!(
         warned("a CNAME b\na CNAME b"),
-        ["zone:5:1: this record stands there twice (the repeat is dropped)"]
+        ["zone:5:1: this record appears twice (the duplicate is ignored)"]
     );
     assert!(warned("a CNAME b\na NSEC c CNAME NSEC").is_empty());
 }
@@ -312,9 +312,9 @@ fn dname_rules() {
     );
     assert_eq!(
         wrong("a DNAME b\na NS ns.elsewhere."),
-        ["zone:4:1: a.example.com. is delegated and has a DNAME, which belongs into the child zone"]
+        ["zone:4:1: a.example.com. is delegated and has a DNAME, which belongs in the child zone"]
     );
-    assert!(wrong("a DNAME b\na CNAME c")[0].contains("a CNAME stands alone"));
+    assert!(wrong("a DNAME b\na CNAME c")[0].contains("a CNAME cannot coexist with other records"));
     assert_eq!(
         warned("a DNAME b\nx.a A 192.0.2.1\na TXT fine"),
         ["zone:5:1: this A record is never answered: the DNAME at a.example.com. covers it"]
@@ -334,7 +334,7 @@ fn delegations_cover_what_lies_below() {
     );
     assert_eq!(
         wrong("*.a NS ns.elsewhere."),
-        ["zone:4:1: *.a.example.com. cannot be delegated: a wildcard is no zone"]
+        ["zone:4:1: *.a.example.com. cannot be delegated: a wildcard cannot be a zone"]
     );
 }
 
@@ -351,8 +351,11 @@ fn targets_have_addresses() {
     assert_eq!(warned("a NS ns.a").len(), 1, "glue is missing");
     assert!(warned("a NS ns.b\nb NS ns.elsewhere.").is_empty(), "the servers of b know");
     for line in ["@ NS c", "@ MX 1 c", "_s._tcp SRV 0 0 1 c"] {
-        let told = warned(&format!("{line}\nc CNAME d"));
-        assert!(told.len() == 1 && told[0].contains("c.example.com. is a CNAME, where no"), "{told:?}");
+        let messages = warned(&format!("{line}\nc CNAME d"));
+        assert!(
+            messages.len() == 1 && messages[0].contains("c.example.com. is a CNAME, which"),
+            "{messages:?}"
+        );
     }
 }
 
@@ -362,8 +365,8 @@ fn negative_answers_must_not_outlive_a_flip() {
         |ttl: u32, minimum: u32| format!("@ {ttl} SOA ns h 1 2 3 4 {minimum}\n@ 300 NS ns.elsewhere.\n");
     assert!(read(&head(3600, 86400)).1.is_empty());
     assert!(read(&head(86400, 3600)).1.is_empty());
-    let told = read(&head(86400, 7200)).1;
-    assert!(told[0].starts_with("zone:1:1: resolvers keep negative answers for 2h"), "{told:?}");
+    let messages = read(&head(86400, 7200)).1;
+    assert!(messages[0].starts_with("zone:1:1: resolvers keep negative answers for 2h"), "{messages:?}");
 }
 
 #[test]
@@ -454,7 +457,7 @@ fn nothing_makes_it_panic() {
 // ── files written by people and for other servers ──
 
 #[test]
-fn names_in_full_without_their_dot_are_told_of() {
+fn a_missing_final_dot_gets_a_warning() {
     for text in [
         "@ MX 10 mail.example.com\nmail.example.com. A 192.0.2.1\n",
         "_sip._tcp SRV 0 0 5060 mail.example.com\n",
@@ -464,7 +467,7 @@ fn names_in_full_without_their_dot_are_told_of() {
         let said = warned(text);
         assert!(
             said.iter().any(|said| said
-                .contains("leads to mail.example.com.example.com., which ends in the zone's name twice")
+                .contains("points to mail.example.com.example.com., which ends in the zone's name twice")
                 && said.contains("end it with a dot: `mail.example.com.`")),
             "{text}: {said:?}"
         );
@@ -474,7 +477,7 @@ fn names_in_full_without_their_dot_are_told_of() {
 }
 
 #[test]
-fn what_other_servers_write_is_taken_or_has_a_cure() {
+fn syntax_of_other_servers_is_accepted_or_gets_a_hint() {
     // Without any TTL, the last number of the SOA record applies, as in BIND and NSD.
     let (records, _) = read("@ IN SOA dc1 h ( 211 900 600 86400 3600 )\n@ NS dc1\ndc1 A 192.0.2.10\n");
     assert_eq!(records[2], "dc1.example.com. 3600 A 192.0.2.10");
@@ -483,14 +486,14 @@ fn what_other_servers_write_is_taken_or_has_a_cure() {
     assert!(records.iter().any(|it| it.starts_with("example.com. 3600 SOA")), "{records:?}");
     // Windows adds the age of a record.
     assert_eq!(body("h [AGE:3692440] 600 A 192.0.2.1\n"), ["h.example.com. 600 A 192.0.2.1"]);
-    for (text, cure) in [
+    for (text, hint) in [
         ("www 600 DYNA geoip!web\n", "gdnsd"),
         ("w LUA A \"x\"\n", "PowerDNS"),
         ("w 300 AWS ALIAS A x\n", "Route 53"),
         ("  www A 192.0.2.1\n", "begins with a blank, so that `www` is read"),
     ] {
-        let told = wrong(text);
-        assert!(told[0].contains(cure), "{text}: {told:?}");
+        let messages = wrong(text);
+        assert!(messages[0].contains(hint), "{text}: {messages:?}");
     }
 }
 
@@ -510,11 +513,11 @@ fn an_alias_gives_all_addresses_of_its_name_or_is_refused() {
         ("s ALIAS x.example.\ns A 192.0.2.1\n", "zone:4:1: s.example.com. has an ALIAS and A records"),
         ("s AAAA ::1\ns ALIAS x.example.\n", "zone:5:1: s.example.com. has an ALIAS and AAAA records"),
         ("s ALIAS x.example.\ns ALIAS y.example.\n", "zone:5:1: a second ALIAS at s.example.com."),
-        ("s ALIAS s\n", "this ALIAS leads from s.example.com. to itself"),
-        ("s CNAME a\ns ALIAS x.example.\n", "a CNAME stands alone"),
+        ("s ALIAS s\n", "this ALIAS points from s.example.com. to itself"),
+        ("s CNAME a\ns ALIAS x.example.\n", "a CNAME cannot coexist with other records"),
     ] {
-        let told = wrong(text);
-        assert!(told[0].contains(complaint), "{text}: {told:?}");
+        let messages = wrong(text);
+        assert!(messages[0].contains(complaint), "{text}: {messages:?}");
     }
 }
 
@@ -525,12 +528,15 @@ fn generates_records_as_bind_does() {
         ["1.example.com. 300 PTR host-01.shop.test.", "3.example.com. 300 PTR host-03.shop.test."]
     );
     assert_eq!(body("$GENERATE 0-1 t$ 60 TXT \"no $\"\n")[1], r#"t1.example.com. 60 TXT "no 1""#);
-    let told = wrong("$GENERATE 255-256 h$ A 192.0.2.$\n");
-    assert!(told[0].contains("it makes `h256 A 192.0.2.256`") && told[0].starts_with("zone:4:"), "{told:?}");
+    let messages = wrong("$GENERATE 255-256 h$ A 192.0.2.$\n");
+    assert!(
+        messages[0].contains("$GENERATE produces `h256 A 192.0.2.256`") && messages[0].starts_with("zone:4:"),
+        "{messages:?}"
+    );
 }
 
 #[test]
-fn a_text_that_a_comment_cuts_off_is_told_of() {
+fn text_cut_off_by_a_comment_gets_a_warning() {
     let said = warned("_dmarc TXT v=DMARC1; p=none\n");
     assert!(said[0].starts_with("zone:4:20: the text ends here"), "{said:?}");
     assert_eq!(body("a TXT one ; comment\nb TXT \"v=DMARC1; p=none\"\n").len(), 2);
@@ -542,7 +548,7 @@ fn names_with_umlauts_are_found() {
 }
 
 #[test]
-fn a_line_that_no_record_needs_is_not_read() {
+fn an_overlong_line_is_rejected() {
     let head = "$TTL 60\n@ SOA ns h 1 2 3 4 60\n@ NS ns\nns A 192.0.2.53\n";
     for (filler, complaint) in [("a ", "this line is longer than 1 MiB"), ("\0", "this line is full of NULs")]
     {

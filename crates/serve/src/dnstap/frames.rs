@@ -14,9 +14,9 @@ use pointsman_base::Timestamp;
 use pointsman_dns::{Asker, Transport};
 use prost::Message as _;
 
-/// How long the receiver may take for anything.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// The content that both sides have to agree on.
+/// Read and write timeout for the receiver's socket.
+const IO_TIMEOUT: Duration = Duration::from_secs(2);
+/// The content type that both sides must agree on.
 const CONTENT: &[u8] = b"protobuf:dnstap.Dnstap";
 /// The longest control frame that a receiver may send.
 const CONTROL_OCTETS_MAX: u32 = 512;
@@ -66,7 +66,7 @@ struct Message {
     response_message: Option<Vec<u8>>,
 }
 
-/// An answer, and what it answers.
+/// A query and its answer.
 #[derive(Debug)]
 pub(super) struct Copied {
     pub(super) query: Vec<u8>,
@@ -82,12 +82,12 @@ impl Frames {
     /// Connects to a receiver's socket.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let mut stream = UnixStream::connect(path)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         stream.write_all(&control(READY))?;
         let accepts = read_control(&mut stream)?;
         if accepts != ACCEPT {
-            return Err(io::Error::new(ErrorKind::InvalidData, "it does not accept dnstap"));
+            return Err(io::Error::new(ErrorKind::InvalidData, "the receiver does not accept dnstap"));
         }
         stream.write_all(&control(START))?;
         Ok(Self(stream))
@@ -102,7 +102,7 @@ impl Frames {
         self.0.write_all(&frame)
     }
 
-    /// Ends the stream. The receiver's last word changes nothing.
+    /// Ends the stream. Errors and the receiver's reply are ignored.
     pub(super) fn finish(mut self) {
         let _ = self.0.write_all(&control(STOP)).and_then(|()| read_control(&mut self.0));
     }
@@ -126,7 +126,7 @@ fn read_control(stream: &mut UnixStream) -> io::Result<u32> {
     };
     let (escape, length, kind) = (word()?, word()?, word()?);
     if escape != 0 || !(4..=CONTROL_OCTETS_MAX).contains(&length) {
-        return Err(io::Error::new(ErrorKind::InvalidData, "it does not speak Frame Streams"));
+        return Err(io::Error::new(ErrorKind::InvalidData, "the receiver does not speak Frame Streams"));
     }
     let mut fields = vec![0; length as usize - 4];
     stream.read_exact(&mut fields)?;

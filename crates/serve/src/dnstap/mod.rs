@@ -1,7 +1,7 @@
-//! Copies of answers for a dnstap receiver, such as `fstrm_capture` or `dnscollector`: one in so many.
+//! Sends a sample of the answers to a dnstap receiver, such as `fstrm_capture` or `dnscollector`.
 //!
-//! The threads that answer hand copies to a thread that writes, and never wait for it. If it cannot keep up, or nobody
-//! receives, copies are lost and counted.
+//! The answering threads pass copies to a writer thread, and never wait for it. If the writer falls behind or no
+//! receiver is connected, copies are dropped and counted.
 
 mod frames;
 
@@ -21,17 +21,17 @@ use pointsman_table::Table;
 
 use self::frames::{Copied, Frames};
 
-/// Copies that may wait for the thread that writes them.
+/// Capacity of the queue to the writer thread.
 const WAITING_MAX: usize = 1024;
-/// How often to look for a receiver that is not there.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// Interval between attempts to connect to the receiver.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// One thread's way to the receiver.
+/// One answering thread's handle to the writer thread.
 #[derive(Clone, Debug)]
 pub(super) struct Tap {
     copies: SyncSender<Copied>,
-    /// Nobody receives at the moment.
-    away: Arc<AtomicBool>,
+    /// Set while no receiver is connected.
+    is_disconnected: Arc<AtomicBool>,
     /// Answers until the next one that is copied.
     left: u32,
 }
@@ -40,19 +40,24 @@ impl Tap {
     /// Starts the thread that writes. It ends with the last `Tap`.
     pub(super) fn start(table: Arc<ArcSwap<Table>>) -> io::Result<(Self, JoinHandle<()>)> {
         let (copies, received) = sync_channel(WAITING_MAX);
-        let away = Arc::new(AtomicBool::new(true));
-        let writer = Writer { table, away: Arc::clone(&away), frames: None, complained: false };
+        let is_disconnected = Arc::new(AtomicBool::new(true));
+        let writer = Writer {
+            table,
+            is_disconnected: Arc::clone(&is_disconnected),
+            frames: None,
+            has_logged_failure: false,
+        };
         let thread = thread::Builder::new().name("dnstap".to_owned()).spawn(move || writer.run(&received))?;
-        Ok((Self { copies, away, left: 0 }, thread))
+        Ok((Self { copies, is_disconnected, left: 0 }, thread))
     }
 
-    /// A way that leads nowhere.
+    /// A tap without a writer thread.
     #[cfg(test)]
-    pub(super) fn of_nobody() -> Self {
-        Self { copies: sync_channel(1).0, away: Arc::new(AtomicBool::new(true)), left: 0 }
+    pub(super) fn disconnected() -> Self {
+        Self { copies: sync_channel(1).0, is_disconnected: Arc::new(AtomicBool::new(true)), left: 0 }
     }
 
-    /// Copies this answer if it is its turn.
+    /// Copies one in `one_in` answers.
     #[inline]
     pub(super) fn offer(
         &mut self,
@@ -74,7 +79,7 @@ impl Tap {
 
     #[cold]
     fn copy(&self, query: &[u8], answer: &[u8], asker: &Asker) -> Counter {
-        if self.away.load(Ordering::Relaxed) {
+        if self.is_disconnected.load(Ordering::Relaxed) {
             return Counter::TapLost;
         }
         let (query, answer) = (query.to_vec(), answer.to_vec());
@@ -86,13 +91,13 @@ impl Tap {
     }
 }
 
-/// Writes copies to the receiver that the configuration names, while there is one.
+/// Writes copies to the configured receiver.
 struct Writer {
     table: Arc<ArcSwap<Table>>,
-    away: Arc<AtomicBool>,
+    is_disconnected: Arc<AtomicBool>,
     frames: Option<(PathBuf, Frames)>,
-    /// The log says already that nobody receives.
-    complained: bool,
+    /// The connection failure has already been logged.
+    has_logged_failure: bool,
 }
 
 impl Writer {
@@ -101,7 +106,7 @@ impl Writer {
             let table = self.table.load_full();
             let dnstap = table.dns_runtime().dns_options.dnstap.as_ref();
             self.connect(dnstap.map(|dnstap| dnstap.socket.as_path()));
-            match received.recv_timeout(LOOK_AGAIN_AFTER) {
+            match received.recv_timeout(RECONNECT_INTERVAL) {
                 Ok(copied) => self.write(dnstap, &copied),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -112,7 +117,7 @@ impl Writer {
         }
     }
 
-    /// Sees to it that copies go to this socket, or nowhere.
+    /// Connects to this socket if necessary, or disconnects for `None`.
     fn connect(&mut self, socket: Option<&Path>) {
         if self.frames.as_ref().map(|(path, _)| path.as_path()) == socket {
             return;
@@ -124,23 +129,23 @@ impl Writer {
             match Frames::open(path) {
                 Ok(frames) => {
                     pointsman_log::info!(path = %path.display(), "answers are copied to dnstap");
-                    (self.frames, self.complained) = (Some((path.to_owned(), frames)), false);
+                    (self.frames, self.has_logged_failure) = (Some((path.to_owned(), frames)), false);
                 }
-                Err(why) if !std::mem::replace(&mut self.complained, true) => {
-                    pointsman_log::warn!(path = %path.display(), "nobody receives dnstap, and copies are lost: {why}");
+                Err(why) if !std::mem::replace(&mut self.has_logged_failure, true) => {
+                    pointsman_log::warn!(path = %path.display(), "cannot connect to the dnstap receiver, so dnstap messages are dropped: {why}");
                 }
                 Err(_) => {}
             }
         }
-        self.away.store(self.frames.is_none(), Ordering::Relaxed);
+        self.is_disconnected.store(self.frames.is_none(), Ordering::Relaxed);
     }
 
     fn write(&mut self, dnstap: Option<&Dnstap>, copied: &Copied) {
         let (Some(dnstap), Some((path, frames))) = (dnstap, &mut self.frames) else { return };
         if let Err(why) = frames.write(&dnstap.identity, copied) {
-            pointsman_log::warn!(path = %path.display(), "the dnstap receiver is gone: {why}");
+            pointsman_log::warn!(path = %path.display(), "lost the connection to the dnstap receiver: {why}");
             self.frames = None;
-            self.away.store(true, Ordering::Relaxed);
+            self.is_disconnected.store(true, Ordering::Relaxed);
         }
     }
 }

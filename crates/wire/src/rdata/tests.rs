@@ -157,34 +157,34 @@ fn says_what_is_wrong() {
     for (rtype, text, expected) in [
         ("A", "192.0.2", "`192.0.2` is not an IPv4 address"),
         ("A", "192.0.2.1 x", "`x` is one word too many for the A record"),
-        ("A", "", "the A record is cut short: an IPv4 address must follow"),
+        ("A", "", "the A record is incomplete: an IPv4 address must follow"),
         ("AAAA", "192.0.2.1", "`192.0.2.1` is not an IPv6 address"),
-        ("MX", "10", "the MX record is cut short: a name must follow"),
+        ("MX", "10", "the MX record is incomplete: a name must follow"),
         ("MX", "mail 10", "`mail` is not a number from 0 to 65535"),
         ("NS", "a..b", "`a..b`: a label cannot be empty"),
-        ("NS", "\"a\"", "\"a\" is quoted, which no name may be"),
+        ("NS", "\"a\"", "\"a\" is quoted, but a name must not be"),
         ("A", "\\# 4 C0000201 00", "the length says 4 octets, but 5 follow"),
-        ("A", "\\# 3 C00002", "these octets are no A record"),
+        ("A", "\\# 3 C00002", "these octets are not a valid A record"),
         ("A", "\\# 4 C000020", "`C000020` is not an even number of hexadecimal digits"),
         ("A", "\\#", "a length must follow `\\#`"),
         ("TYPE65280", "x", "TYPE65280 can only be written as `\\# length hex`"),
         ("DS", "1 8 2 abc", "`abc` is not an even number of hexadecimal digits"),
-        ("DNSKEY", "256 3 8 A", "the base 64 text is cut short"),
-        ("CAA", "0 is-sue x", "`is-sue` is not a tag: letters and digits alone"),
+        ("DNSKEY", "256 3 8 A", "the base 64 text is incomplete"),
+        ("CAA", "0 is-sue x", "`is-sue` is not a tag: use only letters and digits"),
         ("SOA", "a b 1 x 2 3 4", "`x` is not a number of seconds like 3600 or 1h"),
         ("RRSIG", "A 8 1 1 20261301000000 0 1 . AA==", "`20261301000000` is not a time like 20260102030405"),
         ("NSEC", "a. A BLA", "`BLA` is not a record type"),
-        ("IPSECKEY", "10 1 2 a.b AQ==", "`a.b` is not an IPv4 address, which type 1 says it is"),
+        ("IPSECKEY", "10 1 2 a.b AQ==", "`a.b` is not an IPv4 address, as type 1 requires"),
         ("IPSECKEY", "10 4 2 a.b AQ==", "4 is not a type from 0 to 3"),
         (
             "IPSECKEY",
             "10 1 2",
-            "the IPSECKEY record is cut short: a type, an algorithm and a gateway must follow",
+            "the IPSECKEY record is incomplete: a type, an algorithm and a gateway must follow",
         ),
         ("AMTRELAY", "10 2 1 192.0.2.1", "`2` is neither 0 nor 1"),
         ("HIP", "2 XY AQ==", "`XY` is not a tag in hexadecimal"),
         ("HIP", "2 00 A", "`A` is not a key in base 64"),
-        ("APL", "\\# 5 0001180100", "these octets are no APL record"),
+        ("APL", "\\# 5 0001180100", "these octets are not a valid APL record"),
         (
             "APL",
             "1:192.0.2.0/33",
@@ -195,7 +195,7 @@ fn says_what_is_wrong() {
         assert_eq!(read(rtype, text).unwrap_err(), expected, "{rtype} {text}");
     }
     let long = "x".repeat(256);
-    assert!(read("TXT", &long).unwrap_err().contains("cut it into several"));
+    assert!(read("TXT", &long).unwrap_err().contains("split it into several"));
 }
 
 #[test]
