@@ -157,7 +157,7 @@ fn errors_in_a_list_have_locations() {
             "n.txt:5:1: 10.0.0.0/8 is `b` at n.txt:3:1, and cannot be `e` too",
             "n.txt:6:1: `x` is not an IP address",
             "n.txt:7:6: `ü` is not a label",
-            "n.txt:8:1: 10.0.0.0/8 stands at n.txt:3:1 already",
+            "n.txt:8:1: 10.0.0.0/8 is already listed at n.txt:3:1",
         ]
     );
 }

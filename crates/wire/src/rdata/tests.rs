@@ -169,7 +169,7 @@ fn says_what_is_wrong() {
         ("A", "\\#", "a length must follow `\\#`"),
         ("TYPE65280", "x", "TYPE65280 can only be written as `\\# length hex`"),
         ("DS", "1 8 2 abc", "`abc` is not an even number of hexadecimal digits"),
-        ("DNSKEY", "256 3 8 A", "the base 64 text is incomplete"),
+        ("DNSKEY", "256 3 8 A", "the base 64 text is incomplete or wrongly padded"),
         ("CAA", "0 is-sue x", "`is-sue` is not a tag: use only letters and digits"),
         ("SOA", "a b 1 x 2 3 4", "`x` is not a number of seconds like 3600 or 1h"),
         ("RRSIG", "A 8 1 1 20261301000000 0 1 . AA==", "`20261301000000` is not a time like 20260102030405"),
