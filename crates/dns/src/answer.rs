@@ -1,72 +1,25 @@
 //! Answers one message: the function that all transports call.
 
-use std::net::IpAddr;
-
 use pointsman_config::{CookieHandling, RateLimit};
 use pointsman_table::Table;
+use pointsman_transfer::{Checked, check};
 use pointsman_wire::{Class, Edns, Fault, Opcode, Query, Question, Rcode, RecordType};
 
 use super::chaos::identity;
-use super::cookie::{CookieStatus, greet};
+use super::cookie::{CookieStatus, check_and_renew};
 use super::counts::{Counter, Counts};
 use super::explain::Explanation;
 use super::limit::{Kind, RrlAction};
+use super::message::{Ending, Packer};
 use super::opt::Opt;
-use super::reply::{PLAIN_UDP_PAYLOAD, Reply, UDP_PAYLOAD};
-use super::resolve::{Stop, resolve};
+use super::reply::Reply;
+use super::resolve::resolve;
+use super::stop::Stop;
+use super::transfer::head;
+use super::transport::{Asker, PLAIN_UDP_PAYLOAD, Transport, UDP_PAYLOAD};
 use super::update::is_update;
 use super::worker_state::WorkerState;
-use super::{transfer, tsig, update};
-
-/// Where a query came from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Asker {
-    /// The client's address.
-    pub client: IpAddr,
-    /// The transport that the query came over.
-    pub transport: Transport,
-}
-
-/// The transport of a message. It determines how long the answer may be, and whether third parties can read
-/// it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Transport {
-    /// UDP: one datagram per message.
-    Udp,
-    /// TCP: a stream, in which each message is preceded by its length (RFC 7766).
-    Tcp,
-    /// DNS over TLS, with messages as over TCP (RFC 7858).
-    Tls,
-    /// DNS over HTTPS: one HTTP request per query (RFC 8484).
-    Https,
-    /// DNS over QUIC: one stream per query (RFC 9250).
-    Quic,
-}
-
-impl Transport {
-    /// Whether the messages are unreadable for third parties. Only then does it help to hide their length by
-    /// padding (RFC 7830).
-    pub fn is_encrypted(self) -> bool {
-        matches!(self, Self::Tls | Self::Https | Self::Quic)
-    }
-
-    /// Whether the transport proves the client's address, so that it cannot be forged.
-    pub fn is_connected(self) -> bool {
-        self != Self::Udp
-    }
-
-    /// The counter for messages over this transport.
-    #[inline]
-    pub fn counter(self) -> Counter {
-        match self {
-            Self::Udp => Counter::Udp,
-            Self::Tcp => Counter::Tcp,
-            Self::Tls => Counter::Tls,
-            Self::Https => Counter::Https,
-            Self::Quic => Counter::Quic,
-        }
-    }
-}
+use super::{transfer, update};
 
 /// Answers a message; `None` if it gets no answer. The answer is written to the start of `out`. It is never
 /// longer than the client accepts, nor than `out`.
@@ -90,7 +43,7 @@ pub fn answer(
 }
 
 #[inline]
-pub(super) fn reply(
+fn reply(
     message: &[u8],
     out: &mut [u8],
     table: &Table,
@@ -98,8 +51,8 @@ pub(super) fn reply(
     worker: &mut WorkerState,
 ) -> Option<usize> {
     match Query::read(message) {
-        // IXFR over UDP: the difference is put together for each request. This allocates, so only addresses
-        // that may fetch the zone get there.
+        // IXFR over UDP: the difference is put together for each request. This allocates, so only addresses that may
+        // fetch the zone reach this branch.
         Ok(query)
             if query.question.rtype == RecordType::IXFR
                 && asker.transport == Transport::Udp
@@ -107,14 +60,14 @@ pub(super) fn reply(
         {
             difference(message, &query, out, table, asker, worker)
         }
-        Ok(query) if query.has_tsig => tsig::answer(message, &query, out, table, asker, worker),
+        Ok(query) if query.has_tsig => answer_signed(message, &query, out, table, asker, worker),
         Ok(Query { question, edns, .. }) => {
-            let (mut reply, standing) =
+            let (mut reply, cookie_status) =
                 start(message, question.octets, edns.as_ref(), out, table, asker, worker)?;
-            match demand(table, asker, edns.as_ref(), standing) {
+            match demand(table, asker, edns.as_ref(), cookie_status) {
                 CookieDemand::Nothing => match refusal(&question) {
                     None => {
-                        let limit = limited(table, asker, standing);
+                        let limit = limited(table, asker, cookie_status);
                         if let Err(stop) = resolve(&mut reply, &question, table, asker.client, limit, worker)
                         {
                             end(&mut reply, stop, asker.transport, &mut worker.counts);
@@ -125,7 +78,7 @@ pub(super) fn reply(
                 CookieDemand::Cookie => reply.set_rcode(Rcode::BADCOOKIE),
                 CookieDemand::Connection => reply.cut_short(),
             }
-            finish(reply, table, asker, standing, worker)
+            finish(reply, table, asker, cookie_status, worker)
         }
         Err(Fault::Silence) => None,
         Err(Fault::Told { rcode, question, edns }) => {
@@ -144,12 +97,13 @@ pub(super) fn reply(
                 if is_notify(message) { notified(&question, table) } else { rcode }
             });
             let question = question.map_or(&[][..], |question| question.octets);
-            let (mut reply, standing) = start(message, question, edns.as_ref(), out, table, asker, worker)?;
+            let (mut reply, cookie_status) =
+                start(message, question, edns.as_ref(), out, table, asker, worker)?;
             reply.set_rcode(rcode);
             if rcode == Rcode::NOTIMP {
                 reply.explain(Explanation::NotSupported);
             }
-            finish(reply, table, asker, standing, worker)
+            finish(reply, table, asker, cookie_status, worker)
         }
     }
 }
@@ -165,21 +119,21 @@ fn difference(
     worker: &mut WorkerState,
 ) -> Option<usize> {
     let edns = query.edns.as_ref();
-    let (mut reply, standing) = start(message, query.question.octets, edns, out, table, asker, worker)?;
+    let (mut reply, cookie_status) = start(message, query.question.octets, edns, out, table, asker, worker)?;
     // A TSIG key proves the client's address as well as a cookie does.
-    match demand(table, asker, edns, standing) {
+    match demand(table, asker, edns, cookie_status) {
         CookieDemand::Cookie if !query.has_tsig => {
             reply.set_rcode(Rcode::BADCOOKIE);
-            return finish(reply, table, asker, standing, worker);
+            return finish(reply, table, asker, cookie_status, worker);
         }
         CookieDemand::Connection if !query.has_tsig => {
             reply.cut_short();
-            return finish(reply, table, asker, standing, worker);
+            return finish(reply, table, asker, cookie_status, worker);
         }
         _ => {}
     }
     let zone = transfer::zone_asked(&query.question, table)?;
-    match judge((Kind::Transfer, u32::from(zone)), table, asker, standing, worker) {
+    match judge((Kind::Transfer, u32::from(zone)), table, asker, cookie_status, worker) {
         RrlAction::Send => {}
         RrlAction::Slip => {
             reply.cut_short();
@@ -187,7 +141,7 @@ fn difference(
         }
         RrlAction::Drop => return None,
     }
-    let known = standing == CookieStatus::Known;
+    let known = cookie_status == CookieStatus::Known;
     let answer = transfer::datagram(message, query, table, asker, known, u64::from(worker.now))?;
     out.get_mut(..answer.len())?.copy_from_slice(&answer);
     worker.counts.add(Counter::TransferUdp);
@@ -196,7 +150,7 @@ fn difference(
 
 /// Makes a truncated reply in place of the answer, so that the client asks again over TCP.
 #[cold]
-pub(super) fn slip(
+fn slip(
     message: &[u8],
     query: &Query<'_>,
     out: &mut [u8],
@@ -214,8 +168,8 @@ fn is_notify(message: &[u8]) -> bool {
     message.get(2).is_some_and(|flags| Opcode(flags >> 3 & 15) == Opcode::NOTIFY)
 }
 
-/// The response code for a NOTIFY message. Our zones come from files and not from a primary, so nobody can
-/// notify us of changes (RFC 1996 §3.10: such a message is to be logged and ignored).
+/// The response code for a NOTIFY message. Our zones come from files and not from a primary, so a NOTIFY never applies
+/// (RFC 1996 §3.10: such a message is to be logged and ignored).
 #[cold]
 fn notified(question: &Question<'_>, table: &Table) -> Rcode {
     match transfer::zone_asked(question, table) {
@@ -230,7 +184,7 @@ fn end(reply: &mut Reply<'_>, stop: Stop, transport: Transport, counts: &mut Cou
     match stop {
         Stop::Truncated => reply.set_truncated(),
         // A real client asks again over TCP; by then the budget for signatures has been renewed.
-        Stop::Overdrawn if !transport.is_connected() => {
+        Stop::SignatureBudgetExhausted if !transport.is_connected() => {
             reply.set_rcode(Rcode::NOERROR);
             reply.set_truncated();
         }
@@ -240,7 +194,7 @@ fn end(reply: &mut Reply<'_>, stop: Stop, transport: Transport, counts: &mut Cou
             reply.set_rcode(Rcode::NOERROR);
             reply.set_truncated();
         }
-        Stop::Overdrawn => return reply.fail(Rcode::SERVFAIL),
+        Stop::SignatureBudgetExhausted => return reply.fail(Rcode::SERVFAIL),
         Stop::Unsigned => {
             counts.add(Counter::Unsigned);
             return reply.fail(Rcode::SERVFAIL);
@@ -263,14 +217,15 @@ fn start<'a>(
     worker: &mut WorkerState,
 ) -> Option<(Reply<'a>, CookieStatus)> {
     let dns_runtime = table.dns_runtime();
-    let mut standing = CookieStatus::Stranger;
+    let mut cookie_status = CookieStatus::Missing;
     let opt = edns.map(|edns| {
         let mut opt = Opt::to(edns);
         let options = &edns.options;
         if let Some(cookie) = &options.cookie {
-            (standing, opt.cookie) = greet(cookie, asker.client, worker.now, &dns_runtime.cookie_secrets);
-            match standing {
-                CookieStatus::Stranger => {}
+            (cookie_status, opt.cookie) =
+                check_and_renew(cookie, asker.client, worker.now, &dns_runtime.cookie_secrets);
+            match cookie_status {
+                CookieStatus::Missing => {}
                 CookieStatus::New => worker.counts.add(Counter::CookieNew),
                 CookieStatus::Wrong => worker.counts.add(Counter::CookieWrong),
                 CookieStatus::Known => worker.counts.add(Counter::CookieKnown),
@@ -288,10 +243,10 @@ fn start<'a>(
         opt
     });
     let limit = match limit(asker.transport, edns) {
-        limit if asker.transport.is_connected() || standing == CookieStatus::Known => limit,
+        limit if asker.transport.is_connected() || cookie_status == CookieStatus::Known => limit,
         limit => dns_runtime.dns_options.unverified_udp_max.map_or(limit, |max| limit.min(usize::from(max))),
     };
-    Reply::start(message, question, opt, out, limit).map(|reply| (reply, standing))
+    Reply::start(message, question, opt, out, limit).map(|reply| (reply, cookie_status))
 }
 
 /// What a client has to do before its query is answered.
@@ -305,10 +260,15 @@ enum CookieDemand {
 }
 
 #[inline]
-fn demand(table: &Table, asker: &Asker, edns: Option<&Edns<'_>>, standing: CookieStatus) -> CookieDemand {
+fn demand(
+    table: &Table,
+    asker: &Asker,
+    edns: Option<&Edns<'_>>,
+    cookie_status: CookieStatus,
+) -> CookieDemand {
     let required = table.dns_runtime().dns_options.cookies.handling == CookieHandling::Require
         && !table.dns_runtime().cookie_secrets.is_empty();
-    if !required || asker.transport.is_connected() || standing == CookieStatus::Known {
+    if !required || asker.transport.is_connected() || cookie_status == CookieStatus::Known {
         return CookieDemand::Nothing;
     }
     match edns.and_then(|edns| edns.options.cookie) {
@@ -323,10 +283,10 @@ fn finish(
     mut reply: Reply<'_>,
     table: &Table,
     asker: &Asker,
-    standing: CookieStatus,
+    cookie_status: CookieStatus,
     worker: &mut WorkerState,
 ) -> Option<usize> {
-    match judge(reply.about(), table, asker, standing, worker) {
+    match judge(reply.about(), table, asker, cookie_status, worker) {
         RrlAction::Send => {}
         RrlAction::Slip => reply.cut_short(),
         RrlAction::Drop => return None,
@@ -337,33 +297,33 @@ fn finish(
 /// The rate limit for this client; `None` if there is none, or if a connection or cookie has proved its
 /// address.
 #[inline]
-fn limited<'t>(table: &'t Table, asker: &Asker, standing: CookieStatus) -> Option<&'t RateLimit> {
+fn limited<'t>(table: &'t Table, asker: &Asker, cookie_status: CookieStatus) -> Option<&'t RateLimit> {
     let rules = table.dns_runtime().dns_options.rate_limit.as_ref();
-    rules.filter(|_| !asker.transport.is_connected() && standing != CookieStatus::Known)
+    rules.filter(|_| !asker.transport.is_connected() && cookie_status != CookieStatus::Known)
 }
 
 /// Applies the rate limit to an answer and counts the outcome. To be called once per answer.
 #[inline]
-pub(super) fn judge(
+fn judge(
     about: (Kind, u32),
     table: &Table,
     asker: &Asker,
-    standing: CookieStatus,
+    cookie_status: CookieStatus,
     worker: &mut WorkerState,
 ) -> RrlAction {
-    let Some(rules) = limited(table, asker, standing) else { return RrlAction::Send };
-    let sentence = worker.limiter.judge(rules, asker.client, about, worker.now, &mut worker.rng);
-    match sentence {
+    let Some(rules) = limited(table, asker, cookie_status) else { return RrlAction::Send };
+    let action = worker.limiter.judge(rules, asker.client, about, worker.now, &mut worker.rng);
+    match action {
         RrlAction::Send => {}
         RrlAction::Slip => worker.counts.add(Counter::RateSlipped),
         RrlAction::Drop => worker.counts.add(Counter::RateDropped),
     }
-    sentence
+    action
 }
 
 /// Longest answer that the client accepts (RFC 6891 §6.2.3: a payload size below 512 counts as 512).
 #[inline]
-pub(super) fn limit(transport: Transport, edns: Option<&Edns<'_>>) -> usize {
+fn limit(transport: Transport, edns: Option<&Edns<'_>>) -> usize {
     match (transport, edns) {
         (Transport::Udp, Some(edns)) => usize::from(edns.payload.clamp(PLAIN_UDP_PAYLOAD, UDP_PAYLOAD)),
         (Transport::Udp, None) => usize::from(PLAIN_UDP_PAYLOAD),
@@ -413,4 +373,50 @@ fn refusal(question: &Question<'_>) -> Option<(Rcode, Option<Explanation>)> {
         // We are authoritative for class IN only; class `ANY` would ask for all classes (RFC 1035 §3.2.5).
         _ => Some((Rcode::REFUSED, Some(Explanation::NotAuthoritative))),
     }
+}
+
+/// Answers a query that has a TSIG record (RFC 8945 §5): checks the signature, answers the query like any other, and
+/// signs the answer. A client without a valid key gets only an error. Such queries are rare, and allocate.
+#[cold]
+#[inline(never)]
+fn answer_signed(
+    message: &[u8],
+    query: &Query<'_>,
+    out: &mut [u8],
+    table: &Table,
+    asker: &Asker,
+    worker: &mut WorkerState,
+) -> Option<usize> {
+    let now = u64::from(worker.now);
+    let room = limit(asker.transport, query.edns.as_ref()).min(out.len());
+    let checked = check(message, table.zones().keys(), now);
+    let answer = match checked {
+        Checked::Good(mut signature) => {
+            // The answer must leave room for our own signature.
+            let room = room.checked_sub(signature.signer.octets())?;
+            let len = reply(&signature.request, out.get_mut(..room)?, table, asker, worker)?;
+            let mut answer = out.get(..len)?.to_vec();
+            // The answer gets the ID that the message came with, which may differ from the one that was
+            // signed (RFC 8945 §5.2).
+            answer.first_chunk_mut::<2>()?.copy_from_slice(message.get(..2)?);
+            signature.signer.sign(&mut answer, now);
+            answer
+        }
+        refused => {
+            let rcode = if matches!(refused, Checked::Malformed) { Rcode::FORMERR } else { Rcode::NOTAUTH };
+            let mut packer = Packer::new(&head(message, &query.question), room);
+            packer.set_rcode(rcode);
+            match judge((Kind::Error, 0), table, asker, CookieStatus::Missing, worker) {
+                RrlAction::Send => {}
+                RrlAction::Slip => return slip(message, query, out, table, asker, worker),
+                RrlAction::Drop => return None,
+            }
+            let mut answer = packer.finish(Ending::to(query.edns.as_ref(), false), 0);
+            refused.refusal(&mut answer, now);
+            worker.counts.add_rcode(rcode);
+            answer
+        }
+    };
+    out.get_mut(..answer.len())?.copy_from_slice(&answer);
+    Some(answer.len())
 }

@@ -9,12 +9,6 @@ use super::explain::Explanation;
 use super::limit::Kind;
 use super::opt::Opt;
 
-/// Largest UDP message that we send or accept. It crosses every IPv6 path without being fragmented (RFC 9715
-/// §3, DNS flag day 2020).
-pub const UDP_PAYLOAD: u16 = 1232;
-/// Largest UDP message without EDNS (RFC 1035 §2.3.4).
-pub const PLAIN_UDP_PAYLOAD: u16 = 512;
-
 const QR: u16 = 1 << 15;
 const AA: u16 = 1 << 10;
 const TC: u16 = 1 << 9;
@@ -29,8 +23,8 @@ pub(super) enum Section {
     Additional,
 }
 
-/// Where in the message the name is that is being answered, uncompressed: first the name in the question,
-/// then the target of each CNAME.
+/// The position in the message of the uncompressed name being answered: first the question's name, then the target of
+/// each CNAME.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Owner {
     pub(super) at: usize,
@@ -190,7 +184,7 @@ impl<'a> Reply<'a> {
         self.records = mark.records;
     }
 
-    /// Removes all records, because a part of a signed answer proves nothing.
+    /// Removes all records, because a partial signed answer cannot be validated.
     pub(super) fn clear(&mut self) {
         self.writer.rewind(self.question_end);
         self.records = [0; 3];

@@ -1,40 +1,21 @@
 //! Finds the records that answer a question (RFC 1034 §4.3.2).
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
-use fastrand::Rng;
 use pointsman_base::ServiceId;
 use pointsman_config::RateLimit;
-use pointsman_table::{Answers, Client, Drawn, Found, Node, Set, SetId, Signed, Table, Variant};
+use pointsman_table::{Answers, Client, Drawn, Found, Node, Set, SetId, Table, Variant};
 use pointsman_wire::{NAME_OCTETS_MAX, Question, Rcode, RecordType, is_at_or_under};
 
-use super::beside::Origin;
-use super::counts::{Counter, Counts};
+use super::additional::Origin;
+use super::counts::Counter;
+use super::dnssec::Denied;
 use super::explain::Explanation;
-use super::limit::{Kind, Limiter};
-use super::online_signer::OnlineSigner;
+use super::limit::Kind;
 use super::reply::{Owner, Reply, Section};
-use super::seal::Denied;
+use super::stop::{Outcome, Stop};
+use super::walk::{LINKS_MAX, Walk};
 use super::worker_state::WorkerState;
-
-/// Links of a CNAME chain that are followed. Resolvers ask for the rest themselves.
-const LINKS_MAX: usize = 8;
-
-/// Why an answer could not be completed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Stop {
-    /// A required part does not fit; the reply is truncated.
-    Truncated,
-    /// The budget for signatures is used up for this second.
-    Overdrawn,
-    /// The rate limit would withhold the answer, so nothing is signed for it.
-    Withheld,
-    /// A signature is missing, and an unsigned answer must not be sent.
-    Unsigned,
-}
-
-pub(super) type Outcome = Result<(), Stop>;
 
 /// Fills a reply. `limit` is the rate limit that applies to the client, if there is one.
 #[inline]
@@ -54,7 +35,7 @@ pub(super) fn resolve(
     lowered.make_ascii_lowercase();
     let signed = table.signed().filter(|_| reply.wants_signatures());
     if signed.is_some() {
-        signer.tell_time(*now, table.dns_runtime().dns_options.signatures_per_second);
+        signer.set_time(*now, table.dns_runtime().dns_options.signatures_per_second);
     }
     let mut walk = Walk {
         signed,
@@ -74,33 +55,6 @@ pub(super) fn resolve(
         dnames: [0; LINKS_MAX],
     };
     walk.follow()
-}
-
-/// The state of an answer while a chain of CNAMEs is followed.
-pub(super) struct Walk<'w, 'a, 't> {
-    pub(super) reply: &'w mut Reply<'a>,
-    pub(super) table: &'t Table,
-    pub(super) client: Client,
-    /// By these the client sees views of zones; empty for most clients.
-    pub(super) labels: &'t [Arc<str>],
-    /// How many bits of the client's network the answer depends on so far.
-    pub(super) scope: u8,
-    pub(super) rng: &'w mut Rng,
-    pub(super) counts: &'w mut Counts,
-    pub(super) signer: &'w mut OnlineSigner,
-    /// The rate limit that applies to the client, and the current time; `None` if it is not limited.
-    limit: Option<(&'w Limiter, &'w RateLimit, u32)>,
-    /// The signatures of the zones; `None` if there are none, or if the client does not want them.
-    pub(super) signed: Option<&'t Signed>,
-    pub(super) rtype: RecordType,
-    /// The name that is being answered, in lower case …
-    pub(super) name: &'w mut [u8; NAME_OCTETS_MAX],
-    /// … and where it is in the reply.
-    pub(super) owner: Owner,
-    /// Links of the chain followed so far.
-    links: usize,
-    /// Nodes whose DNAME record is already in the reply.
-    dnames: [usize; LINKS_MAX],
 }
 
 impl<'t> Walk<'_, '_, 't> {
@@ -233,13 +187,13 @@ impl<'t> Walk<'_, '_, 't> {
         self.put_borrowed(node, &target, &set, ttl).map(|()| true)
     }
 
-    /// Answers from a service. If the drawn region has no records of the type, the negative answer gets no
-    /// longer TTL than the positive ones, so that it does not outlive a flip.
+    /// Answers from a service. If the drawn region has no records of the type, the negative TTL is capped at the
+    /// service's TTL, so that it does not outlive a flip.
     #[inline]
     fn service(&mut self, node: &Node<'t>, answers: &'t Answers) -> Result<bool, Stop> {
         self.counts.add(Counter::Dynamic);
         let is_any = self.rtype == RecordType::ANY;
-        let beside = match is_any {
+        let static_set = match is_any {
             true => node.sets().next(),
             false => node.set(self.rtype),
         };
@@ -258,16 +212,16 @@ impl<'t> Walk<'_, '_, 't> {
                     return self.put_drawn(node, id, &set, variant);
                 }
                 if let Some((id, cname)) = variant.set(RecordType::CNAME) {
-                    return self.lead(node, &cname, Some(id));
+                    return self.follow_cname(node, &cname, Some(id));
                 }
             }
-            Drawn::Servfail if beside.is_none() => {
+            Drawn::Servfail if static_set.is_none() => {
                 self.reply.fail(Rcode::SERVFAIL);
                 return Ok(true);
             }
             Drawn::Servfail | Drawn::Nodata => {}
         }
-        match beside {
+        match static_set {
             Some(set) => self.put(node, &set),
             None => self.nodata(node, answers.ttl()),
         }
@@ -284,10 +238,10 @@ impl<'t> Walk<'_, '_, 't> {
     ) -> Result<bool, Stop> {
         if matches!(set.rtype, RecordType::A | RecordType::AAAA) {
             self.reply.put_addresses(set, self.owner, self.rng).ok_or(Stop::Truncated)?;
-            self.seal_drawn(Section::Answer, node, id, set, self.owner)?;
+            self.add_service_signatures(Section::Answer, node, id, set, self.owner)?;
         } else {
             let at = self.reply.put_set(Section::Answer, set, self.owner).ok_or(Stop::Truncated)?;
-            self.seal_drawn(Section::Answer, node, id, set, self.owner)?;
+            self.add_service_signatures(Section::Answer, node, id, set, self.owner)?;
             self.add_targets(Origin { node, set, at, drawn: Some(drawn) });
         }
         Ok(true)
@@ -309,7 +263,7 @@ impl<'t> Walk<'_, '_, 't> {
         if node.has_cname()
             && let Some(cname) = node.set(RecordType::CNAME)
         {
-            return self.lead(node, &cname, None);
+            return self.follow_cname(node, &cname, None);
         }
         self.nodata(node, u32::MAX)
     }
@@ -319,7 +273,7 @@ impl<'t> Walk<'_, '_, 't> {
     fn put(&mut self, node: &Node<'t>, set: &Set<'t>) -> Result<bool, Stop> {
         if matches!(set.rtype, RecordType::A | RecordType::AAAA) {
             self.reply.put_addresses(set, self.owner, self.rng).ok_or(Stop::Truncated)?;
-            self.seal(Section::Answer, node, set, self.owner)?;
+            self.add_signatures(Section::Answer, node, set, self.owner)?;
         } else if set.rtype == RecordType::DNAME
             && self.dnames.contains(&node.id())
             && !self.is_expanded(node)
@@ -329,7 +283,7 @@ impl<'t> Walk<'_, '_, 't> {
             return Ok(true);
         } else {
             let at = self.reply.put_set(Section::Answer, set, self.owner).ok_or(Stop::Truncated)?;
-            self.seal(Section::Answer, node, set, self.owner)?;
+            self.add_signatures(Section::Answer, node, set, self.owner)?;
             if set.rtype == RecordType::SOA {
                 self.renumber(node.zone(), set, at);
             }
@@ -339,7 +293,7 @@ impl<'t> Walk<'_, '_, 't> {
     }
 
     /// Follows a CNAME record, which comes from the zone or from a service.
-    fn lead(&mut self, node: &Node<'t>, cname: &Set<'t>, drawn: Option<SetId>) -> Result<bool, Stop> {
+    fn follow_cname(&mut self, node: &Node<'t>, cname: &Set<'t>, drawn: Option<SetId>) -> Result<bool, Stop> {
         if self.is_long() {
             return Ok(true);
         }
@@ -347,8 +301,8 @@ impl<'t> Walk<'_, '_, 't> {
         let target = cname.first_data();
         let start = at + cname.records.len() - target.len();
         match drawn {
-            Some(id) => self.seal_drawn(Section::Answer, node, id, cname, self.owner)?,
-            None => self.seal(Section::Answer, node, cname, self.owner)?,
+            Some(id) => self.add_service_signatures(Section::Answer, node, id, cname, self.owner)?,
+            None => self.add_signatures(Section::Answer, node, cname, self.owner)?,
         }
         self.go_to(Owner { at: start, end: start + target.len() }, &[], target);
         Ok(false)
@@ -362,7 +316,7 @@ impl<'t> Walk<'_, '_, 't> {
         // a message.
         if !self.dnames.contains(&node.id()) {
             self.reply.put_set(Section::Answer, &dname, above).ok_or(Stop::Truncated)?;
-            self.seal(Section::Answer, node, &dname, above)?;
+            self.add_signatures(Section::Answer, node, &dname, above)?;
             if let Some(slot) = self.dnames.get_mut(self.links - 1) {
                 *slot = node.id();
             }
@@ -397,8 +351,7 @@ impl<'t> Walk<'_, '_, 't> {
         }
     }
 
-    /// Counts one more link, and returns whether the chain is now longer than we follow. The resolver goes on
-    /// from there.
+    /// Counts one more link, and returns whether the chain exceeds `LINKS_MAX`. The resolver follows the rest.
     fn is_long(&mut self) -> bool {
         self.links += 1;
         self.links > LINKS_MAX
@@ -431,7 +384,7 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(ns) = cut.set(RecordType::NS) else { return Ok(()) };
         let owner = self.owner.ancestor(cut.name().len());
         let at = self.reply.put_set(Section::Authority, &ns, owner).ok_or(Stop::Truncated)?;
-        self.seal_cut(cut, owner)?;
+        self.add_delegation_proof(cut, owner)?;
         let (image, labels) = (self.table.image(), self.labels);
         let servers = |within: bool| {
             let mut buffer = [0; NAME_OCTETS_MAX];

@@ -1,12 +1,11 @@
-//! Keys and signatures of signed zones (DNSSEC, RFC 4033–4035), all in memory.
+//! DNSSEC keys, key rollovers and signatures (RFC 4033–4035).
 //!
-//! A [`SigningKey`] makes signatures, and its own DNSKEY and DS records (`key`). [`ZoneKeys`] are what a
-//! signer needs to know of a zone's keys at one moment: which are published, which sign what, and which the
-//! parent is asked to point at (`zone_keys`). The operator's settings for keys are a [`KeyPolicy`]
-//! (`policy`). The stored state of each key (`life`) changes with time, and with what is seen at the parent
-//! (`rollover`). The parent's DS records are compared with the keys (`parent`), and a [`ZoneView`] shows all
-//! of it (`view`). Key files are read by `sys`; sites can share them (`shared`). A [`Signer`] signs sets of records (`rrset`), and NSEC
-//! records prove what does not exist (`nsec`).
+//! The crate reads no files and no clock. Rollovers keep one invariant: any combination of answers that caches may
+//! still hold must validate. Private keys never appear in `Debug` output, and are encrypted before sites share them.
+//!
+//! A [`KeyRing`] holds the state of a zone's keys, and advances it according to a [`KeyPolicy`] and the DS records at
+//! the parent. The ring yields [`ZoneKeys`]: which keys are published, which sign, and which the parent should refer
+//! to. A [`Signer`] signs record sets with those keys. A [`ZoneView`] shows the state to operators.
 
 mod kept;
 mod key;
@@ -16,6 +15,7 @@ mod parent;
 mod policy;
 mod rollover;
 mod rrset;
+mod validity;
 mod shared;
 #[cfg(test)]
 mod tests;
@@ -23,15 +23,14 @@ mod view;
 mod zone_keys;
 
 pub use kept::{Kept, Made};
-pub use key::{
-    Algorithm, DIGEST_SHA256, Flags, KeyError, Pkcs8, SIGNATURE_OCTETS, Signature, SigningKey, key_tag,
-};
+pub use key::{Algorithm, Flags, KeyError, Pkcs8, SIGNATURE_OCTETS, Signature, SigningKey};
 pub use life::{KEPT_AFTER_REMOVAL, KeyRecord, KeyState, Life, Refused, Turn, Unsign, Wait, WaitFor};
 pub use nsec::{NXNAME_BITMAP, push_bitmap, push_nsec};
 pub use parent::{ParentSays, ParentView};
 pub use policy::{KeyPolicy, Layout, Lifetimes, Role, Timing};
 pub use rollover::KeyRing;
-pub use rrset::{Account, SetName, Signer, Validity};
+pub use rrset::{Account, SetName, Signer};
 pub use shared::{KeyBundle, KeyCipher, KeyMark, KeySync, SharedKeys};
+pub use validity::{SignatureTimes, Validity};
 pub use view::{KeyView, ZoneView};
-pub use zone_keys::{KeyUse, SignatureTimes, ZoneKeys, ZoneKeysError};
+pub use zone_keys::{KeyUse, ZoneKeys, ZoneKeysError};

@@ -7,51 +7,16 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use pointsman_base::Timestamp;
 use pointsman_wire::{Class, RecordType, is_wildcard, label_count};
 
 use super::kept::{Kept, Made, digest_of};
-use super::{Signature, SignatureTimes, ZoneKeys};
+use super::validity::{SKEW, Validity};
+use super::{Signature, ZoneKeys};
 
-/// Signatures are valid from this many seconds before they are made: clocks of validators are wrong by as
-/// much, and more often by whole hours than by less (RFC 6781 §4.4.2 asks for some margin).
-pub(super) const SKEW: u32 = 3600;
-/// Signatures that are made together expire at different times within the last of this many parts of their
-/// validity: a validator with a wrong clock does not lose the whole zone at once.
-pub(super) const JITTER_PARTS: u32 = 20;
 /// Length of an RRSIG's RDATA before the signer's name (RFC 4034 §3.1).
 const HEAD: usize = 18;
 /// Position of the expiration and the inception in the RDATA.
 const TIMES: Range<usize> = 8..16;
-
-/// When signatures are valid, in seconds since 1970 modulo 2³² (RFC 4034 §3.1.5).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Validity {
-    /// Begin of the validity.
-    pub inception: u32,
-    /// End of the validity.
-    pub expiration: u32,
-}
-
-impl Validity {
-    /// Validity of signatures that are made now.
-    pub fn from(now: Timestamp, times: SignatureTimes) -> Self {
-        let now = now.as_second() as u32;
-        let span = u32::try_from(times.validity.as_secs()).unwrap_or(u32::MAX).min(i32::MAX as u32);
-        Self { inception: now.wrapping_sub(SKEW), expiration: now.wrapping_add(span) }
-    }
-
-    /// The same validity, but both ends are earlier by a span that depends on `seed`.
-    #[must_use]
-    fn jittered(self, seed: u64) -> Self {
-        let span = self.expiration.wrapping_sub(self.inception).saturating_sub(SKEW);
-        let early = (seed >> 32) as u32 % (span / JITTER_PARTS).max(1);
-        Self {
-            inception: self.inception.wrapping_sub(early),
-            expiration: self.expiration.wrapping_sub(early),
-        }
-    }
-}
 
 /// Identifies a set of records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,8 +25,8 @@ pub struct SetName<'a> {
     pub owner: &'a [u8],
     /// Record type.
     pub rtype: RecordType,
-    /// TTL in the zone. What is sent may have a lower one, and validates all the same (RFC 4034 §3.1.4), but
-    /// never a higher one.
+    /// The TTL in the zone. An answer with a lower TTL still validates (RFC 4034 §3.1.4), but an answer must never
+    /// have a higher one.
     pub ttl: u32,
 }
 
@@ -71,7 +36,7 @@ pub struct Signer {
     message: Vec<u8>,
     kept: Option<Arc<Kept>>,
     made: Vec<Made>,
-    anew: usize,
+    new_signatures: usize,
     due_in: Option<u32>,
 }
 
@@ -103,8 +68,8 @@ impl Signer {
 
     /// The account of everything that was signed since the last call.
     pub fn account(&mut self) -> Account {
-        let Self { made, anew, due_in, .. } = self;
-        Account { made: std::mem::take(made), anew: std::mem::take(anew), due_in: due_in.take() }
+        let Self { made, new_signatures, due_in, .. } = self;
+        Account { made: std::mem::take(made), anew: std::mem::take(new_signatures), due_in: due_in.take() }
     }
 
     /// Signs a set with each key that signs such sets, and passes the RDATA of each RRSIG record to `each`:
@@ -125,7 +90,7 @@ impl Signer {
         let labels = label_count(set.owner) - usize::from(is_wildcard(set.owner));
         let (whole, times) = (validity, keys.times());
         let validity = validity.jittered(pointsman_wire::hash_name(set.owner) ^ u64::from(set.rtype.0) << 40);
-        let Self { message, kept, made, anew, due_in } = self;
+        let Self { message, kept, made, new_signatures, due_in } = self;
         message.clear();
         message.extend(set.rtype.0.to_be_bytes());
         message.extend([0, labels as u8]);
@@ -156,7 +121,7 @@ impl Signer {
             };
             let digest = digest_of(message, TIMES, key);
             let known = kept.find(&digest, whole, times).copied().unwrap_or_else(|| {
-                *anew += 1;
+                *new_signatures += 1;
                 Made::new(digest, validity, key.sign(message))
             });
             let left = known.expiration.wrapping_sub(whole.inception.wrapping_add(SKEW));
@@ -173,11 +138,13 @@ impl Signer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::SignatureTimes;
+    use pointsman_base::Timestamp;
 
     /// Signatures are already valid for validators whose clocks are an hour behind. None is valid for longer
     /// than configured, or expires before it is renewed.
     #[test]
-    fn signatures_hold_early_enough_and_until_they_are_made_anew() {
+    fn signatures_are_valid_from_before_signing_until_renewal() {
         const MADE: u32 = 1_800_000_000;
         let day = std::time::Duration::from_secs(24 * 3600);
         for (validity, refresh) in [(14 * day, 5 * day), (14 * day, day / 24), (day, day / 2)] {

@@ -12,8 +12,8 @@ use pointsman_base::{Index as _, ServiceId};
 use pointsman_update::{Updates, ZoneUpdates};
 use pointsman_wire::{Name, NameIndex, RecordType, hash_name, parent, suffixes};
 
-use super::node::{Flags, Node, zone_tag};
-use super::set::Set;
+use super::found::{AliasRecord, Apex, Found};
+use super::node::{Flags, Node};
 use super::zone::ZoneImage;
 
 /// All names of all zones. An image is shared by all tables until a zone is reloaded or updated.
@@ -46,7 +46,7 @@ pub(super) struct ZoneRules {
     pub(super) takes_updates: bool,
 }
 
-/// What the records of zones must leave to a service.
+/// The record types and alias targets of a service, which zone records must not conflict with.
 pub(super) struct ServiceRules {
     pub(super) name: String,
     pub(super) types: BTreeSet<RecordType>,
@@ -62,56 +62,6 @@ pub(super) struct AliasIndex {
     first: Vec<u32>,
     /// The targets of these records and of services that lie in our own zones, each with its zone.
     pub(super) local_targets: Vec<(u16, Name)>,
-}
-
-/// An ALIAS record of a zone: its name is answered with the addresses of another one. They change while the
-/// image stays, so that a service answers them: services after those of the configuration, one for each record.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AliasRecord {
-    /// The name that has the record.
-    pub name: Name,
-    /// The name whose addresses are answered.
-    pub target: Name,
-    /// How long caches may keep them at most, in seconds.
-    pub ttl: u32,
-    /// The zone that has the record.
-    pub zone: u16,
-}
-
-/// The result of looking up a name.
-#[derive(Clone, Copy, Debug)]
-pub enum Found<'t> {
-    /// The name exists, or a wildcard answers for it.
-    Node(Node<'t>),
-    /// It is at or below this delegation.
-    Cut(Node<'t>),
-    /// It is below this name, which has a DNAME record.
-    Dname(Node<'t>),
-    /// It does not exist in this zone.
-    Missing(Apex<'t>),
-    /// It lies in a zone of ours that could not be loaded.
-    Vacant,
-    /// It lies in none of our zones.
-    Elsewhere,
-}
-
-/// A zone, with what negative answers need.
-#[derive(Clone, Copy, Debug)]
-pub struct Apex<'t> {
-    /// Its number among the zones of the image.
-    pub zone: u16,
-    /// Length of the apex's name.
-    pub len: usize,
-    /// Its SOA record with the TTL of negative answers, min(TTL, MINIMUM) (RFC 2308 §3).
-    pub negative: Set<'t>,
-}
-
-impl Apex<'_> {
-    /// A number for the zone, see [`Node::tag`].
-    #[inline]
-    pub fn tag(&self) -> u32 {
-        zone_tag(self.zone)
-    }
 }
 
 impl Layout {
@@ -174,7 +124,7 @@ impl Image {
         zone.locate(zone.view(labels), name, above_cuts)
     }
 
-    /// What the zone above has at the apex of a zone, if that is ours too (RFC 4035 §3.1.4.1).
+    /// The parent zone's node at the apex of a zone, if we also serve the parent (RFC 4035 §3.1.4.1).
     #[cold]
     fn parent_side(&self, labels: &[Arc<str>], apex: &[u8]) -> Option<Found<'_>> {
         let above = self.zone_of(parent(apex)?)?;
@@ -209,7 +159,7 @@ impl Image {
         self.numbered(node.zone()).map(ZoneImage::apex)
     }
 
-    /// The service that answers for a node, be it one of the configuration or that of an ALIAS record.
+    /// The service that answers for a node: a configured service, or the implicit service of an ALIAS record.
     #[inline]
     pub fn service_at(&self, node: &Node<'_>) -> Option<ServiceId> {
         if !node.flags().has(Flags::ALIAS) {
@@ -224,7 +174,7 @@ impl Image {
         Some(*self.aliases.first.get(usize::from(node.zone()))? as usize + within)
     }
 
-    /// The service that answers for a name, if it is the name of one, or matched by one that is a wildcard.
+    /// The service that answers for a name, directly or through a wildcard.
     pub fn service(&self, name: &Name) -> Option<ServiceId> {
         match self.locate(name.as_wire(), false) {
             Found::Node(node) => self.service_at(&node),

@@ -1,12 +1,13 @@
-//! The [`Table`] that queries are answered from. It is compiled from zones, configuration and choices,
-//! immutable, and published through one pointer.
+//! The [`Table`] that queries are answered from. It is compiled from zones, configuration and choices, immutable, and
+//! published through one pointer, so a query sees one consistent version. Lookups do not allocate or lock, and the
+//! crate does no I/O.
 //!
-//! The static part, an [`Image`], holds every name of every zone, with its records in the form in which they
-//! are sent (`set`, `node`). Each zone is compiled by itself when it is loaded (`build`, `build_zone`), and dynamic updates
-//! replace single names (`merge`, `amend`). Some clients may get other records (`views`). A flip compiles the [`Answers`]
-//! of the services that it affects, and makes a new table that shares all the rest.
+//! The static part, an [`Image`], holds every name of every zone, with its records in the form in which they are sent
+//! (`set`, `node`). Each zone is compiled separately when it is loaded (`build`, `build_zone`), and dynamic updates
+//! replace single names (`merge`, `amend`). Some clients may get other records (`views`). A flip compiles the
+//! [`Answers`] of the services that it affects, and makes a new table that shares all the rest.
 //!
-//! The signatures of signed zones are stored beside the image (`sign`, `signed`) and beside the answers of
+//! The signatures of signed zones are stored separately from the image (`sign`, `signed`) and from the answers of
 //! services (`union`).
 
 mod amend;
@@ -17,12 +18,15 @@ mod build_zone;
 mod compile;
 mod contents;
 mod image;
+mod found;
 mod dns_runtime;
 mod merge;
+mod conflict;
 mod node;
 mod published;
 mod set;
 mod sign;
+mod canonical;
 mod signed;
 mod union;
 mod views;
@@ -30,15 +34,18 @@ mod zone;
 
 pub use answers::{Answers, Client, Drawn, SetId, Variant};
 pub use build::AliasProblem;
+pub use canonical::Canonical;
 pub use compile::Compiler;
+pub use conflict::{Conflict, ConflictReason};
 pub use contents::{Change, Contents, lines};
 pub use dns_runtime::{COOKIE_SECRET_OCTETS, CookieSecret, DnsRuntime};
-pub use image::{AliasRecord, Apex, Found, Image, address};
-pub use merge::{Conflict, ConflictReason, Merged};
+pub use found::{AliasRecord, Apex, Found};
+pub use image::{Image, address};
+pub use merge::Merged;
 pub use node::Node;
 pub use published::Table;
 pub use set::{FRAME, POINTER_MAX, Placement, QUESTION_AT, Set, TTL_AT, push_record};
-pub use sign::{Canonical, Share, Signing};
+pub use sign::{Share, Signing};
 pub use signed::{Block, Part, Signed, SignedZone};
 pub use union::Unions;
 pub use views::Viewers;

@@ -1,17 +1,16 @@
 //! Decides which record sets a name has, from those of the zone's file and those that updates have changed.
 //!
-//! The same rules judge an update before it is accepted, and the stored sets whenever the file or the configuration
-//! changes. An update that would cause a conflict is refused. A stored set that comes into conflict later stays stored,
-//! and the file's set is served in its place.
-
-use std::fmt;
+//! The same rules validate an update before it is accepted, and the stored sets whenever the file or the configuration
+//! changes. An update that would cause a conflict is refused. A stored set that comes into conflict later stays
+//! stored, and the file's set is served in its place.
 
 use pointsman_base::Index as _;
 use pointsman_update::{Rrset, UpdatedSet};
-use pointsman_wire::{Name, RecordType, is_wildcard};
+use pointsman_wire::{RecordType, is_wildcard};
 use pointsman_zone::SET_OCTETS_MAX;
 
 use super::build_zone::excludes;
+use super::conflict::{Conflict, ConflictReason};
 use super::contents::sets_of;
 use super::image::Image;
 use super::node::{Flags, TYPES_MAX};
@@ -23,72 +22,6 @@ const PROOFS: [RecordType; 4] =
 /// Types that publish the keys of a signed zone.
 const KEYS: [RecordType; 3] = [RecordType::DNSKEY, RecordType::CDS, RecordType::CDNSKEY];
 const ADDRESSES: [RecordType; 2] = [RecordType::A, RecordType::AAAA];
-
-/// An updated set that cannot be served as it is stored.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Conflict {
-    /// The type of the set.
-    pub rtype: RecordType,
-    /// What it conflicts with.
-    pub reason: ConflictReason,
-}
-
-/// What an updated set conflicts with.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ConflictReason {
-    /// The name lies in this zone further down.
-    LowerZone(Name),
-    /// Only signing makes records of this type.
-    Signing,
-    /// This service answers for the name.
-    Service(String),
-    /// The set would delegate or redirect the name of a service.
-    HidesService,
-    /// A wildcard cannot be delegated (RFC 4592 §4.2).
-    Wildcard,
-    /// The name has a set of this type, which excludes it.
-    Excluded(RecordType),
-    /// The type allows one record.
-    Several,
-    /// The set does not fit into a message, or the name has too many types.
-    TooLarge,
-    /// An alias needs the addresses that the file has at this name.
-    AliasTarget,
-    /// The signed zone would deny a zone below it.
-    Delegation,
-    /// Its TTL exceeds the zone's `max_ttl`, in seconds. The set is served with that TTL.
-    Ttl(u32),
-}
-
-impl Conflict {
-    /// Whether the set is served in some form.
-    pub fn is_served(&self) -> bool {
-        matches!(self.reason, ConflictReason::Ttl(_))
-    }
-}
-
-impl fmt::Display for ConflictReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::LowerZone(zone) => write!(f, "the name belongs to the zone {zone}"),
-            Self::Signing => f.write_str("only signing makes records of this type"),
-            Self::Service(service) => write!(f, "the name is given by the service {service}"),
-            Self::HidesService => f.write_str("it would hide the name of a service"),
-            Self::Wildcard => f.write_str("a wildcard cannot be delegated"),
-            Self::Excluded(RecordType::ALIAS) => {
-                f.write_str("the name has an ALIAS record, which gives its addresses")
-            }
-            Self::Excluded(other) => write!(f, "the name has {other} records, and cannot have both"),
-            Self::Several => f.write_str("a name can have only one record of this type"),
-            Self::TooLarge => {
-                write!(f, "a set takes at most {SET_OCTETS_MAX} bytes, and a name {TYPES_MAX} types")
-            }
-            Self::AliasTarget => f.write_str("the name is the target of an alias, and needs its addresses"),
-            Self::Delegation => f.write_str("a signed zone must delegate the zones below it"),
-            Self::Ttl(max) => write!(f, "its TTL exceeds the signed zone's `max_ttl` of {max} s"),
-        }
-    }
-}
 
 /// The record sets of a name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -110,17 +43,19 @@ impl Image {
         let Some(zone) = self.numbered(zone) else { return Merged::default() };
         let (file, mut conflicts) = (zone.file_sets(name), Vec::new());
         let mut applied: Vec<&UpdatedSet> = updated.iter().collect();
-        // Of two updated sets that exclude each other, the older one gives way.
+        // If two updated sets exclude each other, the newer one wins.
         applied.sort_by_key(|updated| updated.at);
-        // A set that gives way brings back the file's, which may exclude another one.
+        // Dropping an updated set restores the file's set, which may exclude another updated set.
         let mut sets = loop {
             let kept = file.iter().filter(|set| applied.iter().all(|updated| updated.set.rtype != set.rtype));
             let changed = applied.iter().map(|updated| &updated.set).filter(|set| !set.records.is_empty());
             let sets: Vec<&Rrset> = kept.chain(changed).collect();
-            let alone = |nth: usize| Some((nth, self.conflict_alone(zone, name, &applied[nth].set)?));
-            let beside =
-                |nth: usize| Some((nth, self.conflict_beside(name, &applied[nth].set, &sets, &file)?));
-            match (0..applied.len()).find_map(alone).or_else(|| (0..applied.len()).find_map(beside)) {
+            let alone = |nth: usize| Some((nth, self.intrinsic_conflict(zone, name, &applied[nth].set)?));
+            let with_other_sets = |nth: usize| {
+                Some((nth, self.conflict_with_other_sets(name, &applied[nth].set, &sets, &file)?))
+            };
+            match (0..applied.len()).find_map(alone).or_else(|| (0..applied.len()).find_map(with_other_sets))
+            {
                 Some((nth, reason)) => {
                     conflicts.push(Conflict { rtype: applied.remove(nth).set.rtype, reason })
                 }
@@ -128,7 +63,7 @@ impl Image {
             }
         };
         sets.sort_by_key(|set| set.rtype);
-        // A rollover waits for `max_ttl`. Lowering the TTL keeps that promise without taking the records away.
+        // A key rollover waits for `max_ttl`. Capping the TTL keeps the rollover safe without removing the records.
         if let Some(max) = self.layout.zones[usize::from(zone.number)].max_ttl {
             let is_updated = |rtype: RecordType| applied.iter().any(|updated| updated.set.rtype == rtype);
             for set in sets.iter_mut().filter(|set| set.ttl > max && is_updated(set.rtype)) {
@@ -140,7 +75,7 @@ impl Image {
     }
 
     /// What a set conflicts with, whatever other sets its name has.
-    fn conflict_alone(&self, zone: &ZoneImage, name: &[u8], set: &Rrset) -> Option<ConflictReason> {
+    fn intrinsic_conflict(&self, zone: &ZoneImage, name: &[u8], set: &Rrset) -> Option<ConflictReason> {
         let (layout, rtype) = (&self.layout, set.rtype);
         let is_signed = layout.zones[usize::from(zone.number)].max_ttl.is_some();
         let lower = layout.zone_of(name).filter(|lower| *lower != zone.number);
@@ -180,7 +115,7 @@ impl Image {
     }
 
     /// What a set conflicts with, if its name has `sets` and has `file` in the zone's file.
-    fn conflict_beside(
+    fn conflict_with_other_sets(
         &self,
         name: &[u8],
         set: &Rrset,

@@ -14,17 +14,18 @@ use pointsman_config::{Records, Service};
 use pointsman_region::{Audience, Choice, Pick};
 use pointsman_sign::{Account, Kept, SetName, Signer, Validity, ZoneKeys, push_bitmap, push_nsec};
 use pointsman_transfer::{Records as RecordList, Serial, soa_with_serial};
-use pointsman_wire::{NameMap, RecordType, expand_rdata};
+use pointsman_wire::{NameMap, RecordType};
 
 use super::answers::Answers;
+use super::canonical::Canonical;
 use super::image::Image;
 use super::node::{Flags, Node};
-use super::set::{QUESTION_AT, Set};
+use super::set::Set;
 use super::signed::{BlockWriter, FileSignatures, Kind, Part, SetDigest, Signed, SignedZone};
 use super::union::{UnionSigner, original_ttl, unions};
 use super::zone::Changed;
 
-/// Most regions of a service for which the sets of all regions but one are signed in advance.
+/// Up to this number of regions, each combination of all regions but one is signed in advance.
 const BUT_ONE_MAX: usize = 8;
 
 const ADDRESSES: [RecordType; 2] = [RecordType::A, RecordType::AAAA];
@@ -166,8 +167,7 @@ impl<'a> Signing<'a> {
         self.accounted(shares).0
     }
 
-    /// Like [`Signing::finish`], but also returns how much had to be signed anew, if earlier signatures are
-    /// known.
+    /// Like [`Signing::finish`], but also reports how many signatures were reused and how many are new.
     pub fn accounted(mut self, mut shares: Vec<Share>) -> (Signed, Account) {
         let mut account = Account::default();
         shares.iter_mut().for_each(|share| account.add(std::mem::take(&mut share.account)));
@@ -373,10 +373,10 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Signs what a service may answer, region by region, so that no flip has to wait for a signature. There
-    /// are too many combinations of regions to sign them all: signed are the sets of all regions together,
-    /// and with up to [`BUT_ONE_MAX`] regions also those of all but one. What has alias targets is signed when
-    /// their addresses are known, see `union`.
+    /// Signs a service's possible answers region by region, so that a flip does not wait for a signature. There are
+    /// too many combinations of regions to sign them all. This signs the combination of all regions and, with up to
+    /// [`BUT_ONE_MAX`] regions, each combination of all but one. Services with alias targets are signed once the
+    /// addresses are known (see `union`).
     fn service(&mut self, zone: &SignedZone, node: &Node<'_>, service: &Service) {
         if !service.aliases.is_empty() {
             return;
@@ -451,46 +451,5 @@ impl<'a> Work<'a> {
         signer.sign(&zone.keys, name, std::iter::once(&nsec[..]), zone.validity, |head, signature| {
             block.record(RecordType::RRSIG, name.ttl, &[head, signature]);
         });
-    }
-}
-
-/// The data of a set's records, in canonical form and order. It is reused for its buffers.
-#[derive(Debug, Default)]
-pub struct Canonical {
-    /// The set in a message behind its owner's name, so that compressed names in it can be read.
-    message: Vec<u8>,
-    data: Vec<u8>,
-    spans: Vec<(usize, usize)>,
-}
-
-impl Canonical {
-    /// Loads a set that was encoded for `owner`.
-    pub fn take(&mut self, owner: &[u8], set: &Set<'_>) {
-        let Self { message, data, spans } = self;
-        message.clear();
-        data.clear();
-        spans.clear();
-        message.resize(QUESTION_AT, 0);
-        message.extend_from_slice(owner);
-        message.extend([0; 4]);
-        let base = message.len();
-        message.extend_from_slice(set.records);
-        for (at, len) in set.data_spans() {
-            let start = data.len();
-            if expand_rdata(set.rtype, message, base + at, len, data).is_none() {
-                // The data does not have the form of its type, which RFC 3597 allows in zone files: use it
-                // unchanged.
-                data.truncate(start);
-                data.extend_from_slice(set.records.get(at..at + len).unwrap_or_default());
-            }
-            spans.push((start, data.len()));
-        }
-        spans.sort_unstable_by(|a, b| data[a.0..a.1].cmp(&data[b.0..b.1]));
-    }
-
-    /// The data in canonical order. There are no duplicates (RFC 4034 §6.3), because no set contains a record
-    /// twice.
-    pub fn rdatas(&self) -> impl Iterator<Item = &[u8]> {
-        self.spans.iter().map(|(start, end)| &self.data[*start..*end])
     }
 }

@@ -15,9 +15,9 @@ use pointsman_wire::RecordType;
 use ring::digest::{Context, SHA256};
 
 use super::answers::{Answers, SetId};
+use super::canonical::Canonical;
 use super::image::Image;
 use super::set::{Set, push_record};
-use super::sign::Canonical;
 use super::signed::{BlockWriter, Kind, Part, SetDigest, Signed, SignedZone};
 
 /// How many sets are remembered beyond those signed in advance: at 150 octets each, 15 MB. When there are
@@ -74,8 +74,8 @@ pub(super) fn original_ttl(service: &Service) -> u32 {
     u32::try_from(service.ttl.max.as_secs()).unwrap_or(u32::MAX)
 }
 
-/// The sets of these answers that combine regions. They are numbered after the sets of single regions. With alias
-/// targets it is all sets: their addresses change, so that none can be signed with the zone.
+/// The sets of these answers that combine regions. They are numbered after the sets of single regions. For a service
+/// with alias targets this returns all sets, because their addresses change and cannot be signed with the zone.
 pub(super) fn unions<'a>(
     service: &Service,
     answers: &'a Answers,

@@ -1,9 +1,9 @@
 //! Views: records of a zone that some clients get in place of the common ones.
 //!
-//! A view has nodes of its own for the names that differ, and an index that leads to them; for all other names the
-//! common nodes count. So a view costs memory only for what it changes, and clients without one are answered as if there
-//! were none. A client's views follow from the address that its query comes from. The subnet that a resolver names does
-//! not count: anybody can name any.
+//! A view has nodes of its own for the names that differ, and an index that leads to them; all other names use the
+//! common nodes. So a view costs memory only for what it changes, and clients without one are answered as if there
+//! were none. A client's views follow from the address that its query comes from. EDNS Client Subnet is ignored,
+//! because any client can claim any subnet.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,21 +12,14 @@ use std::sync::Arc;
 use pointsman_base::{Index as _, Prefix, ServiceId};
 use pointsman_geo::{Classes, ClassesError, World};
 use pointsman_update::Rrset;
-use pointsman_wire::{NAME_OCTETS_MAX, NameIndex, RecordType};
+use pointsman_wire::RecordType;
 use pointsman_zone::{Owner, ZoneView};
 
-use super::image::{Found, Image, Layout};
+use super::found::Found;
+use super::image::{Image, Layout};
 use super::node::{Flags, Node, add_flags, link_service, push_whole};
 use super::set::Set;
 use super::zone::ZoneImage;
-
-/// The nodes of a view.
-pub(super) struct ViewNames {
-    /// What the zone's files say.
-    pub(super) view: ZoneView,
-    /// The names with a node of their own.
-    pub(super) index: NameIndex,
-}
 
 /// Which clients see which views.
 #[derive(Debug)]
@@ -71,7 +64,8 @@ impl ViewNode {
     /// Combines a view's sets at a name with the zone's: `common`, which are those of `node`.
     pub(super) fn new(own: Owner<'_>, common: &[Rrset], node: Option<Node<'_>>, layout: &Layout) -> Self {
         let has = |rtype: RecordType| own.set(rtype).is_some();
-        // A CNAME stands alone (RFC 1034 §3.6.2), so that it replaces all other records and gives way to any.
+        // A CNAME cannot coexist with other records (RFC 1034 §3.6.2). A CNAME in the view replaces all common
+        // records, and any record in the view replaces a common CNAME.
         let leads = has(RecordType::CNAME);
         let stays = |set: &&Rrset| {
             !leads && !matches!(set.rtype, RecordType::CNAME | RecordType::ALIAS) && !has(set.rtype)
@@ -152,13 +146,4 @@ impl Image {
         let is_address = |set: Set<'_>| matches!(set.rtype, RecordType::A | RecordType::AAAA);
         (!is_common && own.sets().any(is_address)).then_some(own)
     }
-}
-
-/// The name of the wildcard below a name, written to `out`; `None` if it would be too long.
-pub(super) fn wildcard_below<'o>(encloser: &[u8], out: &'o mut [u8; NAME_OCTETS_MAX]) -> Option<&'o [u8]> {
-    let name = out.get_mut(..encloser.len() + 2)?;
-    let (star, rest) = name.split_first_chunk_mut()?;
-    *star = *b"\x01*";
-    rest.copy_from_slice(encloser);
-    Some(name)
 }

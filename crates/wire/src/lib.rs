@@ -1,14 +1,8 @@
-//! Names, records and messages in wire form. Code on the hot path does not allocate.
+//! DNS names, records and messages in wire format, and their conversion to and from text.
 //!
-//! - `code`: the numbers of the DNS and their mnemonics
-//! - `name`, `raw`, `idn`: names as a type of their own, as plain octets, and with letters beyond ASCII
-//! - `hash`, `index`: finding names
-//! - `field`, `rdata`: the parts of each record type, and how they are read and printed; longer ones are in
-//!   `encoding`, `types`, `svcb`, `location`, `gateway` and `prefixes`
-//! - `query`, `option`: reading a query in place
-//! - `writer`: writing a reply
-//! - `tsig`: the signatures of messages
-//! - `message`, `dig`: whole messages for people, and printing them
+//! The crate does no I/O. [`Query`], [`Writer`] and the lookups in [`NameIndex`] and [`NameMap`] are on the query path
+//! and do not allocate. Malformed input gives an error, never a panic. A [`Name`] is always absolute, uncompressed and
+//! in lower case. [`Message`] allocates freely, and is for code outside the query path.
 
 mod code;
 mod dig;
@@ -35,20 +29,20 @@ mod writer;
 
 pub use code::{Class, Opcode, Rcode, RecordType};
 pub use encoding::from_hex;
-pub use field::{Field, expand_name, expand_rdata, split_rdata};
+pub use field::{Field, expand_rdata, split_rdata};
 pub use hash::hash_name;
 pub use idn::to_unicode;
 pub use index::NameIndex;
 pub use message::{AskEdns, Message, Opt, Record, ask, ask_by_edns};
-pub use name::{LABEL_OCTETS_MAX, Labels, NAME_OCTETS_MAX, Name, NameError, write_label};
+pub use name::{Labels, Name};
 pub use name_map::{Cursor, NameMap};
 pub use option::{CLIENT_COOKIE_OCTETS, ClientSubnet, Cookie, Malformed, Options, option_code};
 pub use query::{Edns, Fault, HEADER_OCTETS, Query, Question};
 pub use raw::{
-    ShowName, append_name, is_at_or_under, is_wildcard, label_count, name_len, parent, shared_suffix,
-    suffixes,
+    LABEL_OCTETS_MAX, NAME_OCTETS_MAX, NameError, ShowName, append_name, is_at_or_under, is_wildcard,
+    label_count, name_len, parent, suffixes,
 };
-pub use rdata::{RDATA_OCTETS_MAX, ShowRdata, parse_rdata};
+pub use rdata::{ShowRdata, parse_rdata};
 pub use tsig::{MalformedTsig, Tsig};
 pub use types::{read_bitmap, write_bitmap};
 pub use words::{Word, WordKind, Words, decimal, seconds};

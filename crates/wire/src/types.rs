@@ -31,7 +31,7 @@ pub fn read_bitmap(bitmap: &[u8]) -> impl Iterator<Item = RecordType> {
 
 /// Whether these octets are a valid bitmap: windows in order, each with 1 to 32 octets, of which the last is
 /// not 0.
-pub fn is_bitmap(octets: &[u8]) -> bool {
+pub(crate) fn is_bitmap(octets: &[u8]) -> bool {
     let mut last = None;
     let mut len = 0;
     for (window, bits) in windows(octets) {
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_bitmap() {
+    fn rejects_invalid_bitmaps() {
         assert!(is_bitmap(&[]));
         for bad in [&[0][..], &[0, 0], &[0, 1, 0], &[0, 2, 0x40], &[1, 1, 1, 0, 1, 1], &[0, 1, 1, 0, 1, 1]] {
             assert!(!is_bitmap(bad), "{bad:?}");
