@@ -15,9 +15,10 @@ use pointsman_sys::{self as sys, Format};
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 
+use super::agent_test;
 use super::args::{AgentCommand, Common};
+use super::exit::{Done, Exit};
 use super::text::{colour, complain};
-use super::{Done, Exit, agent_test};
 
 pub(super) fn run(_common: &Common, command: AgentCommand) -> Done {
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -10,8 +10,8 @@ use pointsman_config::Reached;
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{Act, Call, ExecOp, ExecutionId, Op, Outcome, RemoteOp};
 
+use super::exit::{Done, Exit};
 use super::text::print;
-use super::{Done, Exit};
 
 /// How long one call of the test may take.
 const CALL_MAX: Duration = Duration::from_secs(10);

@@ -14,8 +14,9 @@ use pointsman_store::Reader;
 use pointsman_sys as sys;
 
 use super::args::{Common, Output};
+use super::exit::{Done, Exit};
 use super::text::{Paint, colour, complain, paint, print, print_json};
-use super::{Done, Exit, client, promotion};
+use super::{client, promotion};
 
 pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) -> Done {
     let loaded = sys::load(file);

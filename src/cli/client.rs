@@ -16,8 +16,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 
-use super::Exit;
 use super::args::{CONFIG_VARIABLE, Common};
+use super::exit::Exit;
 
 /// How long to wait for an answer: a little longer than the daemon's own limit for an order.
 const ANSWER_WAIT: Duration = Duration::from_secs(35);

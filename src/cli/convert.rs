@@ -10,8 +10,8 @@ use pointsman_convert::{self as convert, Converted, Files};
 use pointsman_sys as sys;
 
 use super::args::{Common, ConvertCommand};
+use super::exit::{Done, Exit};
 use super::text::{colour, complain, print};
-use super::{Done, Exit};
 
 /// The site, unless `--site` names it.
 const SITE: &str = "ns1";

@@ -8,8 +8,8 @@ use pointsman_sys as sys;
 use serde_json::{Value, json};
 
 use super::args::{Common, Output};
+use super::exit::{Done, Exit};
 use super::text::{colour, complain, print, print_json};
-use super::{Done, Exit};
 
 pub(super) fn run(common: &Common, addresses: &[IpAddr]) -> Done {
     let no = |diagnostics: Diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true)));

@@ -12,8 +12,8 @@ use pointsman_log::{error, info};
 use pointsman_sys::{self as sys, Systemd};
 
 use super::args::{Common, GuardArguments};
+use super::exit::{Done, Exit};
 use super::text::{colour, print};
-use super::{Done, Exit};
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     let (config, _) = sys::load_config(&common.config)

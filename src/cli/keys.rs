@@ -9,8 +9,8 @@ use pointsman_sys::{self as sys, KeyDirectory};
 use pointsman_wire::{Name, RecordType, ShowRdata};
 
 use super::args::{Common, KeyRole, KeysCommand, Output};
+use super::exit::{Done, Exit};
 use super::text::{Cell, Paint, ago, colour, complain, painted, print, print_json, table};
-use super::{Done, Exit};
 
 pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
     let (config, warnings) = sys::load_config(&common.config).map_err(|diagnostics| {

@@ -5,8 +5,8 @@ use std::path::Path;
 use clap_complete::Shell;
 
 use super::args;
+use super::exit::{Done, Exit};
 use super::text::print;
-use super::{Done, Exit};
 
 /// Prints the completions for a shell.
 pub(super) fn completions(shell: Shell) -> Done {

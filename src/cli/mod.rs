@@ -6,10 +6,11 @@ mod args;
 mod check;
 mod client;
 mod convert;
+mod exit;
+mod explain;
 mod geo;
 mod guard;
 mod keys;
-mod leave;
 mod manual;
 mod order;
 mod paste;
@@ -18,9 +19,11 @@ mod probe;
 mod promotion;
 mod query;
 mod ready;
+mod region;
 mod report;
 mod serve;
-mod show;
+mod status;
+mod status_tables;
 mod store;
 mod text;
 mod upgrade;
@@ -31,31 +34,9 @@ use std::process::ExitCode;
 
 use args::{Arguments, Command};
 use clap::FromArgMatches as _;
-use pointsman_base::Diagnostics;
+use exit::Exit;
 use pointsman_demo as demo;
 use pointsman_sys as sys;
-
-/// Why a command fails.
-#[derive(Debug)]
-enum Exit {
-    /// The answer is no: exit code 1. The text goes to standard error; it is empty if everything was already
-    /// printed.
-    No(String),
-    /// Something that the command needs is missing: exit code 3.
-    Missing(String),
-}
-
-type Done = Result<(), Exit>;
-
-impl Exit {
-    /// The exit for a file that has mistakes or cannot be read. `words`: the message to print.
-    fn unusable(diagnostics: &Diagnostics, words: String) -> Self {
-        match diagnostics.is_unreadable() {
-            true => Self::Missing(words),
-            false => Self::No(words),
-        }
-    }
-}
 
 /// Runs the program.
 pub fn run() -> ExitCode {
@@ -73,10 +54,10 @@ pub fn run() -> ExitCode {
         Command::Query(query) => query::run(&common, &query),
         Command::Geo { addresses } => geo::run(&common, &addresses),
         Command::Probe { names } => probe::run(&common, &names),
-        Command::Status => show::status(&common),
-        Command::Top => show::top(&common),
-        Command::Explain { name, client } => show::explain(&common, &name, client),
-        Command::Region(region) => order::region(&common, region),
+        Command::Status => status::run(&common),
+        Command::Top => status::top(&common),
+        Command::Explain { name, client } => explain::run(&common, &name, client),
+        Command::Region(region) => region::run(&common, region),
         Command::Dial { service, release: true, why, .. } => order::release_dial(&common, service, why),
         Command::Dial { service, shares, expires, even_if, why, .. } => {
             order::dial(&common, service, shares, expires, even_if, why)

@@ -7,30 +7,13 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_decide::{EvenIf, OrderKind};
 use pointsman_io::Clock;
-use pointsman_region::OverrideKind;
 use pointsman_workflow::quoted;
 
 use super::args::{
-    self, AutomationCommand, CONFIG, CONFIG_VARIABLE, CONTROL_VARIABLE, Common, OWNER_VARIABLE, Region,
-    RegionWord, Why,
+    self, AutomationCommand, CONFIG, CONFIG_VARIABLE, CONTROL_VARIABLE, Common, OWNER_VARIABLE, Why,
 };
-use super::{Done, Exit, client, leave, text};
-
-pub(super) fn region(common: &Common, region: Region) -> Done {
-    let (kind, word) = match region {
-        Region::Drain { word, moves } => {
-            if moves {
-                leave::region(common, &word.region, &word.why)?;
-            }
-            (OverrideKind::Drain, word)
-        }
-        Region::Force(word) => (OverrideKind::Force, word),
-        Region::Hold(word) => (OverrideKind::Hold, word),
-        Region::Release { region, why } => return give(common, why, OrderKind::Release { region }),
-    };
-    let RegionWord { region, expires, even_if_empty, why } = word;
-    give(common, why, OrderKind::Override { region, kind, expires: from_now(expires), even_if_empty })
-}
+use super::exit::{Done, Exit};
+use super::{client, text};
 
 pub(super) fn dial(
     common: &Common,

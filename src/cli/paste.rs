@@ -4,8 +4,8 @@ use std::path::Path;
 
 use pointsman_workflow::{quoted, with_options};
 
-use super::Exit;
 use super::args::{CONFIG, Common};
+use super::exit::Exit;
 
 /// The text, with the options that led this command to the daemon added to the commands in it.
 pub(super) fn pasted(common: &Common, words: &str) -> String {

@@ -13,8 +13,9 @@ use pointsman_workflow::{ExecutionView, Plan, PlannedStage, StageState, Wish, Wo
 use serde_json::json;
 
 use super::args::{Common, Output};
+use super::client;
+use super::exit::{Done, Exit};
 use super::text::{colour, complain, print, print_json, table};
-use super::{Done, Exit, client};
 
 /// How long a stage took in earlier executions.
 struct Earlier {

@@ -16,8 +16,9 @@ use pointsman_sys as sys;
 use serde_json::{Value, json};
 
 use super::args::{Common, Output};
+use super::client;
+use super::exit::{Done, Exit};
 use super::text::{Paint, colour, complain, paint, painted, print, print_json, table};
-use super::{Done, Exit, client};
 
 /// How long the cleanups at the end may take.
 const CLEANUP_MAX: Duration = Duration::from_secs(2);

@@ -21,8 +21,8 @@ use pointsman_wire::{
 use serde_json::{Value, json};
 
 use super::args::{Common, Output, Query};
+use super::exit::{Done, Exit};
 use super::text::{colour, complain, print, print_json};
-use super::{Done, Exit};
 
 /// After so many results in a row a check is as well as it can be.
 const PASSES: u32 = 20;

@@ -6,8 +6,9 @@ use pointsman_decide::view::Status;
 use pointsman_workflow::{Readiness, script};
 
 use super::args::{Common, Output};
+use super::client;
+use super::exit::{Done, Exit};
 use super::text::{Paint, ago, colour, complain, paint, painted, print, print_json, table};
-use super::{Done, Exit, client};
 
 /// Has the daemon test now, and warns if the result that it has is an earlier one.
 pub(super) fn refresh(common: &Common, workflow: Option<&str>) {

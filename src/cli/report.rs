@@ -11,8 +11,9 @@ use pointsman_sys as sys;
 use pointsman_workflow::ExecutionView;
 
 use super::args::{Common, Output};
+use super::client;
+use super::exit::{Done, Exit};
 use super::text::{complain, print, print_json, table};
-use super::{Done, Exit, client};
 
 pub(super) fn run(common: &Common, execution: Option<&str>, html: Option<&Path>) -> Done {
     let report = match read(common, execution) {

@@ -18,8 +18,9 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::args::Common;
+use super::exit::{Done, Exit};
 use super::text::{colour, complain};
-use super::{Done, Exit, upgrade};
+use super::upgrade;
 
 pub(super) fn run(common: &Common, log: Format) -> Done {
     let refused = |diagnostics: Diagnostics| {

@@ -3,7 +3,8 @@
 use pointsman_decide::OrderKind;
 
 use super::args::{Common, StoreCommand};
-use super::{Done, order};
+use super::exit::Done;
+use super::order;
 
 pub(super) fn run(common: &Common, command: StoreCommand) -> Done {
     match command {

@@ -13,7 +13,8 @@ use pointsman_workflow::ExecutionView;
 use serde::Deserialize;
 
 use super::args::Common;
-use super::{Done, Exit, client, text};
+use super::exit::{Done, Exit};
+use super::{client, text};
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How often the progress is repeated while it does not change.

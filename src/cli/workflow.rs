@@ -14,9 +14,10 @@ use pointsman_workflow::{
 };
 
 use super::args::{Common, Guarded, Output, Resolution, Steered, WorkflowCommand};
+use super::exit::{Done, Exit};
 use super::paste::pasted;
 use super::text::{Paint, ago, colour, complain, painted, print, print_json, table};
-use super::{Done, Exit, client, order};
+use super::{client, order};
 
 pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
     match command {

@@ -3,8 +3,9 @@
 use pointsman_decide::OrderKind;
 
 use super::args::{Common, ZoneCommand};
+use super::exit::Done;
 use super::text::{print, print_json};
-use super::{Done, client, order};
+use super::{client, order};
 use crate::cli::args::Output;
 
 pub(super) fn run(common: &Common, command: ZoneCommand) -> Done {

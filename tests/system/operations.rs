@@ -711,7 +711,10 @@ fn prometheus_takes_the_metrics_and_the_alerts() {
         "pointsman_store_quota_bytes",
         "pointsman_store_size_bytes",
     ];
-    let source = include_str!("../../crates/control/src/telemetry.rs");
+    let source = concat!(
+        include_str!("../../crates/control/src/telemetry.rs"),
+        include_str!("../../crates/control/src/telemetry/scrape.rs")
+    );
     assert!(elsewhere.iter().all(|metric| source.matches(&format!("\"{metric}\"")).count() > 1));
     let missing: Vec<_> = used.difference(&exposed).filter(|metric| !elsewhere.contains(*metric)).collect();
     assert!(missing.is_empty(), "{missing:?} are not among {exposed:?}");

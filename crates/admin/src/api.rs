@@ -2,7 +2,6 @@
 //! Alertmanager can send reports.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use axum::Json;
 use axum::Router;
@@ -11,24 +10,22 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use pointsman_base::Prefix;
-use pointsman_control::{self as control, DaemonStopped, Handle, telemetry};
+use pointsman_control::{self as control, Handle, telemetry};
 use pointsman_io::Clock;
 use serde::Deserialize;
-use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 use super::inbound;
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
 use super::page;
+use super::problem::{Problem, problem, within};
+use super::shared::Shared;
 use super::start;
 
 /// Most concurrent connections on the read-only port.
 const CONNECTIONS_MAX: usize = 256;
-/// How long to wait for the control loop, which normally answers much faster. After that it counts as stuck.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// Most finished executions in a list.
 pub const SETTLED_MAX: usize = 100;
 
@@ -48,12 +45,6 @@ const INDEX: &str = "pointsman\n\
     POST /v1/push/NAME        a target's report of itself, with its token\n\
     POST /v1/alertmanager/NAME             Alertmanager's webhook, with its token\n\
     POST /v1/workflows/NAME/run            starts a workflow, with its token\n";
-
-#[derive(Clone)]
-pub(super) struct Shared {
-    pub(super) handle: Handle,
-    metrics: Metrics,
-}
 
 /// Serves the read-only API until the daemon ends.
 pub async fn serve(listener: TcpListener, handle: Handle, metrics: Metrics) {
@@ -83,53 +74,6 @@ pub(super) fn routes(handle: Handle, metrics: Metrics) -> Router {
         .route("/v1/workflows/{name}/obstacles", get(obstacles))
         .route("/v1/workflows/{name}/run", post(start::run))
         .with_state(Shared { handle, metrics })
-}
-
-/// Why a request could not be answered.
-pub(super) enum Problem {
-    /// The daemon is stopping.
-    Gone,
-    /// The daemon's control loop does not answer.
-    Stuck,
-    /// There is nothing with that name.
-    NotFound(String),
-    /// The request is invalid.
-    Bad(String),
-    /// Something that is needed to answer does not work.
-    Broken(String),
-}
-
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let (status, detail) = match self {
-            Self::Gone => (StatusCode::SERVICE_UNAVAILABLE, "the daemon is stopping".to_owned()),
-            Self::Stuck => {
-                (StatusCode::SERVICE_UNAVAILABLE, "the daemon's control loop does not respond".to_owned())
-            }
-            Self::NotFound(detail) => (StatusCode::NOT_FOUND, detail),
-            Self::Bad(detail) => (StatusCode::BAD_REQUEST, detail),
-            Self::Broken(detail) => (StatusCode::INTERNAL_SERVER_ERROR, detail),
-        };
-        problem(status, &detail)
-    }
-}
-
-/// An error response (RFC 9457).
-pub(super) fn problem(status: StatusCode, detail: &str) -> Response {
-    let body = json!({
-        "title": status.canonical_reason().unwrap_or("error"),
-        "status": status.as_u16(),
-        "detail": detail,
-    });
-    (status, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
-}
-
-pub(super) async fn within<T>(asked: impl Future<Output = Result<T, DaemonStopped>>) -> Result<T, Problem> {
-    match timeout(ANSWER_WAIT, asked).await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(DaemonStopped)) => Err(Problem::Gone),
-        Err(_) => Err(Problem::Stuck),
-    }
 }
 
 async fn index(headers: HeaderMap) -> Response {

@@ -17,7 +17,8 @@ use pointsman_probe::{Inbox, Notification, Refusal, Said};
 use ring::hmac;
 use serde_json::json;
 
-use super::api::{Shared, problem};
+use super::problem::problem;
+use super::shared::Shared;
 
 /// Largest report, in bytes.
 const REPORT_BYTES_MAX: usize = 16 * 1024;

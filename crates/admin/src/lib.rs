@@ -9,12 +9,16 @@ mod api;
 mod inbound;
 mod limit;
 mod metrics;
+mod order;
 mod page;
+mod problem;
+mod shared;
 mod socket;
 mod start;
 
 pub use agent::serve_agent;
 pub use api::{SETTLED_MAX, serve as serve_http};
 pub use metrics::{Metrics, install as install_metrics};
+pub use order::OrderAnswer;
 pub use page::report;
-pub use socket::{OrderAnswer, serve as serve_control};
+pub use socket::serve as serve_control;

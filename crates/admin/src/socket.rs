@@ -17,30 +17,21 @@ use axum::{Json, Router};
 use pointsman_control::{Handle, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide as decide;
 use pointsman_decide::Order;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::net::{UnixListener, UnixStream};
 
-use super::api::{Problem, problem, routes, within};
+use super::api::routes;
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
+use super::order::{OrderAnswer, carry_out};
+use super::problem::{Problem, problem, within};
 
 /// Most concurrent connections on the control socket.
 const CONNECTIONS_MAX: usize = 64;
 /// Mode of the socket: only the daemon's user and group may open it.
 const MODE: u32 = 0o660;
-/// How long to wait until an order is written to the store. If the store hangs, the operator's command must
-/// not.
-const ORDER_WAIT: Duration = Duration::from_secs(30);
-
 /// How long to wait for a readiness test. It continues after that.
 const TEST_WAIT: Duration = Duration::from_secs(30);
-
-/// Result of an order, a reload or an upgrade.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct OrderAnswer {
-    /// Description of the result for the operator.
-    pub said: String,
-}
 
 /// The user at the other end of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -164,19 +155,6 @@ async fn order(
         order.owner = format!("{} (uid {uid})", order.owner);
     }
     carry_out(&handle, order).await
-}
-
-/// Gives an order, and waits until it is written.
-pub(super) async fn carry_out(handle: &Handle, order: Order) -> Response {
-    match tokio::time::timeout(ORDER_WAIT, handle.order(order)).await {
-        Ok(Ok(Ok(said))) => Json(OrderAnswer { said }).into_response(),
-        Ok(Ok(Err(why))) => problem(StatusCode::CONFLICT, &why),
-        Ok(Err(gone)) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
-        Err(_) => problem(
-            StatusCode::GATEWAY_TIMEOUT,
-            "the order was taken and is not written yet: the store hangs; `pointsman status` shows whether it holds",
-        ),
-    }
 }
 
 #[derive(Deserialize)]

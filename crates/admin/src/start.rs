@@ -11,9 +11,9 @@ use pointsman_control::DaemonStopped;
 use pointsman_decide::{EvenIf, Order, OrderKind};
 use serde::Deserialize;
 
-use super::api::Shared;
 use super::inbound::{Refused, authorize, body};
-use super::socket::carry_out;
+use super::order::carry_out;
+use super::shared::Shared;
 
 /// Largest request, in bytes.
 const BYTES_MAX: usize = 16 * 1024;

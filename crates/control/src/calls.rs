@@ -11,7 +11,7 @@ use pointsman_workflow::{Act, Call, Outcome, Retry};
 use tokio::sync::oneshot;
 use tokio::task::{Id, JoinError, JoinSet};
 
-use super::run::RunningStage;
+use super::pending_upgrade::RunningStage;
 use super::telemetry;
 
 /// Agent calls, each in a task of its own so that none waits for another.

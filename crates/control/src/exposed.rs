@@ -13,7 +13,7 @@ use pointsman_io::{Contact, Net, kubernetes};
 use pointsman_wire::{Name, RecordType};
 use serde_json::Value;
 
-use super::aliases::ask;
+use super::resolver::ask;
 
 /// For how many seconds an address is valid. The cluster is asked again when half of that is over.
 const TTL: u32 = 20;

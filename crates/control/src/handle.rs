@@ -14,8 +14,7 @@ use pointsman_wire::Name;
 use pointsman_workflow::Readiness;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::ready::TestRequest;
-use super::run::UpgradeObstacle;
+use super::pending_upgrade::UpgradeObstacle;
 
 /// Control messages that may be queued; further senders wait.
 pub(super) const MESSAGES_MAX: usize = 256;
@@ -53,6 +52,15 @@ pub(super) enum ControlMessage {
     Established,
     /// Stops the daemon.
     Stop,
+}
+
+/// An operator's request for a test that begins after it was made.
+#[derive(Debug)]
+pub(super) struct TestRequest {
+    /// The workflow to test; `None`: all.
+    pub(super) workflow: Option<String>,
+    /// Answered once the daemon has the result.
+    pub(super) done: oneshot::Sender<()>,
 }
 
 /// Why a reload was refused.
@@ -202,14 +210,14 @@ impl Handle {
 
     /// Swaps the geo databases of the running configuration. Returns `false` if another configuration runs by
     /// now than the one (`base`) that they were read for.
-    pub async fn relocate(&self, base: Arc<Setup>, setup: Arc<Setup>) -> Result<bool, DaemonStopped> {
+    pub(super) async fn relocate(&self, base: Arc<Setup>, setup: Arc<Setup>) -> Result<bool, DaemonStopped> {
         let (reply, said) = oneshot::channel();
         self.messages.send(ControlMessage::Relocate(base, setup, reply)).await.map_err(|_| DaemonStopped)?;
         said.await.map_err(|_| DaemonStopped)
     }
 
     /// Records why newer geo databases cannot be taken over; `None` clears the error.
-    pub async fn geo_trouble(&self, why: Option<String>) -> Result<(), DaemonStopped> {
+    pub(super) async fn geo_trouble(&self, why: Option<String>) -> Result<(), DaemonStopped> {
         self.messages.send(ControlMessage::GeoTrouble(why)).await.map_err(|_| DaemonStopped)
     }
 
@@ -251,5 +259,26 @@ impl Handle {
     pub async fn stop(&self) {
         // An error means that the daemon has stopped already.
         let _ = self.messages.send(ControlMessage::Stop).await;
+    }
+}
+
+/// A weak handle: it does not keep the control loop's channel open.
+pub(super) struct WeakHandle {
+    messages: mpsc::WeakSender<ControlMessage>,
+    inbox: Inbox,
+    serving: watch::Receiver<bool>,
+    tests: mpsc::Sender<TestRequest>,
+}
+
+impl WeakHandle {
+    /// Keeps only a weak sender, so that the channel closes when the last real handle is dropped.
+    pub(super) fn of(handle: Handle) -> Self {
+        let Handle { messages, inbox, serving, tests } = handle;
+        Self { messages: messages.downgrade(), inbox, serving, tests }
+    }
+
+    pub(super) fn upgrade(&self) -> Option<Handle> {
+        let (inbox, serving) = (self.inbox.clone(), self.serving.clone());
+        Some(Handle { messages: self.messages.upgrade()?, inbox, serving, tests: self.tests.clone() })
     }
 }

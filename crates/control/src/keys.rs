@@ -20,16 +20,13 @@ use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
 use pointsman_decide::{Order, OrderKind, Setup};
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
-use pointsman_probe::Inbox;
 use pointsman_sign::{KeyRing, ParentSays, ParentView, SigningKey, Turn, ZoneKeys, ZoneView};
 use pointsman_sys::{self as sys, KeyDirectory, Moved};
 use pointsman_wire::Name;
-use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::handle::{ControlMessage, Handle};
+use super::handle::{Handle, WeakHandle};
 use super::parent::ask_parent;
-use super::ready::TestRequest;
 use super::shared_keys::Sharing;
 
 /// Time between two rounds: how soon a change made by `pointsman keys` is noticed.
@@ -41,31 +38,10 @@ const REFUSALS_MAX: u32 = 2;
 
 /// Looks after the zones' keys until the daemon ends.
 pub(super) async fn look_after(handle: Handle) {
-    let way = Way::of(handle);
+    let weak = WeakHandle::of(handle);
     let mut keeper = Keeper::default();
-    while let Some(pause) = keeper.round(&way).await {
+    while let Some(pause) = keeper.round(&weak).await {
         tokio::time::sleep(pause).await;
-    }
-}
-
-/// A weak handle: it does not keep the control loop's channel open.
-pub(super) struct Way {
-    messages: mpsc::WeakSender<ControlMessage>,
-    inbox: Inbox,
-    serving: watch::Receiver<bool>,
-    tests: mpsc::Sender<TestRequest>,
-}
-
-impl Way {
-    /// Keeps only a weak sender, so that the channel closes when the last real handle is dropped.
-    pub(super) fn of(handle: Handle) -> Self {
-        let Handle { messages, inbox, serving, tests } = handle;
-        Self { messages: messages.downgrade(), inbox, serving, tests }
-    }
-
-    pub(super) fn handle(&self) -> Option<Handle> {
-        let (inbox, serving) = (self.inbox.clone(), self.serving.clone());
-        Some(Handle { messages: self.messages.upgrade()?, inbox, serving, tests: self.tests.clone() })
     }
 }
 
@@ -101,8 +77,8 @@ struct Tended {
 
 impl Keeper {
     /// Runs one round and returns the time until the next; `None` if the daemon has ended.
-    async fn round(&mut self, way: &Way) -> Option<Duration> {
-        let handle = way.handle()?;
+    async fn round(&mut self, weak: &WeakHandle) -> Option<Duration> {
+        let handle = weak.upgrade()?;
         let look = handle.look(|daemon, running| {
             let setup = Arc::clone(daemon.setup());
             let zones = sys::signed_zones(&setup.config);
@@ -146,7 +122,7 @@ impl Keeper {
             let mut tended = spawn_blocking(move || tending.tend()).await.ok()?;
             if let Some(offer) = tended.offer.take() {
                 let (owner, reason) = (site.clone(), "the keys have changed".to_owned());
-                let taken = way.handle()?.order(Order { owner, reason, what: offer }).await.ok()?;
+                let taken = weak.upgrade()?.order(Order { owner, reason, what: offer }).await.ok()?;
                 self.offered(&mut tended.view, taken);
             }
             zones.push(self.tell(tended));
@@ -157,7 +133,7 @@ impl Keeper {
         let settled = same && self.asking.is_empty() && views.iter().all(|view| view.in_force || !serving);
         let next = views.iter().filter_map(|view| view.next).min();
         let due = next.and_then(|next| Duration::try_from(next.duration_since(now.wall)).ok());
-        way.handle()?.keys(setup, views, (!same).then_some(wanted)).await.ok()?;
+        weak.upgrade()?.keys(setup, views, (!same).then_some(wanted)).await.ok()?;
         Some(if settled { due.unwrap_or(EVERY).clamp(SOON, EVERY) } else { SOON })
     }
 

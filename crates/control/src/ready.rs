@@ -12,10 +12,9 @@ use pointsman_decide::{Prospect, ReadinessBasis, Setup};
 use pointsman_io::{Clock, Net};
 use pointsman_log::{info, warn};
 use pointsman_workflow::{Finding, Op, Plan, Readiness};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use super::handle::Handle;
-use super::keys::Way;
+use super::handle::{Handle, TestRequest, WeakHandle};
 
 /// Time between two tests while all workflows are ready.
 const EVERY: Duration = Duration::from_secs(60);
@@ -30,20 +29,11 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Most requests that are queued; further senders wait.
 pub(super) const REQUESTS_MAX: usize = 64;
 
-/// An operator's request for a test that begins after it was made.
-#[derive(Debug)]
-pub(super) struct TestRequest {
-    /// The workflow to test; `None`: all.
-    pub(super) workflow: Option<String>,
-    /// Answered once the daemon has the result.
-    pub(super) done: oneshot::Sender<()>,
-}
-
 /// Tests workflows again and again until the daemon ends.
 pub(super) async fn look_after(handle: Handle, mut requests: mpsc::Receiver<TestRequest>) {
-    let way = Way::of(handle);
+    let weak = WeakHandle::of(handle);
     let mut tried = Tried::default();
-    while tried.round(&way).await.is_some() {
+    while tried.round(&weak).await.is_some() {
         let pause = if tried.last.is_none() { FIRST_LOOK_EVERY } else { LOOK_EVERY };
         // All requests that arrived during a test share the next one.
         let _ = tokio::time::timeout(pause, requests.recv_many(&mut tried.requests, REQUESTS_MAX)).await;
@@ -81,11 +71,11 @@ impl LastTest {
 
 impl Tried {
     /// Tests all workflows if that is due, or else those that were asked for. `None` if the daemon has ended.
-    async fn round(&mut self, way: &Way) -> Option<()> {
+    async fn round(&mut self, weak: &WeakHandle) -> Option<()> {
         let (began, last) = (Clock.mono(), self.last.clone());
         let asked: Vec<Option<String>> =
             self.requests.iter().map(|request| request.workflow.clone()).collect();
-        let handle = way.handle()?;
+        let handle = weak.upgrade()?;
         let look = handle.look(move |daemon, running| {
             let (setup, basis) = (daemon.setup(), daemon.readiness_basis());
             let all = asked.contains(&None) || last.is_none_or(|last| last.is_outdated(setup, basis, began));
@@ -114,7 +104,7 @@ impl Tried {
             let earliest = now + now.since(began).clamp(AFTER_CHANGE, SOON);
             self.last = Some(LastTest { setup, basis, earliest, latest: now + pause });
         }
-        way.handle()?.ready(readiness).await.ok()?;
+        weak.upgrade()?.ready(readiness).await.ok()?;
         for request in self.requests.drain(..) {
             // The operator may have stopped waiting.
             let _ = request.done.send(());

@@ -31,7 +31,7 @@ pub fn report_on(execution: ExecutionView, journal: Option<&Reader>) -> Result<R
 /// # Errors
 /// Why the journal cannot be read, or that it has no such execution.
 pub fn report_on_disk(directory: &Path, which: Option<&str>, now: Now) -> Result<Report, String> {
-    let views = super::executions_on_disk(directory, now)?;
+    let views = super::restore::executions_on_disk(directory, now)?;
     let is_meant =
         |view: &ExecutionView| which.is_none_or(|which| view.id.0 == which || view.workflow == which);
     let view = views.into_iter().rev().find(is_meant).ok_or("the journal has no such execution")?;

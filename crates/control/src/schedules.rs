@@ -5,21 +5,20 @@ use std::time::Duration;
 use pointsman_io::Clock;
 use pointsman_log::{info, warn};
 
-use super::handle::Handle;
-use super::keys::Way;
+use super::handle::{Handle, WeakHandle};
 
 /// How often to look at the clock.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Gives the orders that are due, until the daemon ends.
 pub(super) async fn look_after(handle: Handle) {
-    let way = Way::of(handle);
+    let weak = WeakHandle::of(handle);
     // What was due while no daemon ran is not made up for.
     let mut seen = Clock.now().wall;
     loop {
         tokio::time::sleep(EVERY).await;
         let now = Clock.now().wall;
-        let Some(handle) = way.handle() else { return };
+        let Some(handle) = weak.upgrade() else { return };
         let Ok(due) = handle.look(move |daemon, _| daemon.due_by_schedule(seen, now)).await else { return };
         seen = seen.max(now);
         for (workflow, order) in due {

@@ -20,8 +20,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::handle::{ControlMessage, DaemonStopped, Handle};
-use super::keys::Way;
+use super::handle::{ControlMessage, DaemonStopped, Handle, WeakHandle};
 
 /// How long an update may take, in addition to twice the sites' lease.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -102,7 +101,7 @@ fn send(request: UpdateRequest, reply: &[u8], why: Option<(Cause, String)>) -> O
 
 /// Answers updates until the daemon ends.
 pub(super) async fn look_after(handle: Handle, mut queue: UpdateQueue) {
-    let way = Way::of(handle);
+    let weak = WeakHandle::of(handle);
     let (mut pending, mut requests) = (JoinSet::new(), Vec::new());
     let mut told: HashMap<Cause, Instant> = HashMap::new();
     let mut tell = |refused: Option<Refused>| {
@@ -116,7 +115,7 @@ pub(super) async fn look_after(handle: Handle, mut queue: UpdateQueue) {
         tokio::select! {
             Some(answered) = pending.join_next() => tell(answered.ok().flatten()),
             is_open = queue.take(&mut requests) => {
-                let Some(handle) = way.handle().filter(|_| is_open) else { return };
+                let Some(handle) = weak.upgrade().filter(|_| is_open) else { return };
                 let Ok(setup) = handle.look(|daemon, _| Arc::clone(daemon.setup())).await else { return };
                 if let dropped @ 1.. = queue.take_dropped() {
                     let text = format!("overload: {dropped} updates were dropped without an answer");

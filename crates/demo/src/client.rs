@@ -13,8 +13,9 @@ use pointsman_wire::{Message, Name, RecordType, ask};
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
 
+use super::region::Region;
 use super::timeline::{Timeline, Who};
-use super::world::{Database, Region};
+use super::world::Database;
 
 /// Pause between two rounds of queries.
 const QUERY_EVERY: Duration = Duration::from_millis(200);

@@ -9,6 +9,7 @@ mod files;
 mod listener;
 mod ports;
 mod real;
+mod region;
 mod shop;
 mod standin;
 mod stop;

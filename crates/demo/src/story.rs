@@ -18,9 +18,10 @@ use super::directory::Directory;
 use super::files;
 use super::listener::{self, Shared};
 use super::real::Tools;
+use super::region::Region;
 use super::stop::Stop;
 use super::timeline::{Timeline, Who};
-use super::world::{Region, World};
+use super::world::World;
 
 /// Longest wait for a single step of the demo.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -1,8 +1,6 @@
 //! An example for each command. They are shown by `--help` and on the man pages, with the names of config/pointsman.yaml.
 
-use clap::{Command, CommandFactory as _};
-
-use super::Arguments;
+use clap::Command;
 
 const EXAMPLES: [&str; 51] = [
     "pointsman serve --config /etc/pointsman/pointsman.yaml",
@@ -58,11 +56,9 @@ const EXAMPLES: [&str; 51] = [
     "pointsman demo --real",
 ];
 
-/// The command line, each command with its example.
-pub fn command() -> Command {
-    EXAMPLES.iter().fold(Arguments::command(), |command, example| {
-        with_example(command, example, example.split(' ').skip(1))
-    })
+/// Adds each example to the help of its command.
+pub fn add_to(root: Command) -> Command {
+    EXAMPLES.iter().fold(root, |command, example| with_example(command, example, example.split(' ').skip(1)))
 }
 
 /// Puts the example to the command that it calls. `words`: those of the example that are not yet followed.
@@ -82,6 +78,7 @@ fn with_example<'a>(command: Command, example: &str, mut words: impl Iterator<It
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::command;
 
     #[test]
     fn every_command_has_an_example_that_works() {

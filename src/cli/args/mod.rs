@@ -4,19 +4,20 @@ mod agent;
 mod examples;
 mod guard;
 mod keys;
+mod order;
 mod workflow;
 
 pub use agent::AgentCommand;
-pub use examples::command;
 pub use guard::GuardArguments;
 pub use keys::{KeyRole, KeysCommand};
+pub use order::{EvenIf, OWNER_VARIABLE, Why};
 pub use workflow::{Guarded, Resolution, Steered, WorkflowCommand};
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 use pointsman_base::{Prefix, parse_span, show_span};
 use pointsman_control::UPGRADE_WAIT_MAX;
 use pointsman_sys::Format;
@@ -29,6 +30,11 @@ pub struct Arguments {
     pub common: Common,
     #[command(subcommand)]
     pub command: Command,
+}
+
+/// The definition of the command line, with an example for each command.
+pub fn command() -> clap::Command {
+    examples::add_to(Arguments::command())
 }
 
 const EXIT_CODES: &str = "Exit codes: 0 done, or the answer is yes · 1 the answer is no: a mistake was found, an \
@@ -45,8 +51,6 @@ pub const CONFIG_VARIABLE: &str = "POINTSMAN_CONFIG";
 pub const SITE_VARIABLE: &str = "POINTSMAN_SITE";
 /// Names the daemon's control socket.
 pub const CONTROL_VARIABLE: &str = "POINTSMAN_CONTROL";
-/// Names whoever gives orders.
-pub const OWNER_VARIABLE: &str = "POINTSMAN_OWNER";
 
 /// What every command takes.
 #[derive(Args, Debug, Clone)]
@@ -258,28 +262,6 @@ pub enum StoreCommand {
         #[command(flatten)]
         why: Why,
     },
-}
-
-/// Why an order is given, and by whom.
-#[derive(Args, Debug, Clone)]
-pub struct Why {
-    /// Why the order is given; it is journaled and shown.
-    #[arg(long)]
-    pub reason: String,
-    /// Who gives the order; by default the user who is logged in.
-    #[arg(long, env = OWNER_VARIABLE)]
-    pub owner: Option<String>,
-}
-
-/// The guards that an order overrides, one flag for each.
-#[derive(Args, Debug, Clone, Copy)]
-pub struct EvenIf {
-    /// Even to a region that is not fit: broken, unknown, drained or held.
-    #[arg(long)]
-    pub even_if_unfit: bool,
-    /// Even to a region whose database takes no writes.
-    #[arg(long)]
-    pub even_if_standby: bool,
 }
 
 #[derive(Args, Debug)]

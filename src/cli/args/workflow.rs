@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use pointsman_base::parse_span;
 
-use super::{EvenIf, Why, parse_span};
+use super::order::{EvenIf, Why};
 
 #[derive(Subcommand, Debug)]
 pub enum WorkflowCommand {

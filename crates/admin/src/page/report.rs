@@ -73,7 +73,7 @@ pub fn title(execution: &ExecutionView) -> String {
 }
 
 /// The style of the report's page. The server's policy names it by its digest.
-pub const STYLE: &str = "
+pub(super) const STYLE: &str = "
     :root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif }
     body { max-width: 60rem; margin: 2rem auto; padding: 0 1rem }
     h1 { font-size: 1.4rem }

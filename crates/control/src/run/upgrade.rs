@@ -19,12 +19,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinError;
 use tokio::time::interval;
 
-use super::pending::{Action, UPGRADE_WAIT_MAX, UpgradeObstacle, Waiting};
-use super::{Control, End, Ended, Options, REPORTS_MAX, Reply, Service, TICK};
+use super::{Control, End, Ended, LOG_TARGET, Options, REPORTS_MAX, Reply, Service, TICK};
 use crate::handle::ControlMessage;
+use crate::pending_upgrade::{Action, UPGRADE_WAIT_MAX, UpgradeObstacle, Waiting};
 
-/// Log target of these events, so that `POINTSMAN_LOG` filters select them together with those of `run.rs`.
-const LOG_TARGET: &str = "pointsman::control::run";
 /// Time that a successor has to read and compile everything, signatures included.
 const PREPARE_WAIT: Duration = Duration::from_secs(120);
 /// Time that a successor has to serve once it may open the store, in addition to the time that the first

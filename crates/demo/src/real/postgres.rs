@@ -19,12 +19,11 @@ use rustix::process::Signal;
 use tokio::sync::Mutex;
 use tokio_postgres::error::SqlState;
 
-use super::START_MAX;
-use super::program::{Program, command};
+use super::program::{Program, START_MAX, command};
 use super::tools::Tools;
 use crate::directory::Directory;
 use crate::ports;
-use crate::world::{REGIONS, Region};
+use crate::region::{REGIONS, Region};
 
 const DATABASE: &str = "petstore";
 /// How long a login or one of the client's writes may take.

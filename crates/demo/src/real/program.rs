@@ -10,9 +10,12 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::{sleep, timeout};
 
-use super::{LOOK_EVERY, START_MAX};
 use crate::directory::Directory;
 
+/// How often to check whether a program has started.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// How long a program may take to start, even on a busy machine.
+pub const START_MAX: Duration = Duration::from_secs(30);
 /// How long a program may take to end after it was asked to. After that it is killed.
 const END_MAX: Duration = Duration::from_secs(5);
 const LOOK_AT_END_EVERY: Duration = Duration::from_millis(10);

@@ -1,19 +1,42 @@
-//! `region drain --move`: moves out of a region what only workflows move, one workflow after the other.
+//! `region`: overrides on regions. `drain --move` first runs, one after the other, the workflows that move writers
+//! and their services out of the region.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pointsman_decide::{OrderKind, WayOut};
+use pointsman_region::OverrideKind;
 use pointsman_workflow::{ExecutionView, State};
 
-use super::args::{Common, Why};
+use super::args::{Common, Region, RegionWord, Why};
+use super::exit::{Done, Exit};
 use super::text::complain;
-use super::{Done, Exit, client, order};
+use super::{client, order};
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 
+pub(super) fn run(common: &Common, region: Region) -> Done {
+    let (kind, word) = match region {
+        Region::Drain { word, moves } => {
+            if moves {
+                move_out(common, &word.region, &word.why)?;
+            }
+            (OverrideKind::Drain, word)
+        }
+        Region::Force(word) => (OverrideKind::Force, word),
+        Region::Hold(word) => (OverrideKind::Hold, word),
+        Region::Release { region, why } => return order::give(common, why, OrderKind::Release { region }),
+    };
+    let RegionWord { region, expires, even_if_empty, why } = word;
+    order::give(
+        common,
+        why,
+        OrderKind::Override { region, kind, expires: order::from_now(expires), even_if_empty },
+    )
+}
+
 /// Returns once nothing is left to move. Reports its progress on standard error.
-pub(super) fn region(common: &Common, region: &str, why: &Why) -> Done {
+fn move_out(common: &Common, region: &str, why: &Why) -> Done {
     let ways: Vec<WayOut> = client::get(common, &format!("/v1/leave/{region}"), &[])?;
     if let Some(stuck) = ways.iter().find(|way| way.order.is_none()) {
         let what = stuck.what.join(" and ");

@@ -1,172 +1,22 @@
-//! `status` and `explain`: show the daemon's state to people.
+//! The tables of `status`.
 
-use std::time::Duration;
-
-use pointsman_base::{Health, Prefix, Timestamp, listed, show_span};
+use pointsman_base::{Health, Timestamp, listed, show_span};
 use pointsman_cluster::{Evidence, MemberReport, Standing};
 use pointsman_config::SwitchedBy;
-use pointsman_decide::view::{GeoView, ProofView, ServiceView, Status};
+use pointsman_decide::view::{GeoView, ProofView, Status};
 use pointsman_decide::{AliasState, AliasView, in_place_of_refused};
 use pointsman_geo::Database;
 use pointsman_health::Verdict;
-use pointsman_io::Clock;
 use pointsman_region::Duty;
-use pointsman_workflow::{ExecutionView, ObligationView};
 
-use super::args::{Common, Output};
-use super::paste::pasted;
-use super::text::{Cell, Paint, ago, paint, painted, print, print_json, table};
-use super::{Done, Exit, client, text};
+use super::text;
+use super::text::{Cell, Paint, ago, paint, painted, table};
 
 /// Most services listed one by one. For sites with thousands there are `explain` and `--output json`.
 const SERVICES_LISTED_MAX: usize = 50;
-/// Time between two looks of `top`.
-const AGAIN: Duration = Duration::from_secs(2);
-/// Most lines in `explain` about answers to clients elsewhere.
-const ELSEWHERE_MAX: usize = 8;
-
-pub(super) fn status(common: &Common) -> Done {
-    let status: Status = client::get(common, "/v1/status", &[])?;
-    match common.output {
-        Output::Json => print_json(&status),
-        Output::Text => print(&pasted(common, &show_status(&status, &unfinished(common, &status)?))),
-    }
-    let unfit: Vec<_> = status.regions.iter().filter(|region| !region.health.serves()).collect();
-    match unfit.is_empty() {
-        true => Ok(()),
-        false => Err(Exit::No(String::new())),
-    }
-}
-
-/// The executions that are not over, and the obligations that no region of the status shows. Both outlive a reload
-/// that removes their workflow or region.
-fn unfinished(common: &Common, status: &Status) -> Result<String, Exit> {
-    let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
-    let obligations: Vec<ObligationView> = client::get(common, "/v1/obligations", &[])?;
-    let is_shown = |owed: &ObligationView| status.regions.iter().any(|region| region.name == owed.place());
-    let removed = obligations.iter().filter(|owed| !is_shown(owed)).map(|owed| {
-        let (id, region, what) = (owed.id, owed.place(), &owed.what);
-        format!("{region} is no longer configured, but obligation {id} is open ({what}): pointsman workflow list\n")
-    });
-    Ok(super::workflow::under_way(&executions) + &removed.collect::<String>())
-}
-
-/// Shows the status on the whole terminal, and again every [`AGAIN`], until the user ends it.
-pub(super) fn top(common: &Common) -> Done {
-    let Ok(size) = rustix::termios::tcgetwinsize(std::io::stdout()) else {
-        return Err(Exit::No("`top` needs a terminal; `status` prints the same once".to_owned()));
-    };
-    let mut rows = usize::from(size.ws_row);
-    loop {
-        let text = match client::get::<Status>(common, "/v1/status", &[]) {
-            Ok(status) => {
-                pasted(common, &show_status(&status, &unfinished(common, &status).unwrap_or_default()))
-            }
-            Err(Exit::No(why) | Exit::Missing(why)) => format!("{why}\n"),
-        };
-        let text = super::text::harmless(&text, super::text::colour(false));
-        let lines: Vec<&str> = text.lines().collect();
-        let fits = rows.saturating_sub(2).max(1);
-        let mut shown = lines.iter().take(fits).map(|line| format!("{line}\x1b[K\n")).collect::<String>();
-        if lines.len() > fits {
-            shown.push_str(&format!("… {} more lines: `pointsman status`\x1b[K", lines.len() - fits));
-        }
-        // From the upper left corner, with long lines cut off; what is left of an older and longer text is cleared.
-        super::text::print_raw(&format!("\x1b[?7l\x1b[H{shown}\x1b[J\x1b[?7h"));
-        std::thread::sleep(AGAIN);
-        if let Ok(size) = rustix::termios::tcgetwinsize(std::io::stdout()) {
-            rows = usize::from(size.ws_row);
-        }
-    }
-}
-
-fn show_status(status: &Status, under_way: &str) -> String {
-    let colour = text::colour(false);
-    let mut out = format!(
-        "site {}  mode {}  table {}  {}  {}\n",
-        status.site,
-        format!("{:?}", status.mode).to_lowercase(),
-        status.generation,
-        match status.serving {
-            true => paint("serving", Paint::Good, colour),
-            false => paint("not serving", Paint::Warn, colour),
-        },
-        status.at.strftime("%Y-%m-%dT%H:%M:%SZ"),
-    );
-    if let Some(why) = &status.blind {
-        let why = format!("this site is blind: {why}; answers are held, and nothing starts");
-        out.push_str(&format!("{}\n", paint(&why, Paint::Bad, colour)));
-    }
-    if let Some(since) = status.state_new_since {
-        let since = ago(since, status.at);
-        let why = format!(
-            "the state directory is new since {since}: what was dialled, drained or run before is not known"
-        );
-        out.push_str(&format!("{}\n", paint(&why, Paint::Warn, colour)));
-    }
-    for reload in &status.refused_reloads {
-        let what =
-            reload.zone.as_ref().map_or("the configuration".to_owned(), |zone| format!("the zone {zone}"));
-        let since = ago(reload.since, status.at);
-        let why = format!("{what} on disk was not taken over {since} ago: {}", reload.why);
-        out.push_str(&format!("{}\n", paint(&why, Paint::Bad, colour)));
-    }
-    if let Some(why) = &status.disarmed {
-        out.push_str(&format!("{}\n", paint(why, Paint::Bad, colour)));
-    }
-    if !status.automation.enabled {
-        let why = format!("automation is held: {}", status.automation.because.join("; "));
-        out.push_str(&format!("{}\n", paint(&why, Paint::Warn, colour)));
-    }
-    for alert in &status.database_alerts {
-        out.push_str(&format!("{}\n", paint(&alert.what, Paint::Bad, colour)));
-        out.extend(alert.command.iter().map(|command| format!("  {command}\n")));
-    }
-    for stall in &status.stalls {
-        let (workflow, region, why) = (&stall.workflow, &stall.region, &stall.why);
-        let text = format!("{region} is lost, and {workflow} has not failed over: {why}. To override:");
-        out.push_str(&format!("{}\n  {}\n", paint(&text, Paint::Bad, colour), stall.command));
-    }
-    out.push_str(&super::ready::lines(&status.readiness));
-    out.push_str(&sites(status));
-    out.push_str(&paint(under_way, Paint::Warn, colour));
-    out.push('\n');
-    out.push_str(&regions(status));
-    out.push('\n');
-    out.push_str(&checks(status));
-    if !status.groups.is_empty() {
-        out.push('\n');
-        out.push_str(&groups(status));
-    }
-    if !status.services.is_empty() {
-        out.push('\n');
-        out.push_str(&services(status));
-    }
-    if !status.aliases.is_empty() {
-        out.push('\n');
-        out.push_str(&aliases(&status.aliases, status.at));
-    }
-    if !status.workflows.is_empty() {
-        out.push('\n');
-        out.push_str(&workflows(status));
-    }
-    if !status.zones.is_empty() {
-        out.push('\n');
-        out.push_str(&zones(status));
-    }
-    if !status.signed_zones.is_empty() {
-        out.push('\n');
-        out.push_str(&super::keys::show_zones(&status.signed_zones, status.at, true));
-    }
-    if let Some(geo) = &status.geo {
-        out.push('\n');
-        out.push_str(&databases(geo, status.at));
-    }
-    out
-}
 
 /// The sites that share a store: who leads, who is away, and what is otherwise elsewhere.
-fn sites(status: &Status) -> String {
+pub(super) fn sites(status: &Status) -> String {
     if status.sites.is_empty() {
         return String::new();
     }
@@ -236,7 +86,7 @@ fn shared_store(status: &Status) -> String {
     out
 }
 
-fn databases(geo: &GeoView, now: Timestamp) -> String {
+pub(super) fn databases(geo: &GeoView, now: Timestamp) -> String {
     let row = |database: &Database| {
         vec![
             database.file.as_str().into(),
@@ -255,7 +105,7 @@ fn databases(geo: &GeoView, now: Timestamp) -> String {
     out
 }
 
-fn zones(status: &Status) -> String {
+pub(super) fn zones(status: &Status) -> String {
     let rows: Vec<Vec<_>> = status
         .zones
         .iter()
@@ -289,7 +139,7 @@ fn zones(status: &Status) -> String {
     out
 }
 
-fn regions(status: &Status) -> String {
+pub(super) fn regions(status: &Status) -> String {
     let rows: Vec<_> = status
         .regions
         .iter()
@@ -324,7 +174,7 @@ fn regions(status: &Status) -> String {
     table(&["REGION", "HEALTH", "SINCE", "DUTY", "WHY"], &rows)
 }
 
-fn checks(status: &Status) -> String {
+pub(super) fn checks(status: &Status) -> String {
     let rows: Vec<_> = status
         .regions
         .iter()
@@ -354,7 +204,7 @@ fn checks(status: &Status) -> String {
     table(&["CHECK", "VERDICT", "WHY"], &rows)
 }
 
-fn groups(status: &Status) -> String {
+pub(super) fn groups(status: &Status) -> String {
     let mut rows = Vec::new();
     for group in &status.groups {
         let standing = match group.standing {
@@ -429,7 +279,7 @@ fn parts(evidence: Option<&Evidence>) -> String {
     }
 }
 
-fn services(status: &Status) -> String {
+pub(super) fn services(status: &Status) -> String {
     let rows: Vec<_> = status
         .services
         .iter()
@@ -453,7 +303,7 @@ fn services(status: &Status) -> String {
 }
 
 /// Alias targets: first those that something is wrong with.
-fn aliases(views: &[AliasView], now: Timestamp) -> String {
+pub(super) fn aliases(views: &[AliasView], now: Timestamp) -> String {
     let mut views: Vec<&AliasView> = views.iter().collect();
     views.sort_by_key(|view| (view.state == AliasState::Current, !view.why.is_empty()));
     let rows: Vec<_> = views
@@ -486,7 +336,7 @@ fn aliases(views: &[AliasView], now: Timestamp) -> String {
     out
 }
 
-fn workflows(status: &Status) -> String {
+pub(super) fn workflows(status: &Status) -> String {
     let rows: Vec<_> = status
         .workflows
         .iter()
@@ -507,79 +357,7 @@ fn workflows(status: &Status) -> String {
     table(&["WORKFLOW", "STARTED WHEN", "STATE", "WHY"], &rows)
 }
 
-pub(super) fn explain(common: &Common, name: &str, client: Option<Prefix>) -> Done {
-    let client = client.map(|client| client.to_string());
-    let mut query = vec![("name", name)];
-    query.extend(client.as_deref().map(|client| ("client", client)));
-    let service: ServiceView = client::get(common, "/v1/explain", &query)?;
-    if common.output == Output::Json {
-        print_json(&service);
-        return Ok(());
-    }
-    if service.regions.is_empty() {
-        let (name, ttl, rule) = (text::both_ways(&service.name), service.ttl, &service.rule);
-        let targets = aliases(&service.aliases, Clock.now().wall);
-        print(&format!("{name} is answered for {ttl}s: {rule}\n\n{targets}"));
-        return Ok(());
-    }
-    let mut out = format!(
-        "{} answers {} for {}s: {}\n  names        {}\n  switched by  {}\n  policy       {}\n",
-        service.name,
-        answers_words(&service.answers),
-        service.ttl,
-        service.rule,
-        service.names.iter().map(|name| text::both_ways(name)).collect::<Vec<_>>().join(", "),
-        switched_word(service.switched_by),
-        service.policy,
-    );
-    if let Some(who) = &service.decided_by {
-        out.push_str(&format!("  decided by   {who}\n"));
-    }
-    if let Some(why) = &service.blind {
-        out.push_str(&format!("  held         this site is blind: {why}\n"));
-    }
-    match &service.client {
-        Some(client) => {
-            out.push_str(&format!("  client       {}: {}\n", client.network, client.known));
-            for (nth, step) in client.branch.iter().enumerate() {
-                out.push_str(&format!("  {:<12} {step}\n", if nth == 0 { "branch" } else { "" }));
-            }
-            out.push_str(&format!("  scope        /{}\n", client.scope));
-        }
-        None if !service.elsewhere.is_empty() => {
-            out.push_str("  client       one about whom nothing is known; --client ADDRESS shows another\n");
-        }
-        None => {}
-    }
-    for elsewhere in service.elsewhere.iter().take(ELSEWHERE_MAX) {
-        let answers = answers_words(&elsewhere.answers);
-        out.push_str(&format!("  elsewhere    {answers} ({} classes of clients)\n", elsewhere.classes));
-    }
-    if let Some(more) = service.elsewhere.len().checked_sub(ELSEWHERE_MAX + 1) {
-        out.push_str(&format!("               and {} more; --output json has them all\n", more + 1));
-    }
-    out.push('\n');
-    let rows: Vec<_> = service
-        .regions
-        .iter()
-        .map(|reason| {
-            let answered = match (reason.chosen, reason.share) {
-                (true, Some(share)) => painted(format!("yes, {share}"), Paint::Good),
-                (true, None) => painted("yes", Paint::Good),
-                (false, _) => painted("no", Paint::Dim),
-            };
-            vec![reason.region.as_str().into(), answered, reason.words.as_str().into()]
-        })
-        .collect();
-    out.push_str(&table(&["REGION", "ANSWERED", "WHY"], &rows));
-    if !service.aliases.is_empty() {
-        out.push_str(&format!("\n{}", aliases(&service.aliases, Clock.now().wall)));
-    }
-    print(&out);
-    Ok(())
-}
-
-fn answers_words(answers: &[(String, Option<u32>)]) -> String {
+pub(super) fn answers_words(answers: &[(String, Option<u32>)]) -> String {
     let words: Vec<_> = answers
         .iter()
         .map(|(region, share)| match share {
@@ -593,7 +371,7 @@ fn answers_words(answers: &[(String, Option<u32>)]) -> String {
     }
 }
 
-fn switched_word(switched_by: SwitchedBy) -> &'static str {
+pub(super) fn switched_word(switched_by: SwitchedBy) -> &'static str {
     match switched_by {
         SwitchedBy::Health => "health",
         SwitchedBy::Workflow => "workflow",

@@ -4,6 +4,8 @@ use pointsman_decide::Event;
 use pointsman_decide::oversight::DatabaseEvent;
 use pointsman_log::{error, info, warn};
 
+/// Operators filter by this target, so it does not follow the name of the module.
+const LOG_TARGET: &str = "pointsman::control::tell";
 /// Most services named in the log for one table; the journal has all of them.
 const NAMED_MAX: usize = 10;
 
@@ -12,52 +14,58 @@ pub(super) fn log(event: &Event) {
     let kind = event.kind();
     match event {
         Event::Started { version, epoch: Some(epoch) } => {
-            info!(event = kind, %version, epoch, "pointsman starts");
+            info!(target: LOG_TARGET, event = kind, %version, epoch, "pointsman starts");
         }
         Event::Started { version, epoch: None } => {
-            warn!(event = kind, %version, "pointsman starts without a store: workflows are paused");
+            warn!(target: LOG_TARGET, event = kind, %version, "pointsman starts without a store: workflows are paused");
         }
-        Event::Relocated { words } => info!(event = kind, "clients are found by new data: {words}"),
-        Event::Reloaded { words } => info!(event = kind, "configuration taken over: {words}"),
+        Event::Relocated { words } => {
+            info!(target: LOG_TARGET, event = kind, "clients are found by new data: {words}")
+        }
+        Event::Reloaded { words } => {
+            info!(target: LOG_TARGET, event = kind, "configuration taken over: {words}")
+        }
         Event::Verdict { check, from, to, reason } => {
-            info!(event = kind, %check, from = from.word(), to = to.word(), "{check}: {}: {reason}", to.word());
+            info!(target: LOG_TARGET, event = kind, %check, from = from.word(), to = to.word(), "{check}: {}: {reason}", to.word());
         }
         Event::Standing { group, to, reason, evidence, .. } => {
-            info!(event = kind, %group, to = to.word(), margin = evidence.margin, "{group}: {}: {reason}", to.word());
+            info!(target: LOG_TARGET, event = kind, %group, to = to.word(), margin = evidence.margin, "{group}: {}: {reason}", to.word());
         }
         Event::Flip { region, from, to, generation, why } => {
             let words = format!("{region}: {from} -> {to}: {why}");
             match to.is_bad() {
-                true => warn!(event = kind, %region, %from, %to, generation, "{words}"),
-                false => info!(event = kind, %region, %from, %to, generation, "{words}"),
+                true => warn!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{words}"),
+                false => info!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{words}"),
             }
         }
         Event::Blind { blind: true, words } => {
             error!(
-                event = kind,
+                target: LOG_TARGET, event = kind,
                 "this site takes itself for blind: {words}; it holds its answers and starts nothing"
             );
         }
-        Event::Blind { blind: false, words } => info!(event = kind, "this site sees again: {words}"),
+        Event::Blind { blind: false, words } => {
+            info!(target: LOG_TARGET, event = kind, "this site sees again: {words}")
+        }
         Event::Place { service, region, from, to, why } => {
             let words = format!("{service} in {region}: {from} -> {to}: {why}");
             match to.is_bad() {
-                true => warn!(event = kind, %service, %region, %from, %to, "{words}"),
-                false => info!(event = kind, %service, %region, %from, %to, "{words}"),
+                true => warn!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{words}"),
+                false => info!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{words}"),
             }
         }
         Event::Duty { region, from, to } => {
-            info!(event = kind, %region, from = from.word(), to = to.word(), "{region} is {}", to.word());
+            info!(target: LOG_TARGET, event = kind, %region, from = from.word(), to = to.word(), "{region} is {}", to.word());
         }
         Event::Answers { table, services } => {
             for answer in services.iter().take(NAMED_MAX) {
                 let regions: Vec<_> = answer.regions.iter().map(|(region, _)| region.as_str()).collect();
                 let (service, regions) = (&answer.service, regions.join("+"));
-                info!(event = kind, table = table.0, %service, %regions, ttl = answer.ttl, "{service} answers {regions} for {}s: {}", answer.ttl, answer.rule);
+                info!(target: LOG_TARGET, event = kind, table = table.0, %service, %regions, ttl = answer.ttl, "{service} answers {regions} for {}s: {}", answer.ttl, answer.rule);
             }
             if services.len() > NAMED_MAX {
                 info!(
-                    event = kind,
+                    target: LOG_TARGET, event = kind,
                     table = table.0,
                     services = services.len(),
                     "and {} more services",
@@ -70,15 +78,15 @@ pub(super) fn log(event: &Event) {
             let (state, addresses) = (state.word(), addresses.join(" "));
             match state {
                 "current" => {
-                    info!(event = kind, alias_target = %target, state, %addresses, "{target} has {addresses}")
+                    info!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{target} has {addresses}")
                 }
                 _ => {
-                    warn!(event = kind, alias_target = %target, state, %addresses, "{}", alias_words(target, state, &addresses, reason))
+                    warn!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{}", alias_words(target, state, &addresses, reason))
                 }
             }
         }
         Event::Zone { zone, serial, problem: Some(problem), .. } => {
-            warn!(event = kind, %zone, serial, "{zone} has changed, and {problem}");
+            warn!(target: LOG_TARGET, event = kind, %zone, serial, "{zone} has changed, and {problem}");
         }
         Event::Zone { zone, from, serial, records, problem: None, .. } => {
             let change = match (from, records) {
@@ -88,79 +96,83 @@ pub(super) fn log(event: &Event) {
                     format!(", it was {from}: {gone} records gone, {come} come")
                 }
             };
-            info!(event = kind, %zone, serial, "{zone} is version {serial}{change}");
+            info!(target: LOG_TARGET, event = kind, %zone, serial, "{zone} is version {serial}{change}");
         }
         Event::UpdateConflicts { conflicts } => {
-            conflicts.iter().for_each(|line| error!(event = kind, "{line}"))
+            conflicts.iter().for_each(|line| error!(target: LOG_TARGET, event = kind, "{line}"))
         }
         Event::WildcardHidden { name, parent, wildcard } => warn!(
-            event = kind, %name,
+            target: LOG_TARGET, event = kind, %name,
             "{parent} has no address while {name} exists, because {wildcard} matches only names that do not exist; \
              add {parent} to the `names` of that service"
         ),
         Event::ZoneUpdated { zone, by, serial, sets } if sets.is_empty() => {
-            info!(event = kind, %zone, %by, serial, "{zone} has records of its file again: {by}");
+            info!(target: LOG_TARGET, event = kind, %zone, %by, serial, "{zone} has records of its file again: {by}");
         }
         Event::ZoneUpdated { zone, by, serial, sets } => {
             let shown: Vec<_> = sets.iter().take(NAMED_MAX).map(String::as_str).collect();
             let more = sets.len() - shown.len();
-            info!(event = kind, %zone, %by, serial, more, "{by} has updated {}", shown.join(", "));
+            info!(target: LOG_TARGET, event = kind, %zone, %by, serial, more, "{by} has updated {}", shown.join(", "));
         }
         Event::Dialled { service, shares, by, reason } => {
             let shares: Vec<_> = shares.iter().map(|(region, share)| format!("{region}={share}")).collect();
-            info!(event = kind, %service, shares = %shares.join(","), %by, "{service} dialled to {}: {reason}", shares.join(", "));
+            info!(target: LOG_TARGET, event = kind, %service, shares = %shares.join(","), %by, "{service} dialled to {}: {reason}", shares.join(", "));
         }
         Event::DialReleased { service, by, reason } => {
             let by = by.as_deref().unwrap_or("time");
-            info!(event = kind, %service, %by, "the policy of {service} decides again: {reason}");
+            info!(target: LOG_TARGET, event = kind, %service, %by, "the policy of {service} decides again: {reason}");
         }
         Event::Overridden { region, word, owner, reason, expires } => {
-            warn!(event = kind, %region, %word, %owner, %expires, "{region}: {word} by {owner} until {expires}: {reason}");
+            warn!(target: LOG_TARGET, event = kind, %region, %word, %owner, %expires, "{region}: {word} by {owner} until {expires}: {reason}");
         }
         Event::Released { region, word, owner, reason } => {
             let owner = owner.as_deref().unwrap_or("time");
             let word = word.as_deref().unwrap_or("held places");
-            info!(event = kind, %region, %owner, "{region}: {word} released by {owner}: {reason}");
+            info!(target: LOG_TARGET, event = kind, %region, %owner, "{region}: {word} released by {owner}: {reason}");
         }
         Event::Automation { enabled, owner, reason } => {
             let owner = owner.as_deref().unwrap_or("time");
             let state = if *enabled { "on" } else { "off" };
-            warn!(event = kind, enabled, %owner, "automation switched {state} by {owner}: {reason}");
+            warn!(target: LOG_TARGET, event = kind, enabled, %owner, "automation switched {state} by {owner}: {reason}");
         }
         Event::Adopted { epoch, owner, reason, words } => {
-            warn!(event = kind, epoch, %owner, %reason, "state is adopted by order of {owner}: {words}");
+            warn!(target: LOG_TARGET, event = kind, epoch, %owner, %reason, "state is adopted by order of {owner}: {words}");
         }
         Event::Database { cluster, what, words } => {
             let words = words.replace('\n', " ");
             match what {
                 DatabaseEvent::Alert(alert) => {
-                    error!(event = kind, %cluster, alert = alert.word(), "{words}")
+                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.word(), "{words}")
                 }
                 DatabaseEvent::Resolved(alert) => {
-                    info!(event = kind, %cluster, alert = alert.word(), "{words}")
+                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.word(), "{words}")
                 }
                 DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
-                    warn!(event = kind, %cluster, "{words}");
+                    warn!(target: LOG_TARGET, event = kind, %cluster, "{words}");
                 }
             }
         }
         Event::Trigger { workflow, state, words } => match state.as_str() {
-            "blocked" => warn!(event = kind, %workflow, %state, "{workflow} must not start: {words}"),
-            _ => info!(event = kind, %workflow, %state, "{workflow}: {state}: {words}"),
+            "blocked" => {
+                warn!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow} must not start: {words}")
+            }
+            _ => info!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow}: {state}: {words}"),
         },
         Event::Leader { leads: true, site, epoch, .. } => {
-            info!(event = kind, %site, epoch, "{site} leads: it runs the workflows of all sites");
+            info!(target: LOG_TARGET, event = kind, %site, epoch, "{site} leads: it runs the workflows of all sites");
         }
         Event::Leader { leads: false, site, epoch, reason } => {
-            warn!(event = kind, %site, epoch, %reason, "{site} leads no more: {reason}");
+            warn!(target: LOG_TARGET, event = kind, %site, epoch, %reason, "{site} leads no more: {reason}");
         }
         Event::OrderDropped { reason } => {
-            warn!(event = kind, %reason, "an order is dropped: {reason}");
+            warn!(target: LOG_TARGET, event = kind, %reason, "an order is dropped: {reason}");
         }
-        Event::Sites { words, .. } => warn!(event = kind, "{}", words.replace('\n', " ")),
-        Event::Store { healthy: true, .. } => info!(event = kind, "the store takes everything again"),
+        Event::Sites { words, .. } => warn!(target: LOG_TARGET, event = kind, "{}", words.replace('\n', " ")),
+        Event::Store { healthy: true, .. } => {
+            info!(target: LOG_TARGET, event = kind, "the store takes everything again")
+        }
         Event::Store { healthy: false, reason } => {
-            error!(event = kind, %reason, "the store takes nothing, workflows are paused, DNS goes on: {reason}");
+            error!(target: LOG_TARGET, event = kind, %reason, "the store takes nothing, workflows are paused, DNS goes on: {reason}");
         }
     }
 }

@@ -1,0 +1,37 @@
+//! Passes an order to the control loop and turns the result into an HTTP response.
+
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
+use std::time::Duration;
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::Response;
+use pointsman_control::Handle;
+use pointsman_decide::Order;
+use serde::{Deserialize, Serialize};
+
+use super::problem::problem;
+
+/// How long to wait until an order is written to the store. If the store hangs, the operator's command must
+/// not.
+const ORDER_WAIT: Duration = Duration::from_secs(30);
+
+/// Result of an order, a reload or an upgrade.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct OrderAnswer {
+    /// Description of the result for the operator.
+    pub said: String,
+}
+
+/// Gives an order, and waits until it is written.
+pub(super) async fn carry_out(handle: &Handle, order: Order) -> Response {
+    match tokio::time::timeout(ORDER_WAIT, handle.order(order)).await {
+        Ok(Ok(Ok(said))) => Json(OrderAnswer { said }).into_response(),
+        Ok(Ok(Err(why))) => problem(StatusCode::CONFLICT, &why),
+        Ok(Err(gone)) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
+        Err(_) => problem(
+            StatusCode::GATEWAY_TIMEOUT,
+            "the order was taken and is not written yet: the store hangs; `pointsman status` shows whether it holds",
+        ),
+    }
+}

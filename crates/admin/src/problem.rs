@@ -1,0 +1,59 @@
+//! Error responses, and the time limit for requests to the control loop.
+
+use std::time::Duration;
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use pointsman_control::DaemonStopped;
+use serde_json::json;
+use tokio::time::timeout;
+
+/// How long to wait for the control loop, which normally answers much faster. After that it counts as stuck.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
+
+/// Why a request could not be answered.
+pub(super) enum Problem {
+    /// The daemon is stopping.
+    Gone,
+    /// The daemon's control loop does not answer.
+    Stuck,
+    /// There is nothing with that name.
+    NotFound(String),
+    /// The request is invalid.
+    Bad(String),
+    /// Something that is needed to answer does not work.
+    Broken(String),
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let (status, detail) = match self {
+            Self::Gone => (StatusCode::SERVICE_UNAVAILABLE, "the daemon is stopping".to_owned()),
+            Self::Stuck => {
+                (StatusCode::SERVICE_UNAVAILABLE, "the daemon's control loop does not respond".to_owned())
+            }
+            Self::NotFound(detail) => (StatusCode::NOT_FOUND, detail),
+            Self::Bad(detail) => (StatusCode::BAD_REQUEST, detail),
+            Self::Broken(detail) => (StatusCode::INTERNAL_SERVER_ERROR, detail),
+        };
+        problem(status, &detail)
+    }
+}
+
+/// An error response (RFC 9457).
+pub(super) fn problem(status: StatusCode, detail: &str) -> Response {
+    let body = json!({
+        "title": status.canonical_reason().unwrap_or("error"),
+        "status": status.as_u16(),
+        "detail": detail,
+    });
+    (status, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
+}
+
+pub(super) async fn within<T>(asked: impl Future<Output = Result<T, DaemonStopped>>) -> Result<T, Problem> {
+    match timeout(ANSWER_WAIT, asked).await {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(DaemonStopped)) => Err(Problem::Gone),
+        Err(_) => Err(Problem::Stuck),
+    }
+}

@@ -1,0 +1,150 @@
+//! Queries recursive resolvers for the addresses of a name, following CNAME records.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use pointsman_decide::Resolved;
+use pointsman_io::{Clock, Deadline, dns};
+use pointsman_table::address;
+use pointsman_wire::{Message, Name, Rcode, RecordType};
+
+/// Time that one resolver has for an answer: over UDP, and over TCP if that brings none.
+const RESOLVER_WAIT: Duration = Duration::from_secs(3);
+/// Questions that one lookup may take, if a resolver leaves it to us to follow CNAME records.
+const QUESTIONS_MAX: usize = 8;
+/// CNAME records that are followed.
+const LINKS_MAX: usize = 16;
+
+/// Asks one resolver after the other until one can say which addresses of this type a name has. Also returns the
+/// names that CNAME records lead to.
+pub(super) async fn ask(name: &Name, rtype: RecordType, resolvers: &[SocketAddr]) -> (Resolved, Vec<Name>) {
+    let mut why = "there is no resolver to ask: neither `dns: {resolvers: …}` nor /etc/resolv.conf names one"
+        .to_owned();
+    for resolver in resolvers {
+        match follow(*resolver, name, rtype, Clock.deadline(RESOLVER_WAIT)).await {
+            Ok(found) => return found,
+            Err(trouble) => why = trouble,
+        }
+    }
+    (Resolved::Unknown(why), Vec::new())
+}
+
+/// Asks one resolver for the addresses of a name, and for the end of a chain of CNAME records if the resolver does not
+/// follow it.
+async fn follow(
+    resolver: SocketAddr,
+    name: &Name,
+    rtype: RecordType,
+    deadline: Deadline,
+) -> Result<(Resolved, Vec<Name>), String> {
+    let mut chain = Chain { names: vec![name.clone()], ttl: u32::MAX };
+    for _ in 0..QUESTIONS_MAX {
+        let asked = chain.end().clone();
+        let message = dns::ask_server(resolver, &asked, rtype, true, deadline).await?;
+        let rcode = message.rcode();
+        if !matches!(rcode, Rcode::NOERROR | Rcode::NXDOMAIN) {
+            return Err(format!("{resolver} answers {rcode} for {asked} {rtype}"));
+        }
+        let addresses = chain.read(&message, rtype)?;
+        let end = chain.end();
+        let said = if !addresses.is_empty() {
+            Resolved::Addresses(addresses, chain.ttl)
+        } else if rcode == Rcode::NXDOMAIN {
+            Resolved::Nothing(format!("{end} does not exist, says {resolver}"))
+        } else if *end == asked {
+            Resolved::Nothing(format!("{end} has no address, says {resolver}"))
+        } else {
+            continue;
+        };
+        return Ok((said, chain.names.split_off(1)));
+    }
+    Err(format!("{resolver} leads from one CNAME record of {name} to the next"))
+}
+
+/// A name and those that its CNAME records lead to.
+struct Chain {
+    names: Vec<Name>,
+    /// The lowest TTL on the way.
+    ttl: u32,
+}
+
+impl Chain {
+    fn end(&self) -> &Name {
+        self.names.last().expect("it begins with the name itself")
+    }
+
+    /// Follows the CNAME records in an answer, and returns the addresses at their end.
+    fn read(&mut self, message: &Message, rtype: RecordType) -> Result<Vec<IpAddr>, String> {
+        let [answer, ..] = &message.sections;
+        loop {
+            let end = self.end().as_wire();
+            let here = || answer.iter().filter(|record| record.owner.eq_ignore_ascii_case(end));
+            let addresses = here().filter(|record| record.rtype == rtype);
+            let ttl = addresses.clone().map(|record| record.ttl).min();
+            let addresses: Vec<IpAddr> = addresses.filter_map(|record| address(&record.rdata)).collect();
+            if !addresses.is_empty() {
+                self.ttl = self.ttl.min(ttl.unwrap_or_default());
+                return Ok(addresses);
+            }
+            let Some(cname) = here().find(|record| record.rtype == RecordType::CNAME) else {
+                return Ok(Vec::new());
+            };
+            let next = Name::from_wire(&cname.rdata)
+                .map_err(|why| format!("a CNAME record leads nowhere: {why}"))?;
+            self.ttl = self.ttl.min(cname.ttl);
+            if self.names.contains(&next) || self.names.len() > LINKS_MAX {
+                return Err(format!("the CNAME records of {} go round in circles", self.names[0]));
+            }
+            self.names.push(next);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pointsman_wire::{Class, Record};
+
+    use super::*;
+
+    /// An answer with these records: owner, TTL, and an address or the target of a CNAME record.
+    fn answer(records: &[(&str, u32, &str)]) -> Message {
+        let record = |(owner, ttl, data): &(&str, u32, &str)| {
+            let (rtype, rdata) = match data.parse::<IpAddr>() {
+                Ok(IpAddr::V4(address)) => (RecordType::A, address.octets().to_vec()),
+                Ok(IpAddr::V6(address)) => (RecordType::AAAA, address.octets().to_vec()),
+                Err(_) => (RecordType::CNAME, Name::parse(data).unwrap().as_wire().to_vec()),
+            };
+            let owner = Name::parse(owner).unwrap().as_wire().to_ascii_uppercase();
+            Record { owner, rtype, class: Class::IN, ttl: *ttl, rdata }
+        };
+        let sections = [records.iter().map(record).collect(), Vec::new(), Vec::new()];
+        Message { id: 0, flags: 0, questions: Vec::new(), sections, opt: None }
+    }
+
+    /// The addresses in an answer about `a.test`, the names on the way, and the TTL.
+    fn read(records: &[(&str, u32, &str)]) -> Result<(usize, String, u32), String> {
+        let mut chain = Chain { names: vec![Name::parse("a.test").unwrap()], ttl: u32::MAX };
+        let addresses = chain.read(&answer(records), RecordType::A)?;
+        let names: Vec<_> = chain.names.iter().map(ToString::to_string).collect();
+        Ok((addresses.len(), names.join(" "), chain.ttl))
+    }
+
+    #[test]
+    fn a_chain_lasts_as_long_as_its_shortest_link() {
+        let records = [("c.test", 50, "192.0.2.1"), ("b.test", 20, "c.test"), ("a.test", 60, "b.test")];
+        assert_eq!(read(&records), Ok((1, "a.test. b.test. c.test.".to_owned(), 20)));
+        let others = [("a.test", 60, "2001:db8::1"), ("b.test", 5, "192.0.2.1"), ("a.test", 60, "192.0.2.2")];
+        assert_eq!(read(&others), Ok((1, "a.test.".to_owned(), 60)));
+    }
+
+    #[test]
+    fn a_chain_may_end_elsewhere_and_never_goes_round() {
+        assert_eq!(read(&[("a.test", 60, "b.example")]), Ok((0, "a.test. b.example.".to_owned(), 60)));
+        let round = read(&[("a.test", 60, "b.test"), ("b.test", 60, "a.test")]);
+        assert!(round.as_ref().is_err_and(|why| why.contains("go round in circles")), "{round:?}");
+        let names: Vec<String> = (0..40).map(|nth| format!("n{nth}.test")).collect();
+        let mut long = vec![("a.test", 60, "n0.test")];
+        long.extend(names.windows(2).map(|pair| (pair[0].as_str(), 60, pair[1].as_str())));
+        assert!(read(&long).is_err());
+    }
+}

@@ -1,0 +1,261 @@
+//! Handles the inputs of the control loop: probe results, store events, control messages and the timer.
+
+use std::sync::Arc;
+
+use pointsman_base::Now;
+use pointsman_cluster::NodeView;
+use pointsman_decide::{Compiled, Order, OrderKind, OrderResult, Setup, SharedEvent};
+use pointsman_io::{Clock, PemFiles};
+use pointsman_log::{error, info};
+use pointsman_probe::Report;
+use pointsman_serve::{Server, renew};
+use pointsman_sign::{ZoneKeys, ZoneView};
+use pointsman_store as store;
+use pointsman_workflow::{Call, Memory, Outcome};
+use tokio::sync::oneshot;
+
+use super::{ALIVE_EVERY, Control, Inputs, LOG_TARGET};
+use crate::change::{databases, difference, refusal};
+use crate::fences::Asked;
+use crate::handle::{ControlMessage, ReloadRefused, TraceEvent};
+use crate::restore::ALIVE;
+use crate::signatures::Signatures;
+use crate::telemetry::Durations;
+use crate::{keys, telemetry};
+
+impl Control {
+    pub(super) fn report(&mut self, report: Report, now: Now) {
+        let config = Arc::clone(&self.daemon.setup().config);
+        let told = self.listener.is_some().then(|| match &report {
+            Report::Sample(sample) => TraceEvent::Sample {
+                check: config.checks.name(sample.check).to_string(),
+                finding: sample.finding.clone(),
+            },
+            Report::Round(round) => {
+                let voters = round.views.iter().map(NodeView::word).collect();
+                TraceEvent::Round { group: config.groups.name(round.group).to_string(), voters }
+            }
+        });
+        match report {
+            Report::Sample(sample) => {
+                self.durations.sample(&sample);
+                self.daemon.sample(&sample, now);
+            }
+            Report::Round(round) => {
+                self.durations.round(&round);
+                self.daemon.round(round, now);
+            }
+        }
+        if let Some((listener, told)) = self.listener.as_ref().zip(told) {
+            // An error means that the listener has gone.
+            let _ = listener.send(told);
+        }
+    }
+
+    /// Takes in news from the store that the sites share.
+    pub(super) fn shared(&mut self, event: SharedEvent) {
+        let decided = self.daemon.decides();
+        self.daemon.shared(event, Clock.now());
+        if decided && !self.daemon.decides() {
+            // Another site goes on with what is under way, and looks whether it was done.
+            self.calls.break_off();
+            self.fences.lead_lost();
+        }
+    }
+
+    pub(super) fn stored(&mut self, event: store::Event) {
+        let now = Clock.now();
+        match event {
+            store::Event::Stored { first, .. } => self.daemon.stored(first, now),
+            store::Event::Failed { why, .. } => {
+                self.daemon.store_failed(&why, now);
+                if let Some(store) = &mut self.store
+                    && let Err(why) = store.resume()
+                {
+                    error!(target: LOG_TARGET, %why, "the store cannot be resumed");
+                }
+            }
+            store::Event::Trouble { why } => self.daemon.store_in_trouble(Some(why)),
+            store::Event::Recovered => self.daemon.store_in_trouble(None),
+        }
+    }
+
+    pub(super) fn call_ended(&mut self, call: &Call, outcome: Outcome) {
+        let (word, words) = outcome.words();
+        self.told_call(call, Some(format!("{word}: {words}")));
+        self.daemon.outcome(call, outcome);
+    }
+
+    pub(super) async fn message(&mut self, message: ControlMessage, inputs: &mut Inputs) {
+        match message {
+            ControlMessage::Look(look) => look(&self.daemon, &self.running()),
+            ControlMessage::Order(order, reply) => self.order(order, reply),
+            ControlMessage::Reloaded(zone, taken) => {
+                if let Err(ReloadRefused { words, .. }) = &taken {
+                    error!(target: LOG_TARGET, event = "daemon.reload_failed", "the configuration was not taken over: {words}");
+                }
+                self.daemon.reloaded(zone, taken.err().map(|why| why.brief), Clock.now());
+            }
+            ControlMessage::Keys(setup, zones, keys) => self.keys(&setup, zones, keys),
+            ControlMessage::Resolved(lookups) => self.daemon.resolved(lookups, Clock.now()),
+            ControlMessage::Ready(readiness) => self.daemon.note_readiness(readiness),
+            ControlMessage::Reconfigure(setup, compiled, reply) => {
+                let said = self.reconfigure(setup, compiled, inputs).await;
+                if let (Ok(_), Some(upgrade)) = (&said, &mut self.upgrade) {
+                    upgrade.note_reload();
+                }
+                // Publish first: a client that hears of the reload must find it served.
+                self.decide();
+                // An error means that the client has gone.
+                let _ = reply.send(said);
+            }
+            ControlMessage::Relocate(base, setup, reply) => {
+                let fits = Arc::ptr_eq(&base, self.daemon.setup());
+                if fits {
+                    let words = databases(&setup);
+                    self.daemon.relocate(setup, words);
+                }
+                // An error means that the client has gone.
+                let _ = reply.send(fits);
+            }
+            ControlMessage::GeoTrouble(why) => {
+                if let Some(why) = &why {
+                    error!(
+                        target: LOG_TARGET, event = "geo.reload_failed",
+                        "clients are found by the data that were read before: {why}"
+                    );
+                }
+                self.daemon.geo_in_trouble(why);
+            }
+            ControlMessage::Upgrade(wait, reply) => self.upgrade(wait, reply),
+            ControlMessage::UpgradeObstacle(reply) => drop(reply.send(self.shown_obstacle())),
+            ControlMessage::Established => self.daemon.established(),
+            ControlMessage::Stop => {
+                if !self.is_stopping() {
+                    self.systemd.stopping();
+                    info!(target: LOG_TARGET, event = "daemon.stopping", calls = self.calls.len(), "pointsman stops");
+                }
+                // Dropping the successor kills it and its answer channel, which tells the client that the
+                // upgrade failed.
+                self.successor = None;
+                self.begin_to_stop();
+                self.stop_probes().await;
+            }
+        }
+    }
+
+    /// Takes in the fencing state that databases keep, and adopts it if an operator's order asked for that.
+    pub(super) fn fences_found(&mut self, found: &[Memory], asked: Option<Asked>) {
+        let Some((order, reply)) = asked else { return self.daemon.remembered(found, Clock.now()) };
+        match self.daemon.adopt(found, &order, Clock.now()) {
+            Ok(OrderResult::Done { words, ticket }) => self.unwritten.push((words, ticket, reply)),
+            Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, reply)),
+            Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
+            Err(why) => drop(reply.send(Err(why))),
+        }
+    }
+
+    fn order(&mut self, order: Order, reply: oneshot::Sender<Result<String, String>>) {
+        if order.what == OrderKind::Adopt && self.daemon.decides() {
+            return self.fences.look(&self.daemon, Some((order, reply)));
+        }
+        match self.daemon.order(order, Clock.now()) {
+            Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
+            Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, reply)),
+            Ok(OrderResult::Done { words, ticket }) => self.unwritten.push((words, ticket, reply)),
+            Err(why) => drop(reply.send(Err(why))),
+        }
+    }
+
+    async fn reconfigure(
+        &mut self,
+        setup: Arc<Setup>,
+        Compiled { image, signed }: Compiled,
+        inputs: &mut Inputs,
+    ) -> Result<String, String> {
+        let old = Arc::clone(&self.daemon.setup().config);
+        // This was checked before the keys were made; orders given since then count too.
+        if let Some(why) = refusal(&self.daemon, &setup.config) {
+            return Err(why);
+        }
+        self.systemd.reloading();
+        let same_config = Arc::ptr_eq(&old, &setup.config);
+        let words = match same_config {
+            true => zones_words(&setup.changed_zones(self.daemon.setup())),
+            false => difference(&old, &setup.config),
+        };
+        let doubts = self.daemon.stale_zones(&setup);
+        // Reloading one zone does not change what is probed.
+        if !same_config && let Some(probes) = self.probes.take() {
+            let (probes, reports) = probes.replace(&setup.config).await;
+            self.probes = Some(probes);
+            inputs.reports = reports;
+        }
+        if let (Some(certificate), Some(files)) = (self.certificate(), &setup.config.tls) {
+            certificate.follow(PemFiles::from(files));
+            // In the background: a certificate file may lie on a mount that hangs.
+            tokio::spawn(renew(Arc::clone(certificate)));
+        }
+        self.signatures = Signatures::of(signed.as_ref());
+        if !same_config {
+            self.durations = Durations::of(&setup.config);
+        }
+        telemetry::start_counters(&setup);
+        self.daemon.reconfigure_with(setup, &image, words.clone());
+        self.daemon.sign(signed);
+        self.systemd.ready();
+        let aliases = self.daemon.alias_views().into_iter().filter(|view| view.addresses.is_empty());
+        let unresolved = aliases.map(|view| format!("alias target {}: {}", view.target, view.why));
+        Ok(std::iter::once(words).chain(doubts).chain(unresolved).collect::<Vec<_>>().join("\n"))
+    }
+
+    /// Compiles the stored updates that the last conclusion has left, because there are too many.
+    pub(super) fn amend_if_due(&mut self) {
+        if let Some(amendment) = self.daemon.amendment().filter(|_| self.amending.is_empty()) {
+            self.amending.spawn_blocking(|| amendment.compile());
+        }
+    }
+
+    /// Takes in the state of the zones' keys, unless it belongs to a setup that has been replaced.
+    fn keys(&mut self, setup: &Arc<Setup>, zones: Vec<ZoneView>, keys: Option<Vec<Arc<ZoneKeys>>>) {
+        if !Arc::ptr_eq(setup, self.daemon.setup()) {
+            return;
+        }
+        self.daemon.show_keys(zones);
+        if let Some(keys) = keys {
+            self.signatures.set_keys(keys, setup, self.daemon.image());
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        if self.server.as_ref().is_some_and(Server::is_broken) {
+            self.give_up("a DNS thread has ended");
+        }
+        self.systemd.alive();
+        let now = Clock.now();
+        let setup = Arc::clone(self.daemon.setup());
+        self.signatures.renew(&setup, self.daemon.image(), now.wall);
+        self.unmeasured.look(&self.daemon, now.mono);
+        self.catch_up.try_if_due(
+            setup.config.state_directory(),
+            || self.daemon.owed_state().clone(),
+            now.mono,
+        );
+        self.daemon.keep_writers(false, now);
+        if self.daemon.wants_fences() {
+            self.fences.look_again(&self.daemon);
+        }
+        if now.mono >= self.alive_at {
+            self.daemon.keep(ALIVE, &now.wall);
+            telemetry::keep(&self.daemon, &self.durations);
+            self.alive_at = now.mono + ALIVE_EVERY;
+        }
+    }
+}
+
+fn zones_words(changed: &[String]) -> String {
+    match changed {
+        [] => "no zone has changed".to_owned(),
+        changed => format!("zones changed: {}", changed.join(", ")),
+    }
+}

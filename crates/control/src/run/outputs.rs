@@ -1,0 +1,121 @@
+//! Carries out decisions: publishes tables, starts agent calls, logs events and writes to the stores.
+
+use std::sync::Arc;
+
+use pointsman_decide::{SharedWork, Write};
+use pointsman_io::Clock;
+use pointsman_log::info;
+use pointsman_store::{self as store, Batch, SharedStore};
+use pointsman_workflow::Call;
+
+use super::{Control, LOG_TARGET, publish};
+use crate::handle::TraceEvent;
+use crate::{event_log, telemetry};
+
+impl Control {
+    pub(super) fn decide(&mut self) {
+        let now = Clock.now();
+        let effects = self.daemon.conclude(now);
+        if let Some(table) = effects.publish {
+            let zones = Arc::clone(table.zones());
+            publish(&self.table, table);
+            // After the table is published: secondaries that get a NOTIFY ask for the zone at once.
+            if let Some(notifier) = &self.notifier {
+                notifier.publish(&zones);
+            }
+            telemetry::concluded(Clock.mono().since(now.mono));
+        }
+        // A process that stood still may have lost its lead without knowing it. Whoever leads now makes these calls.
+        let leads = self.shared.as_ref().is_none_or(SharedStore::leads);
+        for call in effects.calls.into_iter().filter(|_| leads) {
+            self.perform(call);
+        }
+        self.calls.call_off(|call| self.daemon.waits_in_vain(call));
+        if let Some(probes) = &self.probes {
+            probes.look(effects.looks);
+        }
+        let aftermath = self.daemon.aftermath(now);
+        for event in aftermath.events {
+            event_log::log(&event);
+            telemetry::event(&event);
+            if let Some(listener) = &self.listener {
+                let _ = listener.send(TraceEvent::Event(event));
+            }
+        }
+        for over in aftermath.settled {
+            telemetry::execution_over(&over.workflow, over.state);
+            info!(target: LOG_TARGET, event = "workflow.over", execution = %over.id, state = ?over.state, "{} is over: {:?}", over.id, over.state);
+        }
+        for notice in aftermath.notices {
+            self.notices.send(notice, &self.daemon.setup().config);
+        }
+        if let Some(write) = aftermath.write {
+            self.write(write);
+        }
+        if let Some(work) = aftermath.shared {
+            self.share(work);
+        }
+        for (receipt, said) in aftermath.replies {
+            if let Some(reply) = self.replies.remove(&receipt) {
+                let _ = reply.send(said);
+            }
+        }
+        for (words, ticket, reply) in std::mem::take(&mut self.unwritten) {
+            match self.daemon.answer(&words, ticket, Clock.mono()) {
+                // An error means that the client has gone; the order stays in force.
+                Some(result) => drop(reply.send(result)),
+                None => self.unwritten.push((words, ticket, reply)),
+            }
+        }
+        self.wake = aftermath.wake;
+    }
+
+    fn perform(&mut self, call: Call) {
+        self.told_call(&call, None);
+        self.calls.perform(call);
+    }
+
+    pub(super) fn told_call(&self, call: &Call, outcome: Option<String>) {
+        if let Some(listener) = &self.listener {
+            let (execution, stage) = (call.execution.to_string(), call.stage.clone());
+            let _ = listener.send(TraceEvent::Call { execution, stage, agent: call.op.agent(), outcome });
+        }
+    }
+
+    fn write(&mut self, write: Write) {
+        let mut batch = Batch::default();
+        batch.workflow(write.entries);
+        batch
+            .puts
+            .extend(write.state.into_iter().map(|(key, value)| (key, value.map(|value| value.to_string()))));
+        let Some(store) = &mut self.store else { return };
+        if let Err(why) = store.append(batch) {
+            self.daemon.store_failed(&why.to_string(), Clock.now());
+        }
+    }
+
+    /// Hands over what the store of all sites needs.
+    fn share(&mut self, work: SharedWork) {
+        let SharedWork { write, own, stands, answers } = work;
+        if let Some(shared) = &mut self.shared {
+            shared.own(own);
+            shared.stands(stands);
+            if let Some(changes) = write {
+                shared.write(changes);
+            }
+        }
+        for (key, said) in answers {
+            if let Some(reply) = self.asked.remove(&key) {
+                // An error means that the client has gone.
+                let _ = reply.send(said);
+            }
+        }
+    }
+
+    /// Leaves the store of all sites. `for_good`: another site leads at once; otherwise this one is back in a moment.
+    pub(super) async fn leave(&mut self, for_good: bool) {
+        if let Some(shared) = self.shared.take() {
+            shared.end(for_good).await;
+        }
+    }
+}

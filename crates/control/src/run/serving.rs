@@ -1,0 +1,132 @@
+//! Starts and stops the DNS server, and shuts the daemon down.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use pointsman_config::Mode;
+use pointsman_io::{Certificate, Clock};
+use pointsman_log::{error, info, warn};
+use pointsman_notify::Notifier;
+use pointsman_serve::{Server, Sockets};
+use pointsman_store::{self as store, Store};
+
+use super::{Control, LOG_TARGET, STOP_WAIT};
+use crate::handle::Running;
+use crate::restore::ALIVE;
+
+impl Control {
+    /// Opens DNS after the first round of checks, when that takes too long, or at once on recent state.
+    pub(super) fn open_if_due(&mut self) {
+        if self.server.is_some() || self.is_stopping() || self.daemon.setup().config.mode == Mode::Observe {
+            return;
+        }
+        let first_round = self.daemon.senses().first_round_over();
+        let late = Clock.mono() >= self.open_at;
+        // Orders that were given elsewhere meanwhile must count from the first answer on. Alias targets need their
+        // addresses, and zones what updates have changed.
+        let has_updates = self.daemon.amendment().is_none();
+        let is_prepared = self.daemon.has_joined() && self.daemon.has_asked_for_aliases() && has_updates;
+        if !(late || ((first_round || self.fresh) && is_prepared)) {
+            return;
+        }
+        let Some(sockets) = self.sockets.take() else { return };
+        let addresses = sockets.udp_addresses();
+        let limits = self.daemon.setup().config.dns.clone();
+        match Server::start(sockets, Arc::clone(&self.table), &limits, Some(self.updates.clone())) {
+            Ok(server) => self.server = Some(server),
+            Err(why) => return self.give_up(&format!("DNS cannot be served: {why}")),
+        }
+        self.daemon.serves(true);
+        if !self.daemon.has_joined() {
+            warn!(
+                target: LOG_TARGET, "the store that the sites share was not reached in time: DNS is served by what this site has kept"
+            );
+        }
+        let basis = match (first_round, self.fresh) {
+            (true, _) => "after the first round of checks",
+            (_, true) => "on the state that the process before this one left",
+            _ => "although the first round of checks is not over",
+        };
+        let generation = self.table.load().generation();
+        info!(target: LOG_TARGET, event = "daemon.serving", ?addresses, table = generation.0, "DNS is served {basis}");
+        if !first_round && !self.fresh {
+            warn!(target: LOG_TARGET, "some checks have not answered yet; `pointsman status` shows which");
+        }
+        let _ = self.serving.send(true);
+        self.systemd.ready();
+        self.systemd.status(&format!("serving {} addresses", addresses.len()));
+    }
+
+    /// Starts to notify secondary servers once DNS is served, because they ask for the zone at once.
+    pub(super) fn notify_if_due(&mut self) {
+        if self.notifier.is_none() && self.server.is_some() && !self.is_stopping() {
+            let listen = &self.daemon.setup().config.listen;
+            let local = listen.dns.iter().map(SocketAddr::ip).collect();
+            self.notifier = Some(Notifier::start(Arc::clone(self.table.load().zones()), local));
+        }
+    }
+
+    /// The TLS certificate that clients are shown, or will be once DNS is served.
+    pub(super) fn certificate(&self) -> Option<&Arc<Certificate>> {
+        let waiting = self.sockets.as_ref().and_then(Sockets::certificate);
+        self.server.as_ref().and_then(Server::certificate).or(waiting)
+    }
+
+    pub(super) fn running(&self) -> Running {
+        let counts = self.server.as_ref().map_or(self.counts, Server::counts);
+        let notified = self.notifier.as_ref().map_or([0; 3], Notifier::counts);
+        let certificate_ends = self.certificate().map(|certificate| certificate.ends());
+        let serving = self.server.is_some();
+        let journal = self.store.as_ref().map(Store::reader);
+        Running { now: Clock.now(), serving, counts, notified, certificate_ends, journal }
+    }
+
+    pub(super) fn begin_to_stop(&mut self) {
+        self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
+        self.daemon.stop();
+        self.daemon.keep_writers(true, Clock.now());
+        self.daemon.keep(ALIVE, &Clock.now().wall);
+    }
+
+    pub(super) async fn stop_probes(&mut self) {
+        if let Some(probes) = self.probes.take() {
+            probes.stop().await;
+        }
+    }
+
+    /// Checks continue during a handover, because this process still answers queries.
+    pub(super) fn is_probing(&self) -> bool {
+        !self.is_stopping() || self.successor.is_some()
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stop_at.is_some()
+    }
+
+    /// Stops the daemon because of a fault that only a new process can repair. The service manager starts
+    /// one, which serves from the state that this one leaves.
+    pub(super) fn give_up(&mut self, why: &str) {
+        error!(target: LOG_TARGET, event = "daemon.broken", "{why}; giving up, to be started again");
+        self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
+        self.daemon.stop();
+    }
+
+    pub(super) async fn end(mut self) {
+        if !self.calls.is_empty() {
+            warn!(
+                target: LOG_TARGET, calls = self.calls.len(),
+                "calls are still under way; they are looked at again at the next start"
+            );
+        }
+        self.calls.abort();
+        self.leave(true).await;
+        // Dropping these joins their threads, which would block this one.
+        let (server, store) = (self.server.take(), self.store.take());
+        let _ = tokio::task::spawn_blocking(move || {
+            drop(server);
+            drop(store);
+        })
+        .await;
+        info!(target: LOG_TARGET, event = "daemon.stopped", "pointsman has stopped");
+    }
+}
