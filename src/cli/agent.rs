@@ -1,4 +1,4 @@
-//! `agent`: carries out stages beside what they change.
+//! `agent`: runs workflow stages on the machine that they change.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -24,9 +24,11 @@ pub(super) fn run(_common: &Common, command: AgentCommand) -> Done {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|why| Exit::Missing(format!("no event loop: {why}")))?;
+        .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     match command {
-        AgentCommand::Run { bus: Some(bus), state, log, .. } => runtime.block_on(take(&bus, &state, log)),
+        AgentCommand::Run { bus: Some(bus), state, log, .. } => {
+            runtime.block_on(serve_bus(&bus, &state, log))
+        }
         AgentCommand::Run { listen, token, state, certificate, key, log, .. } => {
             let (listen, token) = listen.zip(token).expect("they are required unless there is a bus");
             let files = certificate.zip(key).map(|(certificate, key)| PemFiles { certificate, key });
@@ -55,7 +57,7 @@ async fn serve(
     read_secret_now(&token).map_err(|failure| missing(failure.words))?;
     if files.is_none() && !listen.ip().is_loopback() {
         return Err(Exit::No(format!(
-            "{listen} can be reached from elsewhere, and whoever overhears the token can run programs here: add `--certificate` and `--key`"
+            "{listen} is reachable from other machines, and anyone who intercepts the token can run programs here: add `--certificate` and `--key`"
         )));
     }
     let tls = files.map(|files| tls(files).map_err(missing)).transpose()?;
@@ -65,7 +67,7 @@ async fn serve(
     let listener = listener.map_err(|why| missing(format!("cannot listen on {listen}: {why}")))?;
     let address = listener.local_addr().unwrap_or(listen);
     sys::start_logging(log).map_err(Exit::Missing)?;
-    info!(event = "agent.ready", %address, "calls are taken on {address}");
+    info!(event = "agent.ready", %address, "the agent listens on {address}");
     admin::serve_agent(listener, tls, worker, token).await;
     Ok(())
 }
@@ -77,16 +79,16 @@ fn load(bus: &Path) -> Result<Bus, Exit> {
     Ok(bus)
 }
 
-/// Carries out what comes over Kafka.
-async fn take(bus: &Path, state: &Path, log: Format) -> Done {
+/// Runs the calls that arrive over Kafka.
+async fn serve_bus(bus: &Path, state: &Path, log: Format) -> Done {
     let bus = load(bus)?;
     let topic = bus.kafka.topic.clone();
     let taker = Taker::open(state, bus).map_err(Exit::Missing)?;
     sys::start_logging(log).map_err(Exit::Missing)?;
     let name = taker.name();
-    info!(event = "agent.ready", name, topic, "agent {name} takes calls from topic {topic}");
+    info!(event = "agent.ready", name, topic, "agent {name} receives calls from topic {topic}");
     taker.run().await;
-    Err(Exit::Missing("a part of the agent has ended".to_owned()))
+    Err(Exit::Missing("a task of the agent ended unexpectedly".to_owned()))
 }
 
 fn tls(files: PemFiles) -> Result<Arc<ServerConfig>, String> {
@@ -101,6 +103,6 @@ fn tls(files: PemFiles) -> Result<Arc<ServerConfig>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|why| format!("TLS cannot be had: {why}"))?;
+        .map_err(|why| format!("cannot set up TLS: {why}"))?;
     Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(certificate)))
 }

@@ -1,4 +1,4 @@
-//! `agent test`: whether an agent can be relied on.
+//! `agent test`: tests that an agent follows the protocol.
 
 use std::path::Path;
 use std::process::Command;
@@ -20,7 +20,7 @@ const RESTART_MAX: Duration = Duration::from_secs(30);
 /// Time for an agent to begin a call.
 const BEGINS_WITHIN: Duration = Duration::from_secs(1);
 
-/// What was expected of an agent, its answer, and whether that will do.
+/// What was expected of an agent, its answer, and whether the answer is acceptable.
 type Checked = (&'static str, Outcome, bool);
 
 pub(super) async fn run(reached: Reached, op: Option<&Path>, restart: Option<&str>) -> Done {
@@ -31,7 +31,7 @@ pub(super) async fn run(reached: Reached, op: Option<&Path>, restart: Option<&st
         Reached::Http { url, token, ca } => test(&url, token, ca, op, restart).await,
         Reached::Bus { bus } => {
             let tried = try_agents(&bus, op, restart).await.map_err(Exit::Missing)?;
-            tell(&format!("topic {}", bus.kafka.topic), &tried)
+            print_results(&format!("topic {}", bus.kafka.topic), &tried)
         }
     }
 }
@@ -49,11 +49,11 @@ fn program(argv: &[&str]) -> Op {
     Op::Exec(ExecOp { argv, env: [].into(), observe: None, idempotent: false })
 }
 
-/// An agent that is tested, by what it answers to calls that are repeated, late, or never came.
+/// The agent under test, which gets repeated, late and missing calls.
 struct Tested {
     agents: Agents,
     remote: RemoteOp,
-    /// Tells this test's calls from those of earlier ones.
+    /// Distinguishes this test's calls from those of earlier tests.
     run: String,
 }
 
@@ -79,7 +79,7 @@ impl Tested {
         self.agents.perform(&call).await
     }
 
-    /// Kills the agent at work, after the stages `once` and `late` were tested.
+    /// Kills the agent during a call, after the stages `once` and `late` were tested.
     async fn killed(&self, restart: Restart<'_>) -> Result<[Checked; 3], String> {
         let mut slow = self.remote.clone();
         if *slow.op == program(&["true"]) {
@@ -106,13 +106,13 @@ impl Tested {
         };
         Ok([
             one_of("still refuses a late call after it was killed", late, &["stale", "not_applied"]),
-            one_of("still knows what was done", done, &["applied"]),
-            one_of("does not deny a call that it was killed at", begun, &["applied", "unknown"]),
+            one_of("remembers a completed call after it was killed", done, &["applied"]),
+            one_of("does not report an interrupted call as not applied", begun, &["applied", "unknown"]),
         ])
     }
 }
 
-/// What agents are told to do in a test: the operation in a file, or to run the program `true`.
+/// The operation of the test calls: the one in `file`, or running the program `true`.
 fn operation(file: Option<&Path>) -> Result<Op, Exit> {
     let Some(file) = file else { return Ok(program(&["true"])) };
     let text = std::fs::read_to_string(file);
@@ -132,7 +132,7 @@ async fn test(
     let remote = RemoteOp { agent: "tested".to_owned(), reached, op: Box::new(op) };
     let tested = Tested { agents: Agents::new(Net::new()), remote, run };
 
-    // This program's own file is readable, and no token.
+    // Any readable file that is not the token will do.
     let reached = Reached::Http { url: url.to_owned(), token: SecretRef::File("/etc/hostname".into()), ca };
     let stranger = RemoteOp { reached, ..tested.remote.clone() };
     let refused = tested.ask_as(stranger, "refused", 1, Act::Apply).await;
@@ -143,18 +143,18 @@ async fn test(
     let repeated = tested.ask("once", 5, Act::Apply).await;
     let older = tested.ask("once", 4, Act::Apply).await;
     let newer = tested.ask("once", 6, Act::Apply).await;
-    let looked = tested.ask("once", 7, Act::Observe).await;
+    let observed = tested.ask("once", 7, Act::Observe).await;
     let never_came = tested.ask("late", 5, Act::Observe).await;
     let late = tested.ask("late", 4, Act::Apply).await;
     let both = tokio::join!(tested.ask("twice", 5, Act::Apply), tested.ask("twice", 5, Act::Apply));
 
     let results = [
-        ("refuses another token", &refused, refused.words().1.contains(" answers 40")),
-        ("does what it is told", &first, first.words().0 == "applied"),
+        ("refuses a wrong token", &refused, refused.words().1.contains(" answers 40")),
+        ("performs a call", &first, first.words().0 == "applied"),
         ("answers a repeated call as the first one", &repeated, repeated == first),
         ("refuses a call that is older than the last one", &older, older.words().0 == "stale"),
-        ("does not do twice what a later attempt asks for again", &newer, newer == first),
-        ("knows afterwards that it was done", &looked, looked.words().0 == "applied"),
+        ("does not repeat the operation for a later attempt", &newer, newer == first),
+        ("knows afterwards that it was done", &observed, observed.words().0 == "applied"),
         ("knows that a call never came", &never_came, never_came.words().0 == "not_applied"),
         (
             "refuses that call if it comes after all",
@@ -175,10 +175,10 @@ async fn test(
             (what, if holds { Ok(()) } else { Err(format!("it answers `{word}`, {words}")) })
         })
         .collect();
-    tell(url, &tried)
+    print_results(url, &tried)
 }
 
-fn tell(who: &str, tried: &Tried) -> Done {
+fn print_results(who: &str, tried: &Tried) -> Done {
     let mut failed = 0;
     for (what, found) in tried {
         match found {

@@ -1,4 +1,4 @@
-//! `check`: prints every mistake in the configuration, or what it guarantees.
+//! `check`: prints all errors in the configuration, or else its guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -27,7 +27,7 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) ->
         }
         Err(diagnostics) => {
             let errors = diagnostics.errors();
-            let count = if errors == 1 { "1 mistake".to_owned() } else { format!("{errors} mistakes") };
+            let count = if errors == 1 { "1 error".to_owned() } else { format!("{errors} errors") };
             return Err(Exit::No(format!("{}{}: {count}", diagnostics.render(colour(true)), file.display())));
         }
     };
@@ -58,7 +58,7 @@ fn warn_of_updates(common: &Common, setup: &Setup) {
     let state = asked.or_else(|| Reader::open(config.state_directory()).and_then(|store| store.state()).ok());
     let updates = match state.as_deref().map(decide::read_updates) {
         Some(Ok(updates)) => updates,
-        // This is no site, or the daemon has never run here.
+        // This machine is not a site, or the daemon has never run here.
         None if !config.state_directory().exists() => return,
         None => {
             return complain(
@@ -107,7 +107,7 @@ fn resolve_aliases(setup: &Setup) -> Result<Vec<Lookup>, Exit> {
     }
 }
 
-/// `resolved`: the addresses of alias targets; `None` if nobody was asked.
+/// `resolved`: the addresses of alias targets; `None` if they were not resolved.
 fn report(
     path: &str,
     setup: &Setup,
@@ -120,7 +120,7 @@ fn report(
     let voters: usize = config.groups.values().map(|group| group.members.len()).sum();
     let mut out = format!(
         "{path} is {}: {}, {}, {} with {}, {}, {}, {}\n",
-        paint("sound", Paint::Good, colour(false)),
+        paint("valid", Paint::Good, colour(false)),
         count(config.regions.len(), "region"),
         count(config.checks.len(), "check"),
         count(config.clusters.len(), "cluster"),
@@ -131,7 +131,7 @@ fn report(
     );
     if !config.secrets.is_empty() {
         let words = match secrets_read {
-            true => "can be read by whoever runs this",
+            true => "can be read by the current user",
             false => "named, and not read: `check --secrets` reads them",
         };
         out.push_str(&format!("{} {words}\n", count(config.secrets.len(), "secret")));
@@ -155,7 +155,7 @@ fn report(
         let together = together_max(config);
         let together =
             together.map_or(String::new(), |max| format!(", while no more than {max} targets fail together"));
-        out.push_str(&format!("\nwhat it guarantees, {jitter} % of jitter included{together}\n"));
+        out.push_str(&format!("\nguaranteed times, including {jitter} % jitter{together}\n"));
     }
     for guarantee in guarantees {
         out.push_str(&show(guarantee, promotion::wait(setup, guarantee)));
@@ -165,7 +165,7 @@ fn report(
         if let Some(failover) = cluster.kind.failover() {
             let words = match cluster.kind.is_spanning_patroni() {
                 true => "a workflow waits until Patroni has replaced it".to_owned(),
-                false => promotion::words(&failover),
+                false => promotion::describe_unreachable_writer(&failover),
             };
             out.push_str(&format!(
                 "  {}: if the old writer cannot be reached, {words}\n",
@@ -182,7 +182,9 @@ fn report(
         }
         if let Some(words) = cluster.kind.profile().misses_silence {
             let name = config.clusters.name(id);
-            out.push_str(&format!("  {name}: members that fall silent are known later than that: {words}\n"));
+            out.push_str(&format!(
+                "  {name}: members that stop responding are detected later than shown above: {words}\n"
+            ));
         }
     }
     out.push_str(&orders(config));
@@ -239,15 +241,15 @@ fn orders(config: &Config) -> String {
             false => String::new(),
         };
         out.push_str(&match cooldown.is_zero() {
-            true => format!("  {by}workflows move back by themselves at any time (`cooldown: 0s`)\n"),
+            true => format!("  {by}workflows may move back automatically at any time (`cooldown: 0s`)\n"),
             false => format!(
-                "  {by}to a region that was left less than {} ago nothing moves back by itself: a person is asked (`cooldown`)\n",
+                "  {by}moving back to a region that was left less than {} ago needs an operator (`cooldown`)\n",
                 show_span(cooldown)
             ),
         });
     }
     if config.services.values().any(|service| service.switched_by == SwitchedBy::Workflow) {
-        out.push_str("  `dial`, `workflow run` and `approve` are refused to a region that is not fit, or to a standby: flags override that\n");
+        out.push_str("  `dial`, `workflow run` and `approve` are refused to a region that is not fit, or to a standby: `--even-if-unfit` and `--even-if-standby` override that\n");
     }
     out
 }
@@ -273,17 +275,17 @@ fn show(guarantee: &Guarantee, promotion: Option<(Duration, String)>) -> String 
         (SwitchedBy::Workflow, Some(hold)) => {
             line("then its workflow waits", show_span(hold), "and takes the time of its stages");
         }
-        (SwitchedBy::Workflow, None) => line("no workflow moves it by itself", "-".to_owned(), ""),
+        (SwitchedBy::Workflow, None) => line("no workflow moves it automatically", "-".to_owned(), ""),
         (SwitchedBy::Health, _) => {}
     }
     let waits = promotion.as_ref().map_or(Duration::ZERO, |(wait, _)| *wait);
     if let Some((wait, cluster)) = &promotion {
         let note = format!(
-            "if the old writer is silent: wal_receiver_timeout of the standbys of {cluster}, taken at its default"
+            "if the old writer does not respond: wal_receiver_timeout of the standbys of {cluster}, assuming its default"
         );
         line("the promotion may have to wait", show_span(*wait), &note);
     }
-    line("answers may be cached for at most", show_span(guarantee.ttl), "while no verdict is in doubt");
+    line("answers may be cached (TTL) for at most", show_span(guarantee.ttl), "while no verdict is in doubt");
     match guarantee.switched_by {
         SwitchedBy::Health => line("the last client has left within", show_span(guarantee.staleness_max), ""),
         SwitchedBy::Workflow => line(
@@ -297,7 +299,7 @@ fn show(guarantee: &Guarantee, promotion: Option<(Duration, String)>) -> String 
         None => line(
             "a region that was out stays out",
             "held".to_owned(),
-            "until a person or a workflow lets it back",
+            "until an operator or a workflow releases it",
         ),
     }
     out
@@ -313,7 +315,7 @@ fn capacity(setup: &Setup) -> String {
     }
     let each = config.regions.iter().map(|(id, region)| {
         let left = total - u64::from(region.capacity.unwrap_or(0));
-        format!("without {} {left} of {total} ({} %)", config.regions.name(id), left * 100 / total)
+        format!("without {}: {left} of {total} ({} %)", config.regions.name(id), left * 100 / total)
     });
     let each: Vec<_> = each.collect();
     format!("  capacity: {}\n", each.join(", "))

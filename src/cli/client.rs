@@ -61,7 +61,7 @@ pub(super) fn order(
     Ok(answer.said)
 }
 
-/// Asks the daemon to reload everything or one zone, and returns its account of what is new.
+/// Asks the daemon to reload everything or one zone, and returns its description of the changes.
 pub(super) fn reload(common: &Common, zone: Option<&str>) -> Result<String, Exit> {
     let query: Vec<_> = zone.iter().map(|zone| ("zone", *zone)).collect();
     let answer: OrderAnswer = ask(common, Method::POST, "/v1/reload", &query, None::<&()>)?;
@@ -95,7 +95,7 @@ fn ask<T: DeserializeOwned>(
 }
 
 fn ask_for<T: DeserializeOwned>(
-    patience: Duration,
+    timeout: Duration,
     common: &Common,
     method: Method,
     path: &str,
@@ -109,10 +109,10 @@ fn ask_for<T: DeserializeOwned>(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|why| Exit::Missing(format!("no event loop: {why}")))?;
+        .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     let exchanged = runtime.block_on(async {
         let exchange = exchange(&socket, method, path, query, body);
-        tokio::time::timeout(patience, exchange).await.map_err(|_| "no answer in time".to_owned())?
+        tokio::time::timeout(timeout, exchange).await.map_err(|_| "no answer in time".to_owned())?
     });
     let (status, answer) = exchanged.map_err(|why: String| unreachable(&why))?;
     if !status.is_success() {
@@ -126,8 +126,11 @@ fn ask_for<T: DeserializeOwned>(
             false => Exit::Missing(detail),
         });
     }
-    serde_json::from_slice(&answer)
-        .map_err(|why| Exit::Missing(format!("the daemon speaks another version of this program: {why}")))
+    serde_json::from_slice(&answer).map_err(|why| {
+        Exit::Missing(format!(
+            "cannot parse the daemon's response; it may run another version of Pointsman: {why}"
+        ))
+    })
 }
 
 /// Sends one request over the socket, and returns status and body of the answer.
@@ -140,14 +143,14 @@ async fn exchange(
 ) -> Result<(StatusCode, Vec<u8>), String> {
     let stream = UnixStream::connect(socket).await.map_err(|why| match why.kind() {
         ErrorKind::PermissionDenied => {
-            "you may not open it; root may, and so may the members of the group that it belongs to".to_owned()
+            "permission denied; run the command as root, or as a member of the socket's group".to_owned()
         }
         _ => why.to_string(),
     })?;
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|why| why.to_string())?;
     tokio::spawn(connection);
-    let mut url = reqwest::Url::parse("http://pointsman").expect("it is one");
+    let mut url = reqwest::Url::parse("http://pointsman").expect("the URL is valid");
     url.set_path(path);
     if !query.is_empty() {
         url.query_pairs_mut().extend_pairs(query);
@@ -157,7 +160,7 @@ async fn exchange(
         None => url.path().to_owned(),
     };
     let body = match body {
-        Some(body) => serde_json::to_vec(body).expect("orders have texts for keys"),
+        Some(body) => serde_json::to_vec(body).expect("all keys of an order are strings"),
         None => Vec::new(),
     };
     let request = Request::builder()

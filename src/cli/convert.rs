@@ -1,4 +1,4 @@
-//! `convert`: writes another server's configuration in Pointsman's words.
+//! `convert`: converts another DNS server's configuration.
 
 use std::fs;
 use std::io;
@@ -48,7 +48,7 @@ impl Files for Disk {
 pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
     let ConvertCommand::Gdnsd { directory, to } = command;
     let missing = |path: &Path, why: io::Error| Exit::Missing(format!("{}: {why}", path.display()));
-    // Paths in the new files must lead to databases from anywhere.
+    // Paths in the new files must be absolute, so that the geo databases are found from any directory.
     let home = directory.canonicalize().map_err(|why| missing(directory, why))?;
     if fs::read_dir(to).is_ok_and(|mut entries| entries.next().is_some()) || to.is_file() {
         return Err(Exit::No(format!("{} is not empty: name a new directory", to.display())));
@@ -64,10 +64,9 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
     }
     complain(&notes.iter().map(|note| format!("{note}\n")).collect::<String>());
     let config = to.join("pointsman.yaml");
-    // gdnsd serves some zones with mistakes that Pointsman refuses.
+    // gdnsd serves some zones with errors that Pointsman refuses.
     if let Err(diagnostics) = sys::load(&config) {
-        let words =
-            "was written, and has mistakes: correct them there, or in gdnsd's files and convert again";
+        let words = "was written, but has errors: correct them there, or in gdnsd's files and convert again";
         return Err(Exit::No(format!("{}{} {words}", diagnostics.render(colour(true)), config.display())));
     }
     let count = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });

@@ -9,7 +9,7 @@ use super::exit::Done;
 use super::text::{Paint, painted, print, print_json, table};
 use super::{client, text};
 
-use super::status_tables::{aliases, answers_words, switched_word};
+use super::status_tables::{aliases, describe_answers, switched_by_name};
 
 /// Most lines in `explain` about answers to clients elsewhere.
 const ELSEWHERE_MAX: usize = 8;
@@ -26,17 +26,17 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
     if service.regions.is_empty() {
         let (name, ttl, rule) = (text::both_ways(&service.name), service.ttl, &service.rule);
         let targets = aliases(&service.aliases, Clock.now().wall);
-        print(&format!("{name} is answered for {ttl}s: {rule}\n\n{targets}"));
+        print(&format!("{name} is answered with TTL {ttl} s: {rule}\n\n{targets}"));
         return Ok(());
     }
     let mut out = format!(
-        "{} answers {} for {}s: {}\n  names        {}\n  switched by  {}\n  policy       {}\n",
+        "{} answers {} with TTL {} s: {}\n  names        {}\n  switched by  {}\n  policy       {}\n",
         service.name,
-        answers_words(&service.answers),
+        describe_answers(&service.answers),
         service.ttl,
         service.rule,
         service.names.iter().map(|name| text::both_ways(name)).collect::<Vec<_>>().join(", "),
-        switched_word(service.switched_by),
+        switched_by_name(service.switched_by),
         service.policy,
     );
     if let Some(who) = &service.decided_by {
@@ -54,12 +54,12 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
             out.push_str(&format!("  scope        /{}\n", client.scope));
         }
         None if !service.elsewhere.is_empty() => {
-            out.push_str("  client       one about whom nothing is known; --client ADDRESS shows another\n");
+            out.push_str("  client       location unknown; use --client ADDRESS for a specific client\n");
         }
         None => {}
     }
     for elsewhere in service.elsewhere.iter().take(ELSEWHERE_MAX) {
-        let answers = answers_words(&elsewhere.answers);
+        let answers = describe_answers(&elsewhere.answers);
         out.push_str(&format!("  elsewhere    {answers} ({} classes of clients)\n", elsewhere.classes));
     }
     if let Some(more) = service.elsewhere.len().checked_sub(ELSEWHERE_MAX + 1) {

@@ -1,4 +1,4 @@
-//! `guard`: keeps a database server's right to write, and ends when that is over, so that systemd stops the server.
+//! `guard`: renews a database server's lease, and exits when the lease is lost, so that systemd stops the server.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -25,12 +25,12 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     let region_id = config.regions.id(&region).ok_or_else(|| unknown("region", &region))?;
     let Some(store) = config.store.etcd.clone() else {
         return Err(no(
-            "a guard keeps its lease where the sites agree, and the configuration has no `store: {etcd: …}`"
+            "a guard keeps its lease in the shared store, but the configuration has no `store: {etcd: …}`"
                 .to_owned(),
         ));
     };
-    let runtime =
-        tokio::runtime::Runtime::new().map_err(|why| Exit::Missing(format!("no event loop: {why}")))?;
+    let runtime = tokio::runtime::Runtime::new()
+        .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     if arguments.forget {
         let done = runtime.block_on(forget(&store, &cluster, &region)).map_err(Exit::Missing)?;
         print(&format!("{done}\n"));
@@ -45,8 +45,8 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         )));
     }
     let systemd = Systemd::new();
-    let watchdog = bound(systemd).map_err(no)?;
-    // systemd needs so long to notice that this process hangs, and then to stop the server.
+    let watchdog = verify_systemd_binding(systemd).map_err(no)?;
+    // systemd needs the watchdog's time to notice that this process hangs, and only then stops the server.
     let stops_within = stops_within + watchdog;
     if stops_within * 2 > lease {
         return Err(no(format!(
@@ -56,26 +56,26 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         )));
     }
     sys::start_logging(log).map_err(Exit::Missing)?;
-    let told = RefCell::new(String::new());
-    let tell = |runs: bool, words: &str| {
+    let last_status = RefCell::new(String::new());
+    let report_status = |runs: bool, status: &str| {
         systemd.alive();
-        if *told.borrow() != words {
-            info!(event = "guard.state", runs, "{words}");
-            systemd.status(words);
+        if *last_status.borrow() != status {
+            info!(event = "guard.state", runs, "{status}");
+            systemd.status(status);
             if runs {
                 systemd.ready();
             }
-            words.clone_into(&mut told.borrow_mut());
+            status.clone_into(&mut last_status.borrow_mut());
         }
     };
     let guard = Guard { store, cluster, region, name, server, lease, stops_within, sites };
-    runtime.block_on(guard.keep(tell)).map_err(|why| {
+    runtime.block_on(guard.keep(report_status)).map_err(|why| {
         error!(event = "guard.stops", %why, "the server must stop: {why}");
         Exit::No(format!("the server must stop: {why}"))
     })
 }
 
-/// The server that the arguments mean.
+/// The server that the arguments select.
 fn server(
     config: &Config,
     id: ClusterId,
@@ -110,13 +110,13 @@ fn server(
             }
         }
         (_, Some(data)) if data.join("PG_VERSION").exists() => Ok(GuardedServer::Postgres(data)),
-        (_, Some(data)) => Err(format!("{} is no data directory of PostgreSQL", data.display())),
+        (_, Some(data)) => Err(format!("{} is not a PostgreSQL data directory", data.display())),
         (_, None) => Err("add `--data` with the data directory of PostgreSQL".to_owned()),
     }
 }
 
 /// Makes sure that systemd stops the server when this process ends or hangs. Returns how long it may hang.
-fn bound(systemd: Systemd) -> Result<Duration, String> {
+fn verify_systemd_binding(systemd: Systemd) -> Result<Duration, String> {
     let unit = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let unit =
         unit.lines().filter_map(|line| line.rsplit('/').next()).find(|unit| unit.ends_with(".service"));

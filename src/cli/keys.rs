@@ -17,7 +17,7 @@ pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
         let shown = diagnostics.render(colour(true));
         match diagnostics.is_unreadable() {
             true => Exit::Missing(shown),
-            false => Exit::No(format!("{shown}{} has mistakes", common.config.display())),
+            false => Exit::No(format!("{shown}{} has errors", common.config.display())),
         }
     })?;
     complain(&warnings.render(colour(true)));
@@ -31,12 +31,12 @@ pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
             let layout = dnssec.policy.layout;
             let taken = directory.import(ring, layout, &files, context.now)?;
             let tags: Vec<_> = taken.iter().map(|key| format!("{} {}", key.role, key.tag)).collect();
-            Ok(format!("taken in as keys in use: {}", tags.join(", ")))
+            Ok(format!("has imported active keys: {}", tags.join(", ")))
         }),
         KeysCommand::Roll { zone, role } => context.roll(&zone, role),
         KeysCommand::DsSeen { zone, tag } => context.change(&zone, |_, ring, _| {
             let turns = ring.ds_seen(tag, context.now).map_err(|why| why.to_string())?;
-            Ok(if turns.is_empty() { format!("the parent points at {tag}: noted") } else { turned(&turns) })
+            Ok(if turns.is_empty() { format!("the parent points at {tag}: noted") } else { describe_turns(&turns) })
         }),
         KeysCommand::Advance { zone } => context.advance(&zone),
         KeysCommand::Unsign { zone, ds_gone: true, .. } if context.forgets(&zone)? => {
@@ -48,7 +48,7 @@ pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
                 (_, true) => ring.stay_signed().map(|()| "it stays signed".to_owned()),
                 (true, _) => ring.ds_gone(context.now).map(|()| {
                     let free = ring.free_at(&dnssec.policy, context.now).map_or(String::new(), shown);
-                    format!("caches know of the DS until {free}; take `dnssec:` off the zone after that, not before")
+                    format!("may have its DS record in caches until {free}; do not remove `dnssec:` from the zone before then")
                 }),
                 _ => ring.unsign(context.now).map(|()| {
                     "CDS and CDNSKEY ask the parent to delete its DS record; you may have to ask it yourself as well; \
@@ -122,7 +122,7 @@ impl KeyContext {
             let turns = ring.step(&dnssec.policy, self.now);
             ring.put_in_force(self.now);
             if !turns.is_empty() {
-                said = [said, turned(&turns)]
+                said = [said, describe_turns(&turns)]
                     .into_iter()
                     .filter(|words| !words.is_empty())
                     .collect::<Vec<_>>()
@@ -137,9 +137,9 @@ impl KeyContext {
             Output::Text => {
                 print(&format!("{zone} {said}\n"));
                 if self.config.store.shares_keys() {
-                    print("the daemon here gives them to all sites within seconds\n");
+                    print("the local daemon distributes the keys to all sites within seconds\n");
                 } else if self.many_sites() {
-                    print(&format!("now give {} to all sites\n", dnssec.directory.display()));
+                    print(&format!("now copy {} to all sites\n", dnssec.directory.display()));
                 }
                 print(&format!("\n{}", show_zones(&[view], self.now, false)));
             }
@@ -155,7 +155,7 @@ impl KeyContext {
                 made.push(format!("{role} {tag}"));
             }
             match made.is_empty() {
-                true => Err("it has its keys; `pointsman keys roll` makes a successor".to_owned()),
+                true => Err("it already has its keys; `pointsman keys roll` replaces one".to_owned()),
                 false => Ok(format!("has new keys: {}", made.join(", "))),
             }
         })
@@ -180,7 +180,7 @@ impl KeyContext {
 
     fn advance(&self, zone: &str) -> Done {
         if !self.many_sites() || self.config.store.shares_keys() {
-            return Err(Exit::No("the daemon advances keys by itself".to_owned()));
+            return Err(Exit::No("the daemon advances these keys automatically".to_owned()));
         }
         self.change(zone, |directory, ring, dnssec| {
             // A key whose lifetime is over gets a successor, as the daemon does it with one site.
@@ -272,7 +272,7 @@ pub(super) fn show_zones(zones: &[ZoneView], now: Timestamp, with_parent: bool) 
     };
     let rows: Vec<_> =
         zones.iter().flat_map(|zone| zone.keys.iter().map(move |key| row(zone, key))).collect();
-    let mut out = table(&["ZONE", "KEY", "ROLE", "ALGORITHM", "STATE", "SINCE", "WAITS FOR"], &rows);
+    let mut out = table(&["ZONE", "KEY", "ROLE", "ALGORITHM", "STATE", "FOR", "WAITS FOR"], &rows);
     for zone in zones {
         if zone.keys.is_empty() {
             out.push_str(&format!("{} has no keys yet\n", zone.zone));
@@ -298,7 +298,7 @@ pub(super) fn show_zones(zones: &[ZoneView], now: Timestamp, with_parent: bool) 
 
 fn parent(view: &ParentView, now: Timestamp) -> String {
     match view {
-        ParentView::Unknown => "what the parent says is not known".to_owned(),
+        ParentView::Unknown => "the parent's DS records are not known".to_owned(),
         ParentView::Without { at } => format!("the parent had no DS {} ago", ago(*at, now)),
         ParentView::Agrees { at, tags } => {
             let tags: Vec<_> = tags.iter().map(u16::to_string).collect();
@@ -327,7 +327,7 @@ fn waits(zone: &ZoneView, key: &KeyView, now: Timestamp) -> String {
     }
 }
 
-fn turned(turns: &[Turn]) -> String {
+fn describe_turns(turns: &[Turn]) -> String {
     let words = turns.iter().map(|turn| match turn.to {
         Some(state) => format!("{} {} is {} now", turn.role, turn.tag, state.word()),
         None => format!("{} {} is forgotten", turn.role, turn.tag),

@@ -1,4 +1,4 @@
-//! `completions` and `manual`: what a shell and `man` know of the command line.
+//! `completions` and `manual`: generate shell completions and man pages.
 
 use std::path::Path;
 

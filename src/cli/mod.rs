@@ -74,18 +74,18 @@ pub fn run() -> ExitCode {
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&directory),
         Command::Demo { real, keep } => demo::run(demo::Options { real, keep }).map_err(|why| match why {
-            demo::Failed::Missing(words) => Exit::Missing(words),
-            demo::Failed::Wrong(words) => Exit::No(words),
+            demo::Failed::Missing(message) => Exit::Missing(message),
+            demo::Failed::Wrong(message) => Exit::No(message),
         }),
     };
     match done.map_err(|exit| exit.pasted(&common)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Exit::No(words)) => {
-            text::complain(&words);
+        Err(Exit::No(message)) => {
+            text::complain(&message);
             ExitCode::from(1)
         }
-        Err(Exit::Missing(words)) => {
-            text::complain(&words);
+        Err(Exit::Missing(message)) => {
+            text::complain(&message);
             ExitCode::from(3)
         }
     }

@@ -1,4 +1,4 @@
-//! Orders to the daemon: regions, dials, automation.
+//! Sends orders to the daemon, and prints its replies.
 
 use std::ffi::OsStr;
 use std::path::Path;

@@ -8,7 +8,7 @@ use super::args::{CONFIG, Common};
 use super::exit::Exit;
 
 /// The text, with the options that led this command to the daemon added to the commands in it.
-pub(super) fn pasted(common: &Common, words: &str) -> String {
+pub(super) fn pasted(common: &Common, text: &str) -> String {
     let mut options = String::new();
     if common.config != Path::new(CONFIG) {
         options.push_str(&format!("-c {} ", quoted(&common.config.to_string_lossy())));
@@ -16,15 +16,15 @@ pub(super) fn pasted(common: &Common, words: &str) -> String {
     if let Some(control) = &common.control {
         options.push_str(&format!("--control {} ", quoted(&control.to_string_lossy())));
     }
-    with_options(words, &options)
+    with_options(text, &options)
 }
 
 impl Exit {
     /// The same exit, with commands that can be pasted.
     pub(super) fn pasted(self, common: &Common) -> Self {
         match self {
-            Self::No(words) => Self::No(pasted(common, &words)),
-            Self::Missing(words) => Self::Missing(words),
+            Self::No(text) => Self::No(pasted(common, &text)),
+            Self::Missing(text) => Self::Missing(text),
         }
     }
 }

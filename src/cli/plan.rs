@@ -44,7 +44,7 @@ pub(super) fn run(
     let executions = executions(common, config);
     let earlier: Vec<Option<Earlier>> =
         plan.all_stages().map(|stage| earlier(&executions, &workflow.name, &stage.name)).collect();
-    let whole = whole(&plan, &earlier);
+    let total = total(&plan, &earlier);
     super::ready::refresh(common, Some(&plan.workflow));
     let obstacles = obstacles(common, &plan, parameters);
     let notes = notes(common, &plan);
@@ -61,20 +61,21 @@ pub(super) fn run(
             "stages": json(&plan.stages, main),
             "rollback": json(&rollback, undos),
             "finally": json(&plan.finally, last),
-            "median_seconds": whole.map(|whole| whole.as_secs_f64()),
+            "median_seconds": total.map(|total| total.as_secs_f64()),
             "timeout_seconds": plan.timeout.as_secs_f64(),
             "obstacles": obstacles.ok(),
             "notes": notes,
         }));
     } else {
-        print(&text(&plan, &earlier, whole));
+        print(&text(&plan, &earlier, total));
         print(&match obstacles {
             Ok(obstacles) if obstacles.is_empty() => {
                 "It could start now, and its agents are ready.\n".to_owned()
             }
             Ok(obstacles) => format!("\nIt could not be carried out now:\n  {}\n", obstacles.join("\n  ")),
             Err(_) => {
-                "Whether it could start now, only a running daemon that knows it can tell.\n".to_owned()
+                "Whether it could start now can only be tested by a running daemon that has this workflow.\n"
+                    .to_owned()
             }
         });
         if !notes.is_empty() {
@@ -110,7 +111,7 @@ fn plan(config: &Config, workflow: &Workflow, from: &str, to: Option<&str>) -> R
     workflow.plan(config, ends).map_err(|why| why.to_string())
 }
 
-/// What the daemon has against the move at present.
+/// The current obstacles to the move, according to the daemon.
 fn obstacles(
     common: &Common,
     plan: &Plan,
@@ -132,7 +133,7 @@ fn notes(common: &Common, plan: &Plan) -> Vec<String> {
     notes.map(|finding| format!("{}: {}", finding.stage, finding.what)).collect()
 }
 
-/// What ran before, from the daemon or else from its journal. Without either, nothing is known of earlier runs.
+/// Earlier executions, from the daemon or else from its journal. Without either, nothing is known of earlier runs.
 fn executions(common: &Common, config: &Config) -> Vec<ExecutionView> {
     let asked: Result<Vec<ExecutionView>, Exit> = client::get(common, "/v1/executions", &[]);
     asked.unwrap_or_else(|_| {
@@ -152,7 +153,7 @@ fn earlier(executions: &[ExecutionView], workflow: &str, stage: &str) -> Option<
 }
 
 /// The time until the last stage is over, if none fails; `None` unless each has run before.
-fn whole(plan: &Plan, earlier: &[Option<Earlier>]) -> Option<Duration> {
+fn total(plan: &Plan, earlier: &[Option<Earlier>]) -> Option<Duration> {
     let (main, rest) = earlier.split_at(plan.stages.len());
     let last = &rest[plan.rollback.len()..];
     Some(lasts(&plan.stages, main)? + lasts(&plan.finally, last)?)
@@ -166,7 +167,7 @@ fn lasts(stages: &[PlannedStage], earlier: &[Option<Earlier>]) -> Option<Duratio
     });
     let took: Vec<Duration> = took.collect::<Option<_>>()?;
     let mut ends = took.clone();
-    // Needs may stand in any order in the file. No chain of them is longer than the number of stages.
+    // A stage may need a later stage in the file. No chain of needs is longer than the number of stages.
     for _ in &took {
         for (at, stage) in stages.iter().enumerate() {
             let begins = stage.needs.iter().map(|need| ends[*need]).max().unwrap_or_default();
@@ -176,13 +177,13 @@ fn lasts(stages: &[PlannedStage], earlier: &[Option<Earlier>]) -> Option<Duratio
     Some(ends.into_iter().max().unwrap_or_default())
 }
 
-fn text(plan: &Plan, earlier: &[Option<Earlier>], whole: Option<Duration>) -> String {
+fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> String {
     let (main, rest) = earlier.split_at(plan.stages.len());
     let (undos, last) = rest.split_at(plan.rollback.len());
     let rollback: Vec<PlannedStage> = plan.rollback.iter().map(|undo| undo.stage.clone()).collect();
-    let time = match whole {
-        Some(whole) => format!("It would take about {}, as before.", rounded(whole)),
-        None => "Not every stage has run before, so that nobody can say how long it takes.".to_owned(),
+    let time = match total {
+        Some(total) => format!("It would take about {}, as before.", rounded(total)),
+        None => "The total time is unknown, because not every stage has run before.".to_owned(),
     };
     let mut text = format!(
         "{} would move from {} to {}. Nothing was changed.\n\n{}\n",
@@ -192,13 +193,11 @@ fn text(plan: &Plan, earlier: &[Option<Earlier>], whole: Option<Duration>) -> St
         rows(&plan.stages, main, plan),
     );
     if !plan.finally.is_empty() {
-        text.push_str(&format!("At the end, however it went:\n\n{}\n", rows(&plan.finally, last, plan)));
+        text.push_str(&format!("At the end, whatever the outcome:\n\n{}\n", rows(&plan.finally, last, plan)));
     }
     if !rollback.is_empty() {
         let rows = rows(&rollback, undos, plan);
-        text.push_str(&format!(
-            "If a stage fails that is to be rolled back, one after the other:\n\n{rows}\n"
-        ));
+        text.push_str(&format!("If a failed stage causes a rollback, in this order:\n\n{rows}\n"));
     }
     text.push_str(&format!("{time} After {} it waits for an operator.\n", show_span(plan.timeout)));
     text

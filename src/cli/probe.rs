@@ -33,9 +33,9 @@ enum Wanted {
 /// Result of a probe, ordered so that the greatest one decides the exit code.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum End {
-    Well,
+    Passed,
     Unmeasured,
-    Badly,
+    Failed,
 }
 
 pub(super) fn run(common: &Common, names: &[String]) -> Done {
@@ -52,11 +52,11 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|why| Exit::Missing(format!("cannot probe: {why}")))?;
-    let (mut worst, mut objects) = (End::Well, Vec::new());
+    let (mut worst, mut objects) = (End::Passed, Vec::new());
     let (net, config) = (Net::new(), Arc::new(config));
     for (n, one) in wanted.into_iter().enumerate() {
         let (end, text, object) = match one {
-            Wanted::Check(id) if config.checks[id].kind.is_told() => told(common, &config, id),
+            Wanted::Check(id) if config.checks[id].kind.is_told() => reported_verdict(common, &config, id),
             Wanted::Check(id) => runtime.block_on(check(&net, &config, id)),
             Wanted::Group(id) => runtime.block_on(group(&net, &config, id)),
         };
@@ -73,8 +73,8 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
     runtime.block_on(net.cleanups().say(Clock.deadline(CLEANUP_MAX)));
     // The findings are already on standard output.
     match worst {
-        End::Well => Ok(()),
-        End::Badly => Err(Exit::No(String::new())),
+        End::Passed => Ok(()),
+        End::Failed => Err(Exit::No(String::new())),
         End::Unmeasured => Err(Exit::Missing(String::new())),
     }
 }
@@ -121,14 +121,14 @@ fn find(config: &Config, name: &str) -> Result<Vec<Wanted>, Exit> {
 async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) {
     let (name, spec) = (config.checks.name(id), &config.checks[id]);
     let net = net.from(spec.schedule.source);
-    let looked = probe::look(&net, id, &spec.kind, spec.schedule.timeout).await;
-    let (Sample { finding, took, .. }, notes) = looked.unwrap_or_else(|| {
-        let finding = Finding::Unknown("it is not a check that can be run by itself".to_owned());
+    let probed = probe::look(&net, id, &spec.kind, spec.schedule.timeout).await;
+    let (Sample { finding, took, .. }, notes) = probed.unwrap_or_else(|| {
+        let finding = Finding::Unknown("this kind of check cannot be run on its own".to_owned());
         (Sample { check: id, finding, heard: false, dated: false, took: Duration::ZERO }, Vec::new())
     });
     let (end, colours) = match finding {
-        Finding::Pass(_) => (End::Well, Paint::Good),
-        Finding::Fail(_) => (End::Badly, Paint::Bad),
+        Finding::Pass(_) => (End::Passed, Paint::Good),
+        Finding::Fail(_) => (End::Failed, Paint::Bad),
         Finding::Unknown(_) | Finding::Hold(_) => (End::Unmeasured, Paint::Warn),
     };
     let mut text = format!("{name}\n");
@@ -157,7 +157,7 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
 // ── checks that wait for reports ──
 
 /// The daemon's verdict for a check that gets reports from others: only the daemon has received them.
-fn told(common: &Common, config: &Config, id: CheckId) -> (End, String, Value) {
+fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, String, Value) {
     let name: &str = config.checks.name(id);
     let kind = &config.checks[id].kind;
     let status = client::get::<Status>(common, "/v1/status", &[]);
@@ -168,12 +168,12 @@ fn told(common: &Common, config: &Config, id: CheckId) -> (End, String, Value) {
     });
     let (verdict, words) = match view {
         Ok(Some(view)) => (view.verdict, view.newest.unwrap_or(view.reason)),
-        Ok(None) => (Verdict::Unknown, "the daemon that runs has another configuration".to_owned()),
+        Ok(None) => (Verdict::Unknown, "the running daemon has a different configuration".to_owned()),
         Err(Exit::No(why) | Exit::Missing(why)) => (Verdict::Unknown, why.replace('\n', "; ")),
     };
     let (end, colours) = match verdict {
-        Verdict::Pass => (End::Well, Paint::Good),
-        Verdict::Fail => (End::Badly, Paint::Bad),
+        Verdict::Pass => (End::Passed, Paint::Good),
+        Verdict::Fail => (End::Failed, Paint::Bad),
         Verdict::Unknown => (End::Unmeasured, Paint::Warn),
     };
     let how = match kind {
@@ -215,9 +215,9 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
     let mut judgement = judge(cluster, of, &round, &mut memory, now);
     judgement.evidence.told = memory.told(cluster, of, &round, now);
     let end = match judgement.verdict {
-        Standing::Quorum | Standing::Degraded => End::Well,
+        Standing::Quorum | Standing::Degraded => End::Passed,
         Standing::Unknown => End::Unmeasured,
-        _ => End::Badly,
+        _ => End::Failed,
     };
     let text = group_text(config, id, &round, &judgement);
     let voters: Vec<Value> = (of.members.iter().zip(&round.views))
@@ -240,7 +240,7 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
         "reason": judgement.reason,
         "took_ms": millis(round.took),
         "voters": voters,
-        "linearizable": round.linearizable.as_ref().map(|probe| linearizable_words(of, probe)),
+        "linearizable": round.linearizable.as_ref().map(|probe| describe_linearizable(of, probe)),
         "evidence": judgement.evidence,
         "regions": regions.collect::<Vec<_>>(),
     });
@@ -276,7 +276,7 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
         .collect();
     text.push_str(&table(&["  VOTER", "REGION", "SAYS", "IN FULL"], &rows));
     if let Some(probe) = &round.linearizable {
-        text.push_str(&format!("  a request that takes a quorum {}\n", linearizable_words(group, probe)));
+        text.push_str(&format!("  a request that needs a quorum {}\n", describe_linearizable(group, probe)));
     }
     let colours = match judgement.verdict {
         Standing::Quorum => Paint::Good,
@@ -294,7 +294,7 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
     text
 }
 
-fn linearizable_words(group: &pointsman_config::Group, probe: &Linearizable) -> String {
+fn describe_linearizable(group: &pointsman_config::Group, probe: &Linearizable) -> String {
     let through = group.members.get(probe.member).map_or(String::new(), |member| member.endpoint.to_string());
     let words = match &probe.result {
         LinearizableResult::Passed => format!("passes through {through}"),

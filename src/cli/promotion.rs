@@ -32,24 +32,24 @@ pub(super) fn wait(setup: &Setup, guarantee: &Guarantee) -> Option<(Duration, St
 /// The guarantees as JSON, each with the longest wait for a promotion if its workflow makes one.
 pub(super) fn with_waits(setup: &Setup, guarantees: &[Guarantee]) -> Vec<Value> {
     let each = guarantees.iter().map(|guarantee| {
-        let mut told = serde_json::to_value(guarantee).expect("a guarantee is texts and numbers");
+        let mut object = serde_json::to_value(guarantee).expect("a guarantee has only strings and numbers");
         if let Some((wait, _)) = wait(setup, guarantee) {
-            told["promotion_wait_max"] = serde_json::to_value(wait).expect("a span is two numbers");
+            object["promotion_wait_max"] = serde_json::to_value(wait).expect("a span is two numbers");
         }
-        told
+        object
     });
     each.collect()
 }
 
 /// Describes what happens if the old writer of a cluster cannot be reached.
-pub(super) fn words(failover: &Failover) -> String {
+pub(super) fn describe_unreachable_writer(failover: &Failover) -> String {
     let timeout = show_span(RECEIVER_TIMEOUT);
     match failover.unreachable_writer {
         UnreachableWriter::Ask => "an operator is asked before another is promoted".to_owned(),
         UnreachableWriter::Promote => format!(
-            "another is promoted all the same: two may be writable until the old one is fenced. \
+            "another is promoted anyway: two may be writable until the old one is fenced. \
              An operator is asked if a standby still hears from it, or if more than {} or {} of its log would be lost. \
-             While a standby is connected to it and hears nothing the promotion waits: for up to the standby's \
+             While a standby is connected to it but receives nothing, the promotion waits for up to the standby's \
              {}, {timeout} by default",
             failover.maximum_lag.size(failover.unit),
             show_span(failover.maximum_lag.time),

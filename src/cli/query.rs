@@ -24,7 +24,7 @@ use super::args::{Common, Output, Query};
 use super::exit::{Done, Exit};
 use super::text::{colour, complain, print, print_json};
 
-/// After so many results in a row a check is as well as it can be.
+/// Enough passes in a row to give any check a stable verdict.
 const PASSES: u32 = 20;
 /// Room for the longest answer over TCP, so that the whole answer is printed.
 const ANSWER_OCTETS_MAX: usize = 65_535;
@@ -32,7 +32,7 @@ const ANSWER_OCTETS_MAX: usize = 65_535;
 const RETRIED: &str = ";; Truncated, retrying in TCP mode.\n";
 
 /// Printed with `--dnssec`: only the daemon signs answers.
-const UNSIGNED: &str = ";; without signatures: the keys of signed zones are the daemon's\n";
+const UNSIGNED: &str = ";; without signatures: only the daemon signs answers\n";
 
 /// Printed for an ALIAS record of a single zone file.
 const ALONE: &str =
@@ -102,11 +102,11 @@ fn exchange(
     let mut out = vec![0; ANSWER_OCTETS_MAX];
     let transport = if over_tcp { Transport::Tcp } else { Transport::Udp };
     let asker = Asker { client: query.client, transport };
-    let mut desk = WorkerState::new(fastrand::Rng::with_seed(1), Clock.seconds());
-    let octets = answer(&asked, &mut out, table, &asker, &mut desk)
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), Clock.seconds());
+    let octets = answer(&asked, &mut out, table, &asker, &mut worker)
         .ok_or_else(|| Exit::No("the server would not answer this at all".to_owned()))?;
     let message = Message::read(&out[..octets])
-        .map_err(|why| Exit::No(format!("the answer does not read back: {why}")))?;
+        .map_err(|why| Exit::No(format!("the answer cannot be parsed: {why}")))?;
     Ok(Answered { message, octets, over_tcp })
 }
 
@@ -175,7 +175,7 @@ fn config_table(path: &Path, name: &Name) -> Result<(Arc<Table>, bool), Exit> {
         .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
     let storeless = Some("a query needs no store".to_owned());
     let dynamic = setup.service_of(name).is_some();
-    let lookups = look_up(&setup, name)?;
+    let lookups = resolve_aliases(&setup, name)?;
     let mut daemon = Daemon::new(setup, Restored::nothing(), storeless, fastrand::Rng::with_seed(1));
     daemon.resolved(lookups, Clock.now());
     // The TTL depends on how soon an answer could change, and that on results of checks.
@@ -190,7 +190,7 @@ fn config_table(path: &Path, name: &Name) -> Result<(Arc<Table>, bool), Exit> {
 }
 
 /// Asks for the addresses of the alias targets that a name is answered with.
-fn look_up(setup: &Setup, name: &Name) -> Result<Vec<Lookup>, Exit> {
+fn resolve_aliases(setup: &Setup, name: &Name) -> Result<Vec<Lookup>, Exit> {
     let services = setup.service_of(name).map(|id| &setup.config.services[id]);
     let given = services.into_iter().flat_map(|service| service.aliases.values()).map(|(target, _)| target);
     // The services after those of the configuration answer for ALIAS records.
@@ -244,7 +244,7 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
     }
     let first = troubles.first().cloned().unwrap_or_default();
     let trouble = first.render(colour(true));
-    // If the mistakes are the same under every candidate, the apex is not the cause.
+    // If the errors are the same under every candidate, the apex is not the cause.
     let depends = troubles.iter().any(|other| *other != first);
     let words = match is_open && depends {
         true => format!("{trouble}the file does not say which zone it is: name its apex with --origin"),

@@ -40,7 +40,7 @@ pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
     } else if ready.is_empty() && status.workflows.is_empty() {
         print("there are no workflows\n");
     } else if ready.is_empty() {
-        return Err(Exit::No("nothing has been tried yet: ask again in a moment".to_owned()));
+        return Err(Exit::No("no readiness test has finished yet: try again in a moment".to_owned()));
     } else {
         print(&show(&ready, status.at, status.mode));
     }
@@ -58,11 +58,11 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
             true => paint("ready", Paint::Good, colour(false)),
             false => paint("not ready", Paint::Bad, colour(false)),
         };
-        out.push_str(&format!("{}  {state}  tried {} ago\n", of.workflow, ago(of.at, now)));
+        out.push_str(&format!("{}  {state}  tested {} ago\n", of.workflow, ago(of.at, now)));
         out.extend(of.postponed.iter().map(|why| format!("  it cannot be tested now: {why}\n")));
     }
     if mode != Mode::Act {
-        out.push_str("no workflow runs yet: that takes `mode: act` in the configuration\n");
+        out.push_str("no workflow runs yet: that needs `mode: act` in the configuration\n");
     }
     let rows: Vec<_> = ready
         .iter()
@@ -93,8 +93,10 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
 pub(super) fn lines(ready: &[Readiness]) -> String {
     let lines = ready.iter().filter(|of| !of.is_ready()).map(|of| {
         let name = &of.workflow;
-        let words =
-            format!("{name} is not ready: {}; `pointsman workflow ready {name}` has the cure", of.words());
+        let words = format!(
+            "{name} is not ready: {}; `pointsman workflow ready {name}` shows how to fix it",
+            of.words()
+        );
         format!("{}\n", paint(&words, Paint::Bad, colour(false)))
     });
     lines.collect()

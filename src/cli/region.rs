@@ -8,26 +8,26 @@ use pointsman_decide::{OrderKind, WayOut};
 use pointsman_region::OverrideKind;
 use pointsman_workflow::{ExecutionView, State};
 
-use super::args::{Common, Region, RegionWord, Why};
+use super::args::{Common, Region, RegionOverride, Why};
 use super::exit::{Done, Exit};
 use super::text::complain;
 use super::{client, order};
 
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+const POLL_EVERY: Duration = Duration::from_millis(300);
 
 pub(super) fn run(common: &Common, region: Region) -> Done {
-    let (kind, word) = match region {
-        Region::Drain { word, moves } => {
+    let (kind, target) = match region {
+        Region::Drain { target, moves } => {
             if moves {
-                move_out(common, &word.region, &word.why)?;
+                move_out(common, &target.region, &target.why)?;
             }
-            (OverrideKind::Drain, word)
+            (OverrideKind::Drain, target)
         }
-        Region::Force(word) => (OverrideKind::Force, word),
-        Region::Hold(word) => (OverrideKind::Hold, word),
+        Region::Force(target) => (OverrideKind::Force, target),
+        Region::Hold(target) => (OverrideKind::Hold, target),
         Region::Release { region, why } => return order::give(common, why, OrderKind::Release { region }),
     };
-    let RegionWord { region, expires, even_if_empty, why } = word;
+    let RegionOverride { region, expires, even_if_empty, why } = target;
     order::give(
         common,
         why,
@@ -57,24 +57,24 @@ fn move_out(common: &Common, region: &str, why: &Why) -> Done {
 
 /// Waits until an execution is over, and reports each stage that ends.
 fn follow(common: &Common, region: &str, execution: &str) -> Done {
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         let view: ExecutionView = client::get(common, &format!("/v1/executions/{execution}"), &[])?;
         for stage in view.stages.iter().filter(|stage| stage.ended.is_some()) {
-            if told.insert(stage.name.clone()) {
+            if reported.insert(stage.name.clone()) {
                 complain(&format!("  {}: {}: {}", stage.name, stage.state, stage.why));
             }
         }
         match view.state {
             State::Succeeded | State::SucceededWithExceptions => return Ok(()),
-            State::Running => std::thread::sleep(LOOK_EVERY),
+            State::Running => std::thread::sleep(POLL_EVERY),
             _ => {
                 let why = view.why.unwrap_or_default();
                 return Err(Exit::No(format!(
                     "{region} is not drained: {execution} is not done: {why}\n{}",
                     order::paste(
                         common,
-                        &format!("`pointsman workflow show {execution}` tells what it waits for")
+                        &format!("`pointsman workflow show {execution}` shows what it waits for")
                     )
                 )));
             }

@@ -1,4 +1,4 @@
-//! `workflow report`: the story of an execution, as text, as JSON, or as one HTML file.
+//! `workflow report`: the incident report of an execution, as text, as JSON, or as one HTML file.
 
 use std::fmt::Write as _;
 use std::path::Path;

@@ -25,7 +25,7 @@ use super::upgrade;
 pub(super) fn run(common: &Common, log: Format) -> Done {
     let refused = |diagnostics: Diagnostics| {
         let config = common.config.display();
-        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has mistakes" };
+        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
         let shown = diagnostics.render(colour(true));
         Exit::unusable(&diagnostics, format!("{shown}{config} {what}; nothing was started"))
     };
@@ -34,21 +34,21 @@ pub(super) fn run(common: &Common, log: Format) -> Done {
         .enable_all()
         .thread_name("control")
         .build()
-        .map_err(|why| Exit::Missing(format!("no event loop: {why}")))?;
+        .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     // Installed first: by default these signals end the process, and loading large zones takes a while.
     // Signals that arrive meanwhile are handled once the daemon serves.
-    let orders = {
+    let signals = {
         let _inside = runtime.enter();
-        Orders::listen().map_err(no_signal)?
+        Signals::listen().map_err(no_signal)?
     };
-    // Mistakes in the configuration are reported when all of it is loaded.
+    // Errors in the configuration are reported by the full load below.
     if let Ok((config, _)) = sys::load_config(&common.config)
         && let Err(why) = runtime.block_on(control::fetch_keys(&config))
     {
         complain(&format!("{why}\n"));
     }
     let (setup, warnings) = sys::load_to_serve(&common.config, None).map_err(refused)?;
-    none_is_dropped(&setup).map_err(refused)?;
+    ensure_no_zone_is_lost(&setup).map_err(refused)?;
     complain(&warnings.render(colour(true)));
     for (zone, diagnostics) in &setup.refused {
         let shown = diagnostics.render(colour(true));
@@ -76,16 +76,16 @@ pub(super) fn run(common: &Common, log: Format) -> Done {
     }
     drop(passed);
     let (setup, made) = sys::make_keys(&setup, None).map_err(refused)?;
-    none_is_dropped(&setup).map_err(refused)?;
+    ensure_no_zone_is_lost(&setup).map_err(refused)?;
     for warning in made.iter() {
         warn!("{warning}");
     }
-    runtime.block_on(serve(common, setup, orders, (sockets, http), predecessor, starting))
+    runtime.block_on(serve(common, setup, signals, (sockets, http), predecessor, starting))
 }
 
 /// Refuses to take over from another daemon if a zone would be lost: the other one may serve from memory what
 /// can no longer be loaded.
-fn none_is_dropped(setup: &Setup) -> Result<(), Diagnostics> {
+fn ensure_no_zone_is_lost(setup: &Setup) -> Result<(), Diagnostics> {
     let vacant = setup.refused.iter().filter(|(zone, _)| setup.image.is_vacant(zone.as_wire()));
     let mut diagnostics = Diagnostics::default();
     vacant.for_each(|(_, why)| diagnostics.extend(why.clone()));
@@ -96,14 +96,14 @@ fn none_is_dropped(setup: &Setup) -> Result<(), Diagnostics> {
 }
 
 /// Signals that ask the daemon for something.
-struct Orders {
+struct Signals {
     /// SIGHUP: reload the configuration.
     reload: Signal,
     /// SIGUSR2: hand over to a new process.
     upgrade: Signal,
 }
 
-impl Orders {
+impl Signals {
     fn listen() -> io::Result<Self> {
         Ok(Self { reload: signal(SignalKind::hangup())?, upgrade: signal(SignalKind::user_defined2())? })
     }
@@ -165,7 +165,7 @@ fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit>
 async fn serve(
     common: &Common,
     setup: Arc<Setup>,
-    mut orders: Orders,
+    mut signals: Signals,
     (mut sockets, http): (Option<Sockets>, Option<std::net::TcpListener>),
     predecessor: Option<Predecessor>,
     starting: Starting,
@@ -176,11 +176,10 @@ async fn serve(
         .map_err(|why| Exit::Missing(format!("sockets cannot be copied for a successor: {why}")))?;
     let http = http.map(TcpListener::from_std).transpose();
     let http = http.map_err(|why| Exit::Missing(format!("`listen: http:` cannot be served: {why}")))?;
-    // Before the store is asked for: signing a large zone takes longer than the previous daemon can do
-    // without its store.
+    // Sign before taking the store: the previous daemon cannot do without its store for as long as a large zone takes.
     let to_sign = Arc::clone(&setup);
     let signed = tokio::task::spawn_blocking(move || control::sign(&to_sign, &to_sign.keys)).await;
-    let signed = signed.map_err(|why| Exit::Missing(format!("signing broke: {why}")))?;
+    let signed = signed.map_err(|why| Exit::Missing(format!("signing panicked: {why}")))?;
     let predecessor = match predecessor {
         Some(predecessor) => Some(wait_for_store(common.clone(), predecessor).await?),
         None => None,
@@ -221,7 +220,7 @@ async fn serve(
         tokio::spawn(async move {
             let left = tokio::task::spawn_blocking(move || predecessor.serving()).await;
             if let Err(why) = left.map_err(io::Error::other).flatten() {
-                warn!(%why, "the daemon that this one takes over from does not take its leave");
+                warn!(%why, "the previous daemon did not exit after the handover");
             }
             if let Some(quic_free) = quic_free {
                 quic_free.cancel();
@@ -240,20 +239,20 @@ async fn serve(
                 }
                 return match (ended, asked_to_stop) {
                     (Ok(End::Succeeded), _) | (Ok(End::Stopped), true) => Ok(()),
-                    (Ok(End::Stopped), false) => Err(Exit::Missing("the daemon ended by itself; its log says why".to_owned())),
-                    (Err(why), _) => Err(Exit::Missing(format!("the daemon broke: {why}"))),
+                    (Ok(End::Stopped), false) => Err(Exit::Missing("the daemon stopped unexpectedly; its log says why".to_owned())),
+                    (Err(why), _) => Err(Exit::Missing(format!("the daemon panicked: {why}"))),
                 };
             }
-            Some(()) = orders.reload.recv() => {
+            Some(()) = signals.reload.recv() => {
                 let reloader = Arc::clone(&reloader);
                 tokio::spawn(async move {
-                    // Mistakes are logged where the reload is refused.
+                    // Errors are logged where the reload is refused.
                     if let Ok(said) = reloader.reload().await {
                         info!("reloaded: {said}");
                     }
                 });
             }
-            Some(()) = orders.upgrade.recv() => {
+            Some(()) = signals.upgrade.recv() => {
                 let reloader = Arc::clone(&reloader);
                 // The outcome is logged where it is decided.
                 tokio::spawn(async move { reloader.upgrade(UPGRADE_WAIT_DEFAULT).await });

@@ -1,4 +1,4 @@
-//! `status` and `explain`: show the daemon's state to people.
+//! `status` and `top`: show the daemon's state, problems first.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use super::status_tables::{aliases, checks, databases, groups, regions, services
 use super::text::{Paint, ago, paint, print, print_json};
 use super::{client, text};
 
-/// Time between two looks of `top`.
-const AGAIN: Duration = Duration::from_secs(2);
+/// The refresh interval of `top`.
+const REFRESH_EVERY: Duration = Duration::from_secs(2);
 
 pub(super) fn run(common: &Common) -> Done {
     let status: Status = client::get(common, "/v1/status", &[])?;
@@ -41,7 +41,7 @@ fn unfinished(common: &Common, status: &Status) -> Result<String, Exit> {
     Ok(super::workflow::under_way(&executions) + &removed.collect::<String>())
 }
 
-/// Shows the status on the whole terminal, and again every [`AGAIN`], until the user ends it.
+/// Shows the status on the whole terminal, and again every [`REFRESH_EVERY`], until the user ends it.
 pub(super) fn top(common: &Common) -> Done {
     let Ok(size) = rustix::termios::tcgetwinsize(std::io::stdout()) else {
         return Err(Exit::No("`top` needs a terminal; `status` prints the same once".to_owned()));
@@ -63,7 +63,7 @@ pub(super) fn top(common: &Common) -> Done {
         }
         // From the upper left corner, with long lines cut off; what is left of an older and longer text is cleared.
         super::text::print_raw(&format!("\x1b[?7l\x1b[H{shown}\x1b[J\x1b[?7h"));
-        std::thread::sleep(AGAIN);
+        std::thread::sleep(REFRESH_EVERY);
         if let Ok(size) = rustix::termios::tcgetwinsize(std::io::stdout()) {
             rows = usize::from(size.ws_row);
         }
@@ -84,13 +84,15 @@ fn show_status(status: &Status, under_way: &str) -> String {
         status.at.strftime("%Y-%m-%dT%H:%M:%SZ"),
     );
     if let Some(why) = &status.blind {
-        let why = format!("this site is blind: {why}; answers are held, and nothing starts");
+        let why = format!(
+            "this site is blind (it assumes that its own network has failed): {why}; answers are held, and no workflow starts"
+        );
         out.push_str(&format!("{}\n", paint(&why, Paint::Bad, colour)));
     }
     if let Some(since) = status.state_new_since {
         let since = ago(since, status.at);
         let why = format!(
-            "the state directory is new since {since}: what was dialled, drained or run before is not known"
+            "the state directory was created {since} ago: earlier dials, overrides and executions are unknown"
         );
         out.push_str(&format!("{}\n", paint(&why, Paint::Warn, colour)));
     }
@@ -98,7 +100,7 @@ fn show_status(status: &Status, under_way: &str) -> String {
         let what =
             reload.zone.as_ref().map_or("the configuration".to_owned(), |zone| format!("the zone {zone}"));
         let since = ago(reload.since, status.at);
-        let why = format!("{what} on disk was not taken over {since} ago: {}", reload.why);
+        let why = format!("{what} on disk was not applied {since} ago: {}", reload.why);
         out.push_str(&format!("{}\n", paint(&why, Paint::Bad, colour)));
     }
     if let Some(why) = &status.disarmed {

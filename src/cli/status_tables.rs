@@ -15,7 +15,7 @@ use super::text::{Cell, Paint, ago, paint, painted, table};
 /// Most services listed one by one. For sites with thousands there are `explain` and `--output json`.
 const SERVICES_LISTED_MAX: usize = 50;
 
-/// The sites that share a store: who leads, who is away, and what is otherwise elsewhere.
+/// The sites that share a store: which one leads, which are away, and how they differ from this site.
 pub(super) fn sites(status: &Status) -> String {
     if status.sites.is_empty() {
         return String::new();
@@ -32,9 +32,9 @@ pub(super) fn sites(status: &Status) -> String {
                 (true, true) if site.leads => ("leads", Paint::Good),
                 (true, true) => ("serves", Paint::Good),
             };
-            let since = site.away_since.map(|since| format!("not heard of for {}", ago(since, status.at)));
+            let since = site.away_since.map(|since| format!("no contact for {}", ago(since, status.at)));
             let blind = site.blind.as_ref().map(|why| format!("blind: {why}"));
-            let lies = site.region.as_ref().map(|region| format!("lies in {region}"));
+            let lies = site.region.as_ref().map(|region| format!("in region {region}"));
             let words: Vec<String> =
                 since.into_iter().chain(blind).chain(site.differs.iter().cloned()).chain(lies).collect();
             vec![
@@ -99,7 +99,7 @@ pub(super) fn databases(geo: &GeoView, now: Timestamp) -> String {
     let rows: Vec<_> = geo.databases.iter().map(row).collect();
     let mut out = table(&["GEO", "KIND", "BUILT", "AGE", "NETWORKS"], &rows);
     if let Some(why) = &geo.trouble {
-        let words = format!("newer files cannot be taken over: {}", why.trim_end());
+        let words = format!("newer files cannot be loaded: {}", why.trim_end());
         out.push_str(&format!("{}\n", paint(&words, Paint::Bad, text::colour(false))));
     }
     out
@@ -171,7 +171,7 @@ pub(super) fn regions(status: &Status) -> String {
             ]
         })
         .collect();
-    table(&["REGION", "HEALTH", "SINCE", "DUTY", "WHY"], &rows)
+    table(&["REGION", "HEALTH", "FOR", "DUTY", "WHY"], &rows)
 }
 
 pub(super) fn checks(status: &Status) -> String {
@@ -231,9 +231,11 @@ pub(super) fn groups(status: &Status) -> String {
         ]);
         // Each voter's report matters when something is wrong. While all is well it is only in the JSON
         // output.
-        let told = group.evidence.iter().flat_map(|evidence| &evidence.told);
-        let told = told.filter(|_| group.standing != Some(Standing::Quorum));
-        rows.extend(told.map(|told| part_of_group(&told.voter, told.says.as_str().into(), told_words(told))));
+        let reports = group.evidence.iter().flat_map(|evidence| &evidence.told);
+        let reports = reports.filter(|_| group.standing != Some(Standing::Quorum));
+        rows.extend(reports.map(|report| {
+            part_of_group(&report.voter, report.says.as_str().into(), describe_report(report))
+        }));
         if let Some(proof) = group.proof.as_ref().filter(|proof| !proof.reason.is_empty()) {
             rows.push(part_of_group("", "".into(), format!("proof: {}", proof.reason)));
         }
@@ -262,12 +264,12 @@ fn proof(proof: Option<&ProofView>) -> Cell {
 }
 
 /// A voter's report, and its age if it is not current.
-fn told_words(told: &MemberReport) -> String {
+fn describe_report(report: &MemberReport) -> String {
     let span = |seconds: u64| show_span(std::time::Duration::from_secs(seconds));
-    match told.answered_ago {
-        Some(0) => told.words.clone(),
-        Some(seconds) => format!("{} · answered {} ago", told.words, span(seconds)),
-        None => format!("{} · has not answered yet", told.words),
+    match report.answered_ago {
+        Some(0) => report.words.clone(),
+        Some(seconds) => format!("{} · answered {} ago", report.words, span(seconds)),
+        None => format!("{} · has not answered yet", report.words),
     }
 }
 
@@ -287,9 +289,9 @@ pub(super) fn services(status: &Status) -> String {
         .map(|service| {
             vec![
                 service.name.as_str().into(),
-                answers_words(&service.answers).into(),
-                format!("{}s", service.ttl).into(),
-                switched_word(service.switched_by).into(),
+                describe_answers(&service.answers).into(),
+                format!("{} s", service.ttl).into(),
+                switched_by_name(service.switched_by).into(),
                 service.rule.as_str().into(),
             ]
         })
@@ -302,7 +304,7 @@ pub(super) fn services(status: &Status) -> String {
     out
 }
 
-/// Alias targets: first those that something is wrong with.
+/// Alias targets: those with a problem first.
 pub(super) fn aliases(views: &[AliasView], now: Timestamp) -> String {
     let mut views: Vec<&AliasView> = views.iter().collect();
     views.sort_by_key(|view| (view.state == AliasState::Current, !view.why.is_empty()));
@@ -329,7 +331,7 @@ pub(super) fn aliases(views: &[AliasView], now: Timestamp) -> String {
             ]
         })
         .collect();
-    let mut out = table(&["ALIAS TARGET", "STATE", "SINCE", "ADDRESSES", "ANSWERED FOR"], &rows);
+    let mut out = table(&["ALIAS TARGET", "STATE", "FOR", "ADDRESSES", "ANSWERED FOR"], &rows);
     if let Some(more @ 1..) = views.len().checked_sub(SERVICES_LISTED_MAX) {
         out.push_str(&format!("… and {more} more; --output json lists them all\n"));
     }
@@ -348,7 +350,7 @@ pub(super) fn workflows(status: &Status) -> String {
             };
             vec![
                 workflow.name.as_str().into(),
-                workflow.trigger.as_deref().unwrap_or("a person").into(),
+                workflow.trigger.as_deref().unwrap_or("an operator starts it").into(),
                 painted(workflow.state.as_str(), paint),
                 workflow.words.as_str().into(),
             ]
@@ -357,7 +359,7 @@ pub(super) fn workflows(status: &Status) -> String {
     table(&["WORKFLOW", "STARTED WHEN", "STATE", "WHY"], &rows)
 }
 
-pub(super) fn answers_words(answers: &[(String, Option<u32>)]) -> String {
+pub(super) fn describe_answers(answers: &[(String, Option<u32>)]) -> String {
     let words: Vec<_> = answers
         .iter()
         .map(|(region, share)| match share {
@@ -371,7 +373,7 @@ pub(super) fn answers_words(answers: &[(String, Option<u32>)]) -> String {
     }
 }
 
-pub(super) fn switched_word(switched_by: SwitchedBy) -> &'static str {
+pub(super) fn switched_by_name(switched_by: SwitchedBy) -> &'static str {
     match switched_by {
         SwitchedBy::Health => "health",
         SwitchedBy::Workflow => "workflow",

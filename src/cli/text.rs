@@ -19,7 +19,7 @@ pub(super) fn print_raw(text: &str) {
 
 /// Prints a value as JSON.
 pub(super) fn print_json(value: &impl Serialize) {
-    let text = serde_json::to_string_pretty(value).expect("views have texts for keys");
+    let text = serde_json::to_string_pretty(value).expect("all keys of a view are strings");
     print_raw(&format!("{text}\n"));
 }
 
@@ -41,9 +41,9 @@ pub(super) fn harmless(text: &str, colours: bool) -> String {
 }
 
 /// Prints to standard error.
-pub(super) fn complain(words: &str) {
-    if !words.is_empty() {
-        let _ = writeln!(std::io::stderr(), "{}", harmless(words.trim_end(), colour(true)));
+pub(super) fn complain(message: &str) {
+    if !message.is_empty() {
+        let _ = writeln!(std::io::stderr(), "{}", harmless(message.trim_end(), colour(true)));
     }
 }
 

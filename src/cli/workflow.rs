@@ -66,7 +66,7 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
 fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
     let (config, _) = sys::load_config(&common.config).map_err(|diagnostics| {
         let config = common.config.display();
-        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has mistakes" };
+        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
         let shown = diagnostics.render(colour(true));
         Exit::unusable(&diagnostics, format!("{shown}workflows are checked against {config}, which {what}"))
     })?;
@@ -101,7 +101,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
         match parse(&SourceText::from_octets(name.clone(), octets), use_, &config) {
             Ok((workflow, warnings)) => {
                 complain(&warnings.render(colour(true)));
-                print(&format!("{name} is sound: {}\n", describe(&workflow)));
+                print(&format!("{name} is valid: {}\n", describe(&workflow)));
             }
             Err(diagnostics) => {
                 complain(&diagnostics.render(colour(true)));
@@ -111,7 +111,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
     }
     match bad {
         0 => Ok(()),
-        n => Err(Exit::No(format!("{n} of {} workflow files have mistakes", uses.len()))),
+        n => Err(Exit::No(format!("{n} of {} workflow files have errors", uses.len()))),
     }
 }
 
@@ -155,13 +155,13 @@ fn list(common: &Common) -> Done {
         .map(|workflow| {
             vec![
                 workflow.name.as_str().into(),
-                workflow.trigger.as_deref().unwrap_or("a person").into(),
+                workflow.trigger.as_deref().unwrap_or("an operator starts it").into(),
                 workflow.state.as_str().into(),
                 workflow.words.as_str().into(),
             ]
         })
         .collect();
-    let mut out = what_is_so(&executions);
+    let mut out = current_headlines(&executions);
     if !out.is_empty() {
         out.push('\n');
     }
@@ -192,14 +192,14 @@ fn list(common: &Common) -> Done {
             })
             .collect();
         out.push('\n');
-        out.push_str(&table(&["OBLIGATION", "REGION", "SINCE", "TRIED", "WHAT", "LAST HEARD"], &rows));
+        out.push_str(&table(&["OBLIGATION", "REGION", "OPEN FOR", "ATTEMPTS", "WHAT", "LAST RESULT"], &rows));
     }
     print(&pasted(common, &out));
     Ok(())
 }
 
 /// Headlines of all executions that are not over, and of the newest one that is.
-pub(super) fn what_is_so(executions: &[ExecutionView]) -> String {
+pub(super) fn current_headlines(executions: &[ExecutionView]) -> String {
     let (over, live): (Vec<_>, Vec<_>) = executions.iter().partition(|view| view.state.is_over());
     headlines(live.into_iter().chain(over.into_iter().next_back()))
 }
@@ -237,18 +237,18 @@ fn decisions(view: &ExecutionView) -> String {
 /// Why an execution is in its state, unless its open decisions say so already.
 fn why(view: &ExecutionView) -> Option<&str> {
     let why = view.why.as_deref()?;
-    let tells = |decision: &Decision| {
+    let explains = |decision: &Decision| {
         let said = decision.what.split_once(": ").map_or(decision.what.as_str(), |(_, said)| said);
         decision.what.contains(why) || why.ends_with(said)
     };
-    (!view.decisions.iter().any(tells)).then_some(why)
+    (!view.decisions.iter().any(explains)).then_some(why)
 }
 
 fn execution_row(view: &ExecutionView, now: Timestamp) -> Vec<super::text::Cell> {
     vec![
         view.id.to_string().into(),
         painted(view.state.words(), state_paint(view.state)),
-        ago(view.started, now).into(),
+        format!("{} ago", ago(view.started, now)).into(),
         view.deactivate.as_str().into(),
         view.activate.as_str().into(),
         why(view).map_or_else(|| view.cause.to_string(), str::to_owned).into(),
@@ -288,7 +288,7 @@ fn from_journal(common: &Common, execution: Option<&str>) -> Option<ExecutionVie
 }
 
 fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
-    let mut out = what_is_so(std::slice::from_ref(view));
+    let mut out = current_headlines(std::slice::from_ref(view));
     out.push_str(&format!(
         "{}  {}  from {} to {}, started {} ago\n  because  {}\n",
         view.id,
@@ -341,7 +341,7 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
             ]
         })
         .collect();
-    out.push_str(&table(&["STAGE", "AGENT", "STATE", "TRIED", "TOOK", "LAST HEARD"], &rows));
+    out.push_str(&table(&["STAGE", "AGENT", "STATE", "ATTEMPTS", "TOOK", "LAST RESULT"], &rows));
     out
 }
 
@@ -357,7 +357,7 @@ fn steer(common: &Common, steered: Steered, word: Word) -> Done {
 fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> Done {
     let Steered { execution, stage, why } = steered;
     let of = match (execution.as_ref().map(|execution| (execution, execution.parse::<u64>())), stage) {
-        (None, _) => Subject::Execution(the_only_one(common, word)?),
+        (None, _) => Subject::Execution(only_candidate(common, word)?),
         (Some((_, Ok(number))), None) => Subject::Obligation(ObligationId(number)),
         (Some((execution, _)), stage) => {
             // The id may be abbreviated; the daemon returns the full one.
@@ -378,7 +378,7 @@ fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> D
 }
 
 /// The execution to steer if the command names none: the only one for which `word` makes sense.
-fn the_only_one(common: &Common, word: Word) -> Result<ExecutionId, Exit> {
+fn only_candidate(common: &Common, word: Word) -> Result<ExecutionId, Exit> {
     let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
     let takes = |view: &&ExecutionView| match word {
         Word::Pause | Word::Cancel => true,
@@ -391,7 +391,7 @@ fn the_only_one(common: &Common, word: Word) -> Result<ExecutionId, Exit> {
         several => {
             let ids = several.iter().map(|view| format!("\n  {}", view.id));
             Err(Exit::No(format!(
-                "more than one execution can be told to {word}, name it:{}",
+                "`{word}` applies to more than one execution; name one of them:{}",
                 ids.collect::<String>()
             )))
         }

@@ -172,7 +172,7 @@ fn what_a_real_alertmanager_cuts_off_or_may_not_say_is_unknown() {
     scene.start_alertmanager("wrong", "");
     scene.alert("Watchdog", "none", true);
     scene.until("unknown", "refused since, the last");
-    scene.until("unknown", "do not belong together");
+    scene.until("unknown", "unknown name or wrong token");
     scene.alertmanager = None;
 
     scene.start_alertmanager("hunter2", "max_alerts: 1");

@@ -99,7 +99,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
     let fenced = "us-east was promoted, on timeline 2; a commit with synchronous_commit = on comes back; \
                   a write as `app` succeeds; eu-west is fenced: a login as `app` is refused; logins given back to app";
     let promoted = "promote-database (http) applied";
-    let rewound = "a person rewinds the old primary in eu-west (pg_rewind)";
+    let rewound = "an operator rewinds the old primary in eu-west (pg_rewind)";
     in_order(
         &text,
         &[
@@ -114,7 +114,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             "-> healthy (flip",
             if real { rewound } else { "" },
             "is live: storefront answers eu-west (policy failover)",
-            "for petstore a person now runs the workflow the other way",
+            "for petstore an operator now runs the workflow the other way",
             if real { "eu-west was promoted, on timeline 3" } else { promoted },
             "is live: petstore answers eu-west (dialled by petstore-failover-",
         ],

@@ -483,10 +483,10 @@ async fn quorum_is_lost(how: How) {
 fn the_report_tells_it_all(daemon: &Daemon) {
     let said = daemon.cli(&["workflow", "report"]);
     for words in [
-        "it broke",
-        "it was known",
+        "failure began",
+        "failure detected",
         "clients were moved",
-        "nobody could write",
+        "time without a writer",
         "sessions/eu-west",
         "promote",
         "clients are sent to us-east 100 %",
@@ -736,10 +736,10 @@ async fn a_broken_configuration_changes_nothing() {
     let said = world.daemon.cli(&["reload"]);
     assert_eq!(said.code, Some(1), "{said}");
     assert!(said.err.contains(&place), "no {place} in: {}", said.err);
-    assert!(said.err.contains("the configuration that runs goes on"), "{}", said.err);
+    assert!(said.err.contains("the running configuration is unchanged"), "{}", said.err);
     assert_eq!(reloaded(), Some(0.0));
     assert_eq!(world.answers(), [Some(EuWest), Some(EuWest)]);
-    let told = || world.daemon.cli(&["status"]).out.contains("the configuration on disk was not taken over");
+    let told = || world.daemon.cli(&["status"]).out.contains("the configuration on disk was not applied");
     assert!(told());
     let failures = || world.daemon.log().matches("daemon.reload_failed").count();
     assert_eq!(failures(), 1);

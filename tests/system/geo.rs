@@ -119,7 +119,7 @@ fn databases_are_replaced_while_the_daemon_serves() {
     assert_eq!(view.databases[0].kind, "GeoLite2-City");
     assert_eq!(daemon.metric("pointsman_geo_reload_success"), Some(0.0));
     let told = daemon.cli(&["status"]);
-    assert!(told.out.contains("newer files cannot be taken over"), "{told}");
+    assert!(told.out.contains("newer files cannot be loaded"), "{told}");
     let checked = daemon.cli(&["check"]);
     assert!(checked.code == Some(1) && checked.err.contains("cut off"), "{checked}");
 

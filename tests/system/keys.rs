@@ -327,7 +327,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     for (text, words) in [(&unsigned, forged), (&config, "put that directory back")] {
         daemon.write("pointsman.yaml", text);
         let said = daemon.cli(&["upgrade"]);
-        assert!(!said.succeeded() && said.err.contains("the daemon that runs goes on"), "{said}");
+        assert!(!said.succeeded() && said.err.contains("the current daemon keeps running"), "{said}");
         assert!(daemon.log().contains(words), "{}", daemon.log());
         assert_eq!(answered(daemon.dns(), RecordType::DNSKEY), served);
     }

@@ -308,7 +308,7 @@ fn a_state_directory_that_is_deleted_is_missed() {
     world.daemon.stop();
     world.start();
     let said = world.daemon.cli(&["status"]);
-    assert!(said.out.contains("the state directory is new since"), "{said}");
+    assert!(said.out.contains("the state directory was created"), "{said}");
 }
 
 #[test]
@@ -436,7 +436,7 @@ fn stops_cleanly_and_in_time_also_while_an_agent_hangs() {
     world.daemon.stop();
     assert!(now() - start < stop_timeout(), "before systemd loses its patience");
     let log = world.daemon.log();
-    assert!(log.contains("calls are still under way; they are looked at again at the next start"), "{log}");
+    assert!(log.contains("calls are still under way; their outcome is checked at the next start"), "{log}");
 }
 
 #[test]
@@ -765,13 +765,13 @@ fn the_committed_configuration_is_sound_and_says_what_it_guarantees() {
     let said = output.to_string();
     assert!(output.succeeded(), "{said}");
     for bound in [
-        "config/pointsman.yaml is sound: 2 regions, 6 checks, 2 clusters with 8 members",
+        "config/pointsman.yaml is valid: 2 regions, 6 checks, 2 clusters with 8 members",
         "a broken eu-west is known within",
-        "answers may be cached for at most",
+        "answers may be cached (TTL) for at most",
         "the last client has left within",
         "a region that was out stays out at least",
         "then its workflow waits                               10s",
-        "without eu-west 100 of 200 (50 %)",
+        "without eu-west: 100 of 200 (50 %)",
         "an operator is asked before another is promoted",
     ] {
         assert!(said.contains(bound), "`{bound}` is not in:\n{said}");
@@ -1048,7 +1048,7 @@ fn a_file_that_is_not_there_is_no_mistake_in_it() {
     {
         let said = pointsman(&none, command);
         assert!(said.code == Some(3) && said.err.contains("cannot read the file"), "{command:?}: {said}");
-        assert!(!said.err.contains("mistake"), "{command:?}: {said}");
+        assert!(!said.err.contains("errors") && !said.err.contains("1 error"), "{command:?}: {said}");
     }
 }
 
@@ -1072,6 +1072,6 @@ fn all_mistakes_are_told_at_once() {
         for broken in &together {
             assert!(said.contains(broken.says), "`{}` is missing:\n{said}", broken.says);
         }
-        assert!(said.contains(&format!(": {} mistakes\n", together.len())), "{said}");
+        assert!(said.contains(&format!(": {} errors\n", together.len())), "{said}");
     }
 }

@@ -200,7 +200,7 @@ const TRIGGERS: &str = ", when: [\
 async fn a_person_is_asked_before_anything_moves_back() {
     let mut world = World::new("orders-cooldown", "", "", DIAL, TRIGGERS).await;
     let said = world.daemon.cli(&["check"]);
-    assert!(said.out.contains("left less than 1h ago nothing moves back by itself"), "{said}");
+    assert!(said.out.contains("left less than 1h ago needs an operator"), "{said}");
     world.start();
     world.fra.set_healthy(false);
     until("the shop to be in ams", PATIENCE, || world.daemon.addresses(SHOP) == ["198.51.100.10"]);

@@ -68,7 +68,7 @@ fn the_package_installs_upgrades_and_removes_cleanly() {
 
     debian.run("apt-get update -q && apt-get install -qy ./pointsman.deb");
     let sound = debian.run("pointsman check");
-    assert!(sound.contains("is sound"), "{sound}");
+    assert!(sound.contains("is valid"), "{sound}");
     assert!(debian.run("pointsman --version").contains("0.1.0"));
     for path in [
         "/usr/share/man/man1/pointsman-region-drain.1.gz",

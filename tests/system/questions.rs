@@ -246,7 +246,7 @@ async fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_for_good() {
         world.told().iter().any(|text| text.contains("role changes are disarmed"))
     });
     let status = world.daemon.cli(&["status"]);
-    assert!(status.out.contains("the state directory is new since"), "{status}");
+    assert!(status.out.contains("the state directory was created"), "{status}");
     let run = ["workflow", "run", "move", "--from", "ams", "--to", "fra", "--reason", "way back"];
     let refused = world.daemon.cli(&run);
     assert!(refused.code == Some(1) && refused.err.contains("role changes are disarmed"), "{refused}");

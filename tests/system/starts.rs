@@ -112,9 +112,9 @@ fn another_program_starts_a_workflow_with_its_token() {
     let site = Site::start("start-webhook", "webhook: {token: {file: token}}", binary());
     let body = r#"{"from": "west", "reason": "work is announced", "parameters": {"file": "webhook"}}"#;
     for (workflow, token, body, status, why) in [
-        ("move", "hunter3", body, "401", "do not belong together"),
-        ("mvoe", "hunter2", body, "401", "do not belong together"),
-        ("move", "hunter2", "west", "400", "Expected is JSON like"),
+        ("move", "hunter3", body, "401", "unknown name or wrong token"),
+        ("mvoe", "hunter2", body, "401", "unknown name or wrong token"),
+        ("move", "hunter2", "west", "400", "Expected JSON like"),
         ("move", "hunter2", r#"{"from": "west"}"#, "400", "missing field `reason`"),
         ("move", "hunter2", r#"{"from": "wset", "reason": "x"}"#, "409", "there is no region `wset`"),
         (

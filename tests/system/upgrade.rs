@@ -478,7 +478,7 @@ fn a_successor_that_does_not_come_to_serve_changes_nothing() {
     let refused = |words: &str| {
         let said = world.upgrade();
         assert_eq!(said.code, Some(1), "{said}");
-        assert!(said.err.contains(words) && said.err.contains("the daemon that runs goes on"), "{said}");
+        assert!(said.err.contains(words) && said.err.contains("the current daemon keeps running"), "{said}");
         // The old process answers and has its store: it writes an order.
         world.drain("us-east");
         assert_eq!(world.duty("us-east"), "drained");

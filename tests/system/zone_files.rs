@@ -168,7 +168,7 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     daemon.write("pointsman.yaml", &config.replace("regions:", "  - {name: d.test, file: d.zone}\nregions:"));
     let said = daemon.cli(&["reload"]);
     assert!(
-        said.err.contains("d.zone") && said.err.contains("the configuration that runs goes on"),
+        said.err.contains("d.zone") && said.err.contains("the running configuration is unchanged"),
         "{said}"
     );
     daemon.write("pointsman.yaml", &config);
@@ -275,7 +275,7 @@ fn no_upgrade_begins_before_all_that_is_served_is_kept() {
     assert!(!kept.join("gone.test").exists());
     let said = daemon.cli(&["upgrade"]);
     assert!(!said.succeeded() && said.err.contains("state/zones/a.test"), "{said}");
-    assert!(said.err.contains("the daemon that runs goes on"), "{said}");
+    assert!(said.err.contains("the current daemon keeps running"), "{said}");
     assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.2"]);
     daemon.stop();
 }
@@ -322,7 +322,7 @@ fn a_reload_takes_over_all_that_is_sound() {
     daemon.write("a.zone", &zone("192.0.2.5", ""));
     daemon.write("pointsman.yaml", &CONFIG.replace("[www.b.test]", "[www.c.test]"));
     let said = daemon.cli(&["reload"]);
-    assert!(said.err.contains("lies in none of the zones") && said.err.contains("goes on"), "{said}");
+    assert!(said.err.contains("lies in none of the zones") && said.err.contains("is unchanged"), "{said}");
     assert_eq!(answers(&daemon), ["192.0.2.3", "192.0.2.2", "192.0.2.20"]);
 
     daemon.write("pointsman.yaml", CONFIG);

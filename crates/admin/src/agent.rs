@@ -1,4 +1,4 @@
-//! HTTP for `pointsman agent run`: daemons hand it calls, with a token.
+//! HTTP for `pointsman agent run`: receives calls from daemons, authenticated by a token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ const CONNECTIONS_MAX: usize = 64;
 const CALL_BYTES_MAX: usize = 1 << 20;
 /// How long a client may take for its part of a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// How old a connection may get: as old as a call takes at most.
+/// The maximum age of a connection, which is the longest that a call can take.
 const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Clone)]
@@ -74,12 +74,12 @@ async fn read<T: DeserializeOwned>(shared: &Shared, request: Request<Body>) -> R
     authorize(request.headers(), Some(&shared.token)).await?;
     let body = body(request, CALL_BYTES_MAX).await?;
     serde_json::from_slice(&body).map_err(|why| {
-        let words = format!("{why}. The daemon may be of a later version than this agent");
-        Refused::new(StatusCode::BAD_REQUEST, "rubbish", words)
+        let message = format!("{why}. The daemon may be of a later version than this agent");
+        Refused::new(StatusCode::BAD_REQUEST, "rubbish", message)
     })
 }
 
-/// Connections whose TLS handshake is done. Clients that are slow at it keep nobody waiting.
+/// Connections whose TLS handshake is done. A slow handshake delays no other client.
 struct Secured {
     address: std::net::SocketAddr,
     streams: mpsc::Receiver<(TlsStream<TcpStream>, std::net::SocketAddr)>,
@@ -112,7 +112,7 @@ impl Listener for Secured {
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
         match self.streams.recv().await {
             Some(stream) => stream,
-            // The task that accepts ends only with this.
+            // Unreachable: the accepting task runs until this listener is dropped.
             None => std::future::pending().await,
         }
     }

@@ -30,19 +30,19 @@ const CONNECTIONS_MAX: usize = 256;
 pub const SETTLED_MAX: usize = 100;
 
 const INDEX: &str = "pointsman\n\
-    /                         in a browser: a page that shows all of this\n\
-    /healthz                  200 while the daemon's loop moves\n\
+    /                         in a browser: the status page\n\
+    /healthz                  200 while the control loop responds\n\
     /readyz                   200 while DNS is served\n\
     /metrics                  for Prometheus\n\
     /v1/status                everything, as JSON\n\
     /v1/explain?name=NAME&client=ADDRESS   why a name is answered the way it is, to this client\n\
-    /v1/executions            workflows that run, and those that are over\n\
-    /v1/executions/ID         one of them\n\
-    /v1/executions/ID/report  what happened in and around it, and why\n\
-    /v1/obligations           what regions still owe\n\
+    /v1/executions            running and finished executions\n\
+    /v1/executions/ID         one execution\n\
+    /v1/executions/ID/report  its incident report\n\
+    /v1/obligations           open obligations, such as an old writer to fence\n\
     /v1/leave/REGION          what stays in a region when it is drained, and the orders that move it\n\
-    /v1/alone                 200 while this site cannot reach the sites' etcd, and so promotes nobody\n\
-    POST /v1/push/NAME        a target's report of itself, with its token\n\
+    /v1/alone                 200 while this site cannot reach the sites' etcd, and so promotes no server\n\
+    POST /v1/push/NAME        a target reports its own state, with its token\n\
     POST /v1/alertmanager/NAME             Alertmanager's webhook, with its token\n\
     POST /v1/workflows/NAME/run            starts a workflow, with its token\n";
 
@@ -151,10 +151,10 @@ async fn report(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let asked = id.clone();
-    let look = shared
+    let query = shared
         .handle
         .look(move |daemon, running| (daemon.execution(&asked, running.now), running.journal.clone()));
-    let (view, journal) = within(look).await?;
+    let (view, journal) = within(query).await?;
     let view = view.ok_or_else(|| Problem::NotFound(format!("there is no execution `{id}`")))?;
     let read = spawn_blocking(move || control::report_on(view, journal.as_ref())).await;
     let report = read.map_err(|why| why.to_string()).flatten();

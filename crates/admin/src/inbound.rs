@@ -29,17 +29,17 @@ const BODY_WAIT: Duration = Duration::from_secs(5);
 /// How long to wait for the expected token to be read from its file.
 const SECRET_WAIT: Duration = Duration::from_secs(2);
 
-/// Why what another program sends is refused.
+/// Why a request from another program is refused.
 pub(super) struct Refused {
     status: StatusCode,
     /// The reason as a metric label.
-    pub word: &'static str,
-    words: String,
+    pub label: &'static str,
+    message: String,
 }
 
 impl Refused {
-    pub fn new(status: StatusCode, word: &'static str, words: impl Into<String>) -> Self {
-        Self { status, word, words: words.into() }
+    pub fn new(status: StatusCode, label: &'static str, message: impl Into<String>) -> Self {
+        Self { status, label, message: message.into() }
     }
 }
 
@@ -57,7 +57,7 @@ impl From<Refusal> for Refused {
 
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
-        let mut response = problem(self.status, &self.words);
+        let mut response = problem(self.status, &self.message);
         let headers = response.headers_mut();
         match self.status {
             // RFC 6750 §3.
@@ -80,17 +80,17 @@ pub(super) async fn push(
     request: Request<Body>,
 ) -> Response {
     let inbox = shared.handle.inbox();
-    match take(inbox, &name, request).await {
-        Ok(()) => Json(json!({"said": format!("{name}: the report is taken in")})).into_response(),
+    match receive_report(inbox, &name, request).await {
+        Ok(()) => Json(json!({"said": format!("{name}: the report was accepted")})).into_response(),
         Err(refused) => {
-            counter!("pointsman_push_refused_total", "to" => "push", "why" => refused.word).increment(1);
-            inbox.refused(&name, &refused.words, Clock.mono());
+            counter!("pointsman_push_refused_total", "to" => "push", "why" => refused.label).increment(1);
+            inbox.refused(&name, &refused.message, Clock.mono());
             refused.into_response()
         }
     }
 }
 
-async fn take(inbox: &Inbox, name: &str, request: Request<Body>) -> Result<(), Refused> {
+async fn receive_report(inbox: &Inbox, name: &str, request: Request<Body>) -> Result<(), Refused> {
     let place = inbox.token_of(name);
     authorize(request.headers(), place.as_ref()).await?;
     let place = place.ok_or(Refusal::Unexpected)?;
@@ -109,17 +109,17 @@ pub(super) async fn alertmanager(
     let place = inbox.token_of_alertmanager(&name);
     let (refused, missed) = match authorize(request.headers(), place.as_ref()).await {
         Err(refused) => (refused, false),
-        Ok(()) => match hear(inbox, &name, place, request).await {
-            Ok(()) => return Json(json!({"said": format!("{name}: taken in")})).into_response(),
+        Ok(()) => match receive_notification(inbox, &name, place, request).await {
+            Ok(()) => return Json(json!({"said": format!("{name}: accepted")})).into_response(),
             Err(refused) => (refused, true),
         },
     };
-    counter!("pointsman_push_refused_total", "to" => "alertmanager", "why" => refused.word).increment(1);
-    inbox.not_notified(&name, &refused.words, missed, Clock.mono());
+    counter!("pointsman_push_refused_total", "to" => "alertmanager", "why" => refused.label).increment(1);
+    inbox.not_notified(&name, &refused.message, missed, Clock.mono());
     refused.into_response()
 }
 
-async fn hear(
+async fn receive_notification(
     inbox: &Inbox,
     name: &str,
     place: Option<SecretRef>,
@@ -127,23 +127,26 @@ async fn hear(
 ) -> Result<(), Refused> {
     let place = place.ok_or(Refusal::Unexpected)?;
     let body = body(request, NOTIFICATION_BYTES_MAX).await?;
-    let told =
+    let notification =
         Notification::read(&body).map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
-    Ok(inbox.notify(name, &place, told, Clock.mono())?)
+    Ok(inbox.notify(name, &place, notification, Clock.mono())?)
 }
 
 /// Checks the request's token against the one stored at `place`. `None` stands for an unknown name, for which
 /// no token is right.
 pub(super) async fn authorize(headers: &HeaderMap, place: Option<&SecretRef>) -> Result<(), Refused> {
-    let denied = |words: &str| Err(Refused::new(StatusCode::UNAUTHORIZED, "denied", words));
+    let denied = |message: &str| Err(Refused::new(StatusCode::UNAUTHORIZED, "denied", message));
     let Some(shown) = bearer(headers) else {
         return denied("no token: send it as `Authorization: Bearer TOKEN`");
     };
-    let wrong = "this name and this token do not belong together";
+    let wrong = "unknown name or wrong token";
     let Some(place) = place else { return denied(wrong) };
     let kept = read_secret(place, Clock.deadline(SECRET_WAIT)).await;
     let kept = kept.map_err(|why| {
-        pointsman_log::error!(event = "push.no_token", "nothing can be taken in: {why}");
+        pointsman_log::error!(
+            event = "push.no_token",
+            "requests are refused, because the token cannot be read: {why}"
+        );
         Refused::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "no_token",
@@ -172,11 +175,11 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 }
 
 pub(super) async fn body(request: Request<Body>, bytes_max: usize) -> Result<Bytes, Refused> {
-    let late = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "late", "the body did not come in time");
+    let late = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "late", "timed out reading the request body");
     let read = tokio::time::timeout(BODY_WAIT, to_bytes(request.into_body(), bytes_max)).await;
     read.map_err(late)?.map_err(|_| {
-        let words = format!("the body is cut off, or larger than {bytes_max} bytes");
-        Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", words)
+        let message = format!("the body is cut off, or larger than {bytes_max} bytes");
+        Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
     })
 }
 

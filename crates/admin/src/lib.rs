@@ -1,7 +1,9 @@
-//! HTTP for reading the daemon's state, and for targets that report themselves with a token; and a Unix
-//! socket for operators, who may also change something.
+//! The daemon's HTTP interfaces: the API and status page on the HTTP port, the control socket, and the listener of a
+//! remote agent.
 //!
-//! Both answer from copies of the same state. Orders are sent to the owner of the state as control messages.
+//! Handlers own no state: they query the control loop by message and answer from copies. The HTTP port changes nothing
+//! without a token, which is checked before the body is read. All other orders need the control socket, whose file
+//! permissions decide who may use it. Every listener limits its connections, and idle clients cannot block others.
 
 mod activity;
 mod agent;

@@ -27,7 +27,7 @@ pub(super) struct Limits {
     /// read their answers.
     pub(super) age_max: Duration,
     /// How long a request that is in progress then may take to end.
-    pub(super) goodbye_max: Duration,
+    pub(super) shutdown_wait: Duration,
 }
 
 impl Limits {
@@ -38,7 +38,7 @@ impl Limits {
             connections_max,
             header_wait: Duration::from_secs(75),
             age_max: Duration::from_secs(600),
-            goodbye_max: Duration::from_secs(30),
+            shutdown_wait: Duration::from_secs(30),
         }
     }
 }
@@ -50,14 +50,14 @@ const IDLE: Duration = Duration::from_secs(1);
 /// client.
 pub(super) async fn serve<L: Listener>(mut listener: L, limits: Limits, router: impl Fn(&L::Io) -> Router) {
     let permits = Arc::new(Semaphore::new(limits.connections_max));
-    let mut guests: Vec<(Arc<Activity>, AbortHandle)> = Vec::new();
+    let mut connections: Vec<(Arc<Activity>, AbortHandle)> = Vec::new();
     loop {
-        // `accept` retries after errors by itself.
+        // `accept` retries after errors internally.
         let (io, _) = listener.accept().await;
         let permit = loop {
-            guests.retain(|(_, task)| !task.is_finished());
+            connections.retain(|(_, task)| !task.is_finished());
             if permits.available_permits() == 0 {
-                let idlest = guests.iter().map(|(guest, task)| (guest.idle(), task));
+                let idlest = connections.iter().map(|(activity, task)| (activity.idle(), task));
                 if let Some((_, task)) =
                     idlest.filter(|(idle, _)| *idle >= IDLE).max_by_key(|(idle, _)| *idle)
                 {
@@ -92,11 +92,11 @@ pub(super) async fn serve<L: Listener>(mut listener: L, limits: Limits, router: 
                 _ = connection.as_mut() => {}
                 () = sleep(limits.age_max) => {
                     connection.as_mut().graceful_shutdown();
-                    let _ = timeout(limits.goodbye_max, connection).await;
+                    let _ = timeout(limits.shutdown_wait, connection).await;
                 }
             }
         });
-        guests.push((activity, task.abort_handle()));
+        connections.push((activity, task.abort_handle()));
     }
 }
 
@@ -109,17 +109,16 @@ mod tests {
 
     use super::*;
 
-    /// The first clients send nothing, send one byte at a time, or never read; the next one is served all the
-    /// same.
+    /// The first clients send nothing, send one byte at a time, or never read; the next one is still served.
     #[tokio::test]
-    async fn nobody_keeps_the_others_out() {
+    async fn slow_clients_do_not_block_others() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let limits = Limits {
             connections_max: 3,
             header_wait: Duration::from_millis(300),
             age_max: Duration::from_millis(600),
-            goodbye_max: Duration::from_millis(600),
+            shutdown_wait: Duration::from_millis(600),
         };
         let large = || async { Body::from(vec![b'x'; 64 << 20]) };
         let router = Router::new().route("/", get(|| async { "here" })).route("/large", get(large));
@@ -157,7 +156,7 @@ mod tests {
 
     /// The first clients stay idle for as long as they may; one is disconnected when another client connects.
     #[tokio::test]
-    async fn the_idle_leave_first() {
+    async fn idle_connections_are_closed_first() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let slow = || async {

@@ -1,11 +1,10 @@
 //! Passes an order to the control loop and turns the result into an HTTP response.
 
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::time::Duration;
 
 use axum::Json;
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use pointsman_control::Handle;
 use pointsman_decide::Order;
 use serde::{Deserialize, Serialize};
@@ -31,7 +30,7 @@ pub(super) async fn carry_out(handle: &Handle, order: Order) -> Response {
         Ok(Err(gone)) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
         Err(_) => problem(
             StatusCode::GATEWAY_TIMEOUT,
-            "the order was taken and is not written yet: the store hangs; `pointsman status` shows whether it holds",
+            "the order was accepted but is not stored yet, because the store hangs; `pointsman status` shows whether it is in force",
         ),
     }
 }

@@ -1,7 +1,7 @@
 //! The control socket: everything that can be read over HTTP, and orders.
 //!
 //! A user who can open the socket may give orders; its mode and its directory decide that. The uid of the
-//! client is recorded beside the owner that the order names.
+//! client is recorded together with the owner that the order names.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -49,7 +49,7 @@ fn open(path: &Path) -> io::Result<UnixListener> {
     }
     if let Ok(there) = std::fs::symlink_metadata(path) {
         if !there.file_type().is_socket() {
-            let why = "there is a file of another kind: name another path as `listen: control:`";
+            let why = "the file exists and is not a socket: name another path as `listen: control:`";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
         // A socket that nobody listens on was left behind by a process that was killed.
@@ -66,10 +66,10 @@ fn open(path: &Path) -> io::Result<UnixListener> {
 
 /// Replaces the socket of a running daemon in one step, so that every client reaches one of the two daemons.
 fn replace(path: &Path) -> io::Result<UnixListener> {
-    let beside = path.with_extension("next");
-    let _ = std::fs::remove_file(&beside);
-    let listener = open(&beside)?;
-    std::fs::rename(&beside, path)?;
+    let temporary = path.with_extension("next");
+    let _ = std::fs::remove_file(&temporary);
+    let listener = open(&temporary)?;
+    std::fs::rename(&temporary, path)?;
     Ok(listener)
 }
 
@@ -110,7 +110,7 @@ struct AskedZone {
     name: String,
 }
 
-/// All records of a zone. They are not for everybody who may read the status: who may fetch a zone is configured.
+/// All records of a zone. The HTTP port does not offer them, because the configuration restricts who may fetch a zone.
 async fn zone(
     State(handle): State<Handle>,
     Query(AskedZone { name }): Query<AskedZone>,
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_socket_that_nobody_listens_on_gives_way() {
+    async fn only_a_stale_socket_is_replaced() {
         let directory = std::env::temp_dir().join(format!("pointsman-control-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let (file, socket) = (directory.join("pointsman.yaml"), directory.join("control.sock"));

@@ -37,7 +37,7 @@ pub(super) async fn run(
     match read(&shared, &workflow, request).await {
         Ok(order) => carry_out(&shared.handle, order).await,
         Err(refused) => {
-            counter!("pointsman_push_refused_total", "to" => "workflow", "why" => refused.word).increment(1);
+            counter!("pointsman_push_refused_total", "to" => "workflow", "why" => refused.label).increment(1);
             refused.into_response()
         }
     }
@@ -51,10 +51,10 @@ async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Ord
     authorize(request.headers(), setup.token_to_start(name).as_ref()).await?;
     let body = body(request, BYTES_MAX).await?;
     let Start { from, to, reason, parameters } = serde_json::from_slice(&body).map_err(|why| {
-        let words = format!(
-            "{why}. Expected is JSON like {{\"from\": \"REGION\", \"reason\": \"…\"}}, with `to` and `parameters` if need be"
+        let message = format!(
+            "{why}. Expected JSON like {{\"from\": \"REGION\", \"reason\": \"…\"}}, optionally with `to` and `parameters`"
         );
-        Refused::new(StatusCode::BAD_REQUEST, "rubbish", words)
+        Refused::new(StatusCode::BAD_REQUEST, "rubbish", message)
     })?;
     let text = |value: serde_json::Value| match value {
         serde_json::Value::String(text) => text,

@@ -1,5 +1,5 @@
-//! Asks resolvers, and Kubernetes (`exposed`), for the addresses of alias targets, ahead of time and outside the control
-//! loop.
+//! Asks resolvers, and Kubernetes (`exposed`), for the addresses of alias targets, ahead of time and outside the
+//! control loop.
 //!
 //! `decide::aliases` says when each is due, and decides what an answer means.
 
@@ -18,59 +18,59 @@ use super::exposed;
 use super::handle::{Handle, WeakHandle};
 use super::resolver::ask;
 
-/// The longest pause before looking which targets are due. A reload looks up new ones itself.
+/// The longest pause between two checks for due targets. A reload resolves new targets itself.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The pause after each report, in which more lookups end: one table is compiled for all of them.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// Lookups at once.
+/// Most concurrent lookups.
 const LOOKUPS_MAX: usize = 64;
 
 /// Looks up all alias targets when they are due, until the daemon ends.
-pub(super) async fn look_after(handle: Handle) {
+pub(super) async fn run(handle: Handle) {
     let weak = WeakHandle::of(handle);
-    let mut asking = Asking::default();
+    let mut in_flight = Lookups::default();
     loop {
         let Some(handle) = weak.upgrade() else { return };
-        let look = handle.look(|daemon, running| {
+        let query = handle.look(|daemon, running| {
             (daemon.due_aliases(running.now.mono), Arc::clone(&daemon.setup().config))
         });
-        let Ok(((due, next), config)) = look.await else { return };
+        let Ok(((due, next), config)) = query.await else { return };
         // Release the handle while resolvers are slow, or it would keep the channel open.
         drop(handle);
-        asking.begin(&mut due.into_iter(), &config);
+        in_flight.begin(&mut due.into_iter(), &config);
         let found = tokio::select! {
-            Some(found) = asking.ended() => found,
+            Some(found) = in_flight.ended() => found,
             () = tokio::time::sleep(next.unwrap_or(PAUSE_MAX).min(PAUSE_MAX)) => continue,
         };
         let Some(handle) = weak.upgrade() else { return };
         if handle.resolved(found).await.is_err() {
             return;
         }
-        // While another process has the store nothing is taken in, and the same targets stay due.
+        // During a handover the control loop ignores results, so the same targets stay due.
         tokio::time::sleep(PAUSE_MIN).await;
     }
 }
 
-/// Looks up these names, and adds each lookup to `found` when it has ended. The configuration says whom to ask.
+/// Looks up these names, and adds each lookup to `found` when it has ended. The configuration names the resolvers.
 pub async fn resolve(names: impl IntoIterator<Item = Name>, config: &Arc<Config>, found: &mut Vec<Lookup>) {
-    let (mut names, mut asking) = (names.into_iter(), Asking::default());
-    asking.begin(&mut names, config);
-    while let Some(more) = asking.ended().await {
+    let (mut names, mut in_flight) = (names.into_iter(), Lookups::default());
+    in_flight.begin(&mut names, config);
+    while let Some(more) = in_flight.ended().await {
         found.extend(more);
-        asking.begin(&mut names, config);
+        in_flight.begin(&mut names, config);
     }
 }
 
 /// The lookups under way.
 #[derive(Default)]
-struct Asking {
+struct Lookups {
     lookups: JoinSet<Lookup>,
     names: HashSet<Name>,
     net: Net,
 }
 
-impl Asking {
-    /// Looks up these names, unless that is under way. Takes no more of them than there may be lookups at once.
+impl Lookups {
+    /// Looks up these names, unless that is under way. Consumes only as many names as [`LOOKUPS_MAX`] allows.
     fn begin(&mut self, names: &mut dyn Iterator<Item = Name>, config: &Arc<Config>) {
         let free = LOOKUPS_MAX.saturating_sub(self.lookups.len());
         let mut servers = config.resolvers.clone();
@@ -92,7 +92,7 @@ impl Asking {
     async fn ended(&mut self) -> Option<Vec<Lookup>> {
         let first = self.lookups.join_next().await?;
         let more = std::iter::from_fn(|| self.lookups.try_join_next());
-        // A lookup that broke returns nothing, and is begun again once no other is under way.
+        // A lookup that panicked returns nothing, and is restarted once no other is under way.
         let found: Vec<Lookup> = std::iter::once(first).chain(more).flatten().collect();
         for lookup in &found {
             self.names.remove(&lookup.target);

@@ -25,7 +25,7 @@ struct UnderWay {
     call: Call,
     began: Mono,
     /// Dropping this sender cancels the call.
-    goes_on: Option<oneshot::Sender<()>>,
+    cancel_on_drop: Option<oneshot::Sender<()>>,
 }
 
 impl Calls {
@@ -49,14 +49,14 @@ impl Calls {
     pub(super) fn perform(&mut self, call: Call) {
         let what = match call.act {
             Act::Apply => "is performed",
-            Act::Observe => "is looked at",
+            Act::Observe => "is observed",
         };
         info!(
             event = "workflow.call", execution = %call.execution, stage = %call.stage, attempt = call.attempt,
             token = %call.token, "{}/{} {what} (attempt {})", call.execution, call.stage, call.attempt
         );
         let (agents, task_call) = (self.agents.clone(), call.clone());
-        let (goes_on, called_off) = oneshot::channel::<()>();
+        let (cancel_on_drop, called_off) = oneshot::channel::<()>();
         let task = self.tasks.spawn(async move {
             tokio::select! {
                 outcome = within(task_call.broken_off_after(), agents.perform(&task_call)) => outcome,
@@ -66,17 +66,18 @@ impl Calls {
                 }
             }
         });
-        self.under_way.insert(task.id(), UnderWay { call, began: Clock.mono(), goes_on: Some(goes_on) });
+        self.under_way
+            .insert(task.id(), UnderWay { call, began: Clock.mono(), cancel_on_drop: Some(cancel_on_drop) });
     }
 
     /// Cancels the calls that nobody needs any more.
-    pub(super) fn call_off(&mut self, is_in_vain: impl Fn(&Call) -> bool) {
-        for under_way in self.under_way.values_mut().filter(|under_way| is_in_vain(&under_way.call)) {
-            under_way.goes_on = None;
+    pub(super) fn call_off(&mut self, is_obsolete: impl Fn(&Call) -> bool) {
+        for under_way in self.under_way.values_mut().filter(|under_way| is_obsolete(&under_way.call)) {
+            under_way.cancel_on_drop = None;
         }
     }
 
-    /// Waits until a call has ended, and returns all that have: each decision looks at every execution, so thousands of
+    /// Waits until a call has ended, and returns all that have: each decision examines every execution, so thousands of
     /// outcomes must share one. `None` if none is in flight. Cancel-safe.
     pub(super) async fn ended(&mut self) -> Option<Vec<(Call, Outcome)>> {
         let first = self.tasks.join_next_with_id().await?;
@@ -92,19 +93,19 @@ impl Calls {
             Ok(ended) => ended,
             Err(broken) => {
                 // The agent panicked, perhaps after it had changed its target: the outcome is unknown.
-                let reason = format!("the agent broke: {broken}");
+                let reason = format!("the agent panicked: {broken}");
                 error!(%reason, "an agent panicked");
                 (broken.id(), Outcome::Unknown { reason, shut: None })
             }
         };
         let UnderWay { call, began, .. } =
             self.under_way.remove(&id).expect("noted when its task was started");
-        let (word, words) = outcome.words();
+        let (kind, description) = outcome.words();
         let took = Clock.mono().since(began);
-        telemetry::call(workflow_of(&call), &call.stage, word, took);
+        telemetry::call(workflow_of(&call), &call.stage, kind, took);
         info!(
             event = "workflow.outcome", execution = %call.execution, stage = %call.stage, attempt = call.attempt,
-            outcome = word, "{}/{}: {word} after {}: {words}", call.execution, call.stage, show_span(took)
+            outcome = kind, "{}/{}: {kind} after {}: {description}", call.execution, call.stage, show_span(took)
         );
         (call, outcome)
     }

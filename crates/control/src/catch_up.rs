@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 /// Time between two attempts.
 pub(super) const EVERY: Duration = Duration::from_secs(10);
-/// A disk that takes longer than this to write a few values is taken to hang.
+/// A disk that takes longer than this to write a few values is assumed to hang.
 const WRITE_WAIT: Duration = Duration::from_secs(30);
 
 /// Values that the store does not have yet; a value of `None` removes its key.
@@ -51,8 +51,8 @@ impl CatchUp {
 }
 
 fn write(directory: &Path, owed: &Owed) -> bool {
-    let (tell, told) = mpsc::channel();
-    let mut store = match Store::open(directory, move |event| drop(tell.send(event))) {
+    let (sender, events) = mpsc::channel();
+    let mut store = match Store::open(directory, move |event| drop(sender.send(event))) {
         Ok(opened) => opened.store,
         Err(why) => {
             debug!(%why, "the store cannot be opened yet");
@@ -66,7 +66,7 @@ fn write(directory: &Path, owed: &Owed) -> bool {
         return false;
     }
     loop {
-        match told.recv_timeout(WRITE_WAIT) {
+        match events.recv_timeout(WRITE_WAIT) {
             Ok(Event::Stored { .. }) => return true,
             Ok(Event::Trouble { .. } | Event::Recovered) => {}
             Ok(Event::Failed { .. }) | Err(_) => return false,

@@ -6,7 +6,7 @@ use pointsman_base::listed;
 use pointsman_config::{Config, Mode};
 use pointsman_decide::{Daemon, Setup};
 
-/// Why the running daemon cannot take over this configuration; `None` if it can.
+/// Why the running daemon cannot apply this configuration; `None` if it can.
 pub(super) fn refusal(daemon: &Daemon, new: &Config) -> Option<String> {
     let fixed = needs_restart(&daemon.setup().config, new);
     match fixed.is_empty() {
@@ -48,14 +48,14 @@ pub(super) fn difference(old: &Config, new: &Config) -> String {
             (old.iter().copied().collect(), new.iter().copied().collect());
         let added: Vec<_> = new.into_iter().filter(|name| !was.contains(name)).collect();
         let gone: Vec<_> = old.into_iter().filter(|name| !is.contains(name)).collect();
-        let mut words = Vec::new();
+        let mut parts = Vec::new();
         if !added.is_empty() {
-            words.push(format!("{what} added: {}", listed(&added)));
+            parts.push(format!("{what} added: {}", listed(&added)));
         }
         if !gone.is_empty() {
-            words.push(format!("{what} gone: {}", listed(&gone)));
+            parts.push(format!("{what} removed: {}", listed(&gone)));
         }
-        words
+        parts
     };
     let zones = |config: &Config| config.zones.iter().map(|zone| zone.name.to_string()).collect::<Vec<_>>();
     let signed = |config: &Config| {
@@ -65,10 +65,10 @@ pub(super) fn difference(old: &Config, new: &Config) -> String {
     let (zones, signed) = ([zones(old), zones(new)], [signed(old), signed(new)]);
     let [old_zones, new_zones] = zones.each_ref().map(|names| names.iter().map(String::as_str).collect());
     let [old_signed, new_signed] = signed.each_ref().map(|names| names.iter().map(String::as_str).collect());
-    let word = |config: &Config| format!("{:?}", config.mode).to_lowercase();
+    let mode_name = |config: &Config| format!("{:?}", config.mode).to_lowercase();
     let mode = match old.mode == new.mode {
         true => Vec::new(),
-        false => vec![format!("mode: {} → {}", word(old), word(new))],
+        false => vec![format!("mode: {} → {}", mode_name(old), mode_name(new))],
     };
     let parts = [
         mode,
@@ -79,9 +79,9 @@ pub(super) fn difference(old: &Config, new: &Config) -> String {
         names("services", old.services.names().collect(), new.services.names().collect()),
         names("checks", old.checks.names().collect(), new.checks.names().collect()),
     ];
-    let words = parts.concat();
-    match words.is_empty() {
-        true => "taken over; no zone, region, cluster, service or check was added or removed".to_owned(),
-        false => words.join("; "),
+    let parts = parts.concat();
+    match parts.is_empty() {
+        true => "applied; no zone, region, cluster, service or check was added or removed".to_owned(),
+        false => parts.join("; "),
     }
 }

@@ -20,10 +20,10 @@ pub(super) fn log(event: &Event) {
             warn!(target: LOG_TARGET, event = kind, %version, "pointsman starts without a store: workflows are paused");
         }
         Event::Relocated { words } => {
-            info!(target: LOG_TARGET, event = kind, "clients are found by new data: {words}")
+            info!(target: LOG_TARGET, event = kind, "new geo databases loaded: {words}")
         }
         Event::Reloaded { words } => {
-            info!(target: LOG_TARGET, event = kind, "configuration taken over: {words}")
+            info!(target: LOG_TARGET, event = kind, "configuration applied: {words}")
         }
         Event::Verdict { check, from, to, reason } => {
             info!(target: LOG_TARGET, event = kind, %check, from = from.word(), to = to.word(), "{check}: {}: {reason}", to.word());
@@ -41,11 +41,11 @@ pub(super) fn log(event: &Event) {
         Event::Blind { blind: true, words } => {
             error!(
                 target: LOG_TARGET, event = kind,
-                "this site takes itself for blind: {words}; it holds its answers and starts nothing"
+                "this site is blind (it assumes that its own network has failed): {words}; it holds its answers and starts no workflow"
             );
         }
         Event::Blind { blind: false, words } => {
-            info!(target: LOG_TARGET, event = kind, "this site sees again: {words}")
+            info!(target: LOG_TARGET, event = kind, "this site is no longer blind: {words}")
         }
         Event::Place { service, region, from, to, why } => {
             let words = format!("{service} in {region}: {from} -> {to}: {why}");
@@ -61,7 +61,7 @@ pub(super) fn log(event: &Event) {
             for answer in services.iter().take(NAMED_MAX) {
                 let regions: Vec<_> = answer.regions.iter().map(|(region, _)| region.as_str()).collect();
                 let (service, regions) = (&answer.service, regions.join("+"));
-                info!(target: LOG_TARGET, event = kind, table = table.0, %service, %regions, ttl = answer.ttl, "{service} answers {regions} for {}s: {}", answer.ttl, answer.rule);
+                info!(target: LOG_TARGET, event = kind, table = table.0, %service, %regions, ttl = answer.ttl, "{service} answers {regions} with TTL {} s: {}", answer.ttl, answer.rule);
             }
             if services.len() > NAMED_MAX {
                 info!(
@@ -81,7 +81,7 @@ pub(super) fn log(event: &Event) {
                     info!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{target} has {addresses}")
                 }
                 _ => {
-                    warn!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{}", alias_words(target, state, &addresses, reason))
+                    warn!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{}", describe_alias(target, state, &addresses, reason))
                 }
             }
         }
@@ -93,7 +93,7 @@ pub(super) fn log(event: &Event) {
                 (None, _) => String::new(),
                 (Some(from), None) => format!(", it was {from}"),
                 (Some(from), Some((gone, come))) => {
-                    format!(", it was {from}: {gone} records gone, {come} come")
+                    format!(", it was {from}: {gone} records removed, {come} added")
                 }
             };
             info!(target: LOG_TARGET, event = kind, %zone, serial, "{zone} is version {serial}{change}");
@@ -162,26 +162,28 @@ pub(super) fn log(event: &Event) {
             info!(target: LOG_TARGET, event = kind, %site, epoch, "{site} leads: it runs the workflows of all sites");
         }
         Event::Leader { leads: false, site, epoch, reason } => {
-            warn!(target: LOG_TARGET, event = kind, %site, epoch, %reason, "{site} leads no more: {reason}");
+            warn!(target: LOG_TARGET, event = kind, %site, epoch, %reason, "{site} is no longer the leader site: {reason}");
         }
         Event::OrderDropped { reason } => {
             warn!(target: LOG_TARGET, event = kind, %reason, "an order is dropped: {reason}");
         }
         Event::Sites { words, .. } => warn!(target: LOG_TARGET, event = kind, "{}", words.replace('\n', " ")),
         Event::Store { healthy: true, .. } => {
-            info!(target: LOG_TARGET, event = kind, "the store takes everything again")
+            info!(target: LOG_TARGET, event = kind, "the store accepts writes again")
         }
         Event::Store { healthy: false, reason } => {
-            error!(target: LOG_TARGET, event = kind, %reason, "the store takes nothing, workflows are paused, DNS goes on: {reason}");
+            error!(target: LOG_TARGET, event = kind, %reason, "the store accepts no writes; workflows are paused, DNS is still served: {reason}");
         }
     }
 }
 
 /// What it means that an alias target is unresolved, stale or gone.
-fn alias_words(target: &str, state: &str, addresses: &str, reason: &str) -> String {
+fn describe_alias(target: &str, state: &str, addresses: &str, reason: &str) -> String {
     match (state, addresses) {
         ("stale", _) => {
-            format!("{target} cannot be looked up, and is answered as it was: {addresses}: {reason}")
+            format!(
+                "{target} cannot be resolved, so its last known addresses are answered: {addresses}: {reason}"
+            )
         }
         ("gone", "") => format!("{target} has no address: {reason}"),
         ("gone", _) => format!(

@@ -50,7 +50,7 @@ async fn places(object: &Exposed, config: &Config, net: &Net) -> Result<Vec<Stri
     match kubernetes::read(net, cluster, &path, &mut Contact::new(WAIT)).await {
         Ok(object) => {
             let places = places_of(&object["status"]);
-            let none = || unknown("it has no address yet, or its controller has taken it back".to_owned());
+            let none = || unknown("it has no address yet, or its controller has withdrawn it".to_owned());
             if places.is_empty() { Err(none()) } else { Ok(places) }
         }
         Err(trouble) if trouble.is(StatusCode::NOT_FOUND) => Err(Resolved::Nothing(trouble.to_string())),

@@ -1,7 +1,7 @@
 //! Reads the fencing state that databases keep, without blocking the control loop.
 //!
-//! Role changes are armed by the result. With a shared store the bars of guards are rebuilt first, because the store
-//! may have lost them.
+//! The result arms role changes. With a shared store, the bars (etcd keys that forbid a guarded server to be the
+//! writer) are rebuilt first, because the store may have lost them.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 /// Time that one node has to answer. After a start, role changes wait for these answers.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// Time between two rounds of questions while answers are missing.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
@@ -26,9 +26,9 @@ pub(super) type Asked = (Order, oneshot::Sender<Result<String, String>>);
 /// Rounds of questions in flight.
 pub(super) struct Fences {
     agents: Agents,
-    looks: JoinSet<Round>,
+    tasks: JoinSet<Round>,
     last: Option<Mono>,
-    /// Counts how often this site has lost the lead.
+    /// Counts how often this site has lost leadership.
     term: u64,
 }
 
@@ -42,32 +42,34 @@ struct Round {
 
 impl Fences {
     pub(super) fn new(agents: Agents) -> Self {
-        Self { agents, looks: JoinSet::new(), last: None, term: 0 }
+        Self { agents, tasks: JoinSet::new(), last: None, term: 0 }
     }
 
     /// Asks every node of every database that a workflow may move, and rebuilds the bars if role changes are not armed.
-    pub(super) fn look(&mut self, daemon: &Daemon, asked: Option<Asked>) {
+    pub(super) fn start_round(&mut self, daemon: &Daemon, asked: Option<Asked>) {
         let (now, setup) = (Clock.now(), daemon.setup());
         self.last = Some(now.mono);
         // While role changes are armed, a promotion may be changing the bars.
         let rebuilds =
             setup.config.store.etcd.is_some() && (daemon.wants_fences() || daemon.disarmed().is_some());
-        let mut looks = JoinSet::new();
+        let mut tasks = JoinSet::new();
         for op in databases(&setup.config, &setup.workflows) {
-            // No guard runs beside a cluster that chooses its writer itself.
+            // No guard runs for a cluster that chooses its writer itself.
             let history = (rebuilds && op.spanning_patroni().is_none())
                 .then(|| daemon.writer_history(&op.cluster, now));
-            looks.spawn(look_at(self.agents.clone(), op, history, setup.config.site.name.clone()));
+            tasks.spawn(read_database(self.agents.clone(), op, history, setup.config.site.name.clone()));
         }
         let term = self.term;
-        self.looks.spawn(async move {
+        self.tasks.spawn(async move {
             let (mut found, mut failure) = (Vec::new(), None);
-            while let Some(memories) = looks.join_next().await {
+            while let Some(memories) = tasks.join_next().await {
                 match memories {
                     Ok(Ok(memories)) => found.extend(memories),
                     Ok(Err(why)) => failure = Some(why),
-                    Err(broken) if rebuilds => failure = Some(format!("rebuilding the bars broke: {broken}")),
-                    Err(broken) => error!(%broken, "asking a database what it remembers broke"),
+                    Err(broken) if rebuilds => {
+                        failure = Some(format!("rebuilding the bars panicked: {broken}"))
+                    }
+                    Err(broken) => error!(%broken, "reading a database's fencing state panicked"),
                 }
             }
             found.sort_by(|one: &Memory, other| {
@@ -78,15 +80,15 @@ impl Fences {
     }
 
     /// Asks again if no round is in flight and the last one began [`AGAIN_AFTER`] ago.
-    pub(super) fn look_again(&mut self, daemon: &Daemon) {
+    pub(super) fn start_round_if_due(&mut self, daemon: &Daemon) {
         let rested = self.last.is_none_or(|last| Clock.mono().since(last) >= AGAIN_AFTER);
-        if self.looks.is_empty() && rested {
-            self.look(daemon, None);
+        if self.tasks.is_empty() && rested {
+            self.start_round(daemon, None);
         }
     }
 
     /// Discards the results of the rounds in flight. The store may lose their bars before this site leads again.
-    pub(super) fn lead_lost(&mut self) {
+    pub(super) fn leadership_lost(&mut self) {
         self.term += 1;
         self.last = None;
     }
@@ -95,9 +97,11 @@ impl Fences {
     /// round is in flight. Cancel-safe.
     pub(super) async fn found(&mut self) -> Option<(Vec<Memory>, Option<Asked>)> {
         loop {
-            let Round { term, found, asked } = self.looks.join_next().await?.ok()?;
+            let Round { term, found, asked } = self.tasks.join_next().await?.ok()?;
             let why = match found {
-                _ if term != self.term => "this site lost the lead while it asked the databases".to_owned(),
+                _ if term != self.term => {
+                    "this site lost leadership while it queried the databases".to_owned()
+                }
                 Ok(found) => return Some((found, asked)),
                 Err(why) => {
                     warn!(
@@ -115,17 +119,18 @@ impl Fences {
 }
 
 /// Asks the nodes of one database. With a `history`, it also rebuilds the bars in the name of the leading `site`.
-async fn look_at(
+async fn read_database(
     agents: Agents,
     op: DatabaseOp,
     history: Option<WriterHistory>,
     site: String,
 ) -> Result<Vec<Memory>, String> {
-    let Some(history) = history else { return Ok(agents.remembered(&op, PATIENCE).await) };
+    let Some(history) = history else { return Ok(agents.remembered(&op, ANSWER_WAIT).await) };
     let failed = |why| format!("the bars of `{}` cannot be rebuilt in etcd: {why}", op.cluster);
     // Before the servers are asked, so that a bar that is set meanwhile is not judged by an older observation.
     let bars = agents.guards().bars(&op.cluster, &site).await.map_err(failed)?;
-    let (memories, servers) = tokio::join!(agents.remembered(&op, PATIENCE), agents.observed(&op, PATIENCE));
+    let (memories, servers) =
+        tokio::join!(agents.remembered(&op, ANSWER_WAIT), agents.observed(&op, ANSWER_WAIT));
     let plan = history.plan_bars(&servers, &memories, op.mysql.is_some());
     bars.rebuild(plan.as_ref()).await.map_err(failed)?;
     Ok(memories)
@@ -138,16 +143,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn roles_are_armed_only_by_a_round_of_this_lead_that_has_written_its_bars() {
+    async fn only_a_successful_round_of_the_current_term_arms_roles() {
         for (found, loses_lead, is_handed_over) in [
             (Ok(Vec::new()), false, true),
             (Ok(Vec::new()), true, false),
             (Err("no space".to_owned()), false, false),
         ] {
             let mut fences = Fences::new(Agents::new(Net::new()));
-            fences.looks.spawn(std::future::ready(Round { term: fences.term, found, asked: None }));
+            fences.tasks.spawn(std::future::ready(Round { term: fences.term, found, asked: None }));
             if loses_lead {
-                fences.lead_lost();
+                fences.leadership_lost();
             }
             assert_eq!(fences.found().await.is_some(), is_handed_over);
         }

@@ -1,4 +1,4 @@
-//! Decides when files that changed are read. A changed file is read once two looks in a row have found it the same,
+//! Decides when files that changed are read. A changed file is read once two polls in a row have found it the same,
 //! because it may still be being written.
 //!
 //! ```text
@@ -14,7 +14,7 @@
 use pointsman_base::FileStamp;
 
 /// Stamps of all files; `None` for a file that is missing.
-pub(super) type Looks = Vec<Option<FileStamp>>;
+pub(super) type Stamps = Vec<Option<FileStamp>>;
 
 /// How the files on disk compare with those that were loaded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -23,17 +23,17 @@ pub(super) enum FileChange {
     #[default]
     Loaded,
     /// The files differ from those loaded, and may still be being written.
-    Changing(Looks),
-    /// Files with these stamps were read and could not be taken over.
-    Refused(Looks),
+    Changing(Stamps),
+    /// Files with these stamps were read and could not be applied.
+    Refused(Stamps),
 }
 
-/// What to do after a look at the files.
+/// What to do after a poll of the files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Step {
+pub(super) enum FileAction {
     /// Do nothing.
     Wait,
-    /// Read the files: two looks in a row found the same change.
+    /// Read the files: two polls in a row found the same change.
     Read,
     /// Clear the error: the loaded files are back on disk.
     Recovered,
@@ -41,17 +41,17 @@ pub(super) enum Step {
 
 impl FileChange {
     /// Compares the files on disk (`seen`) with those that were loaded.
-    pub fn look(&mut self, seen: &Looks, loaded: &Looks) -> Step {
+    pub fn poll(&mut self, seen: &Stamps, loaded: &Stamps) -> FileAction {
         if seen == loaded {
             let was = std::mem::take(self);
-            return if matches!(was, Self::Refused(_)) { Step::Recovered } else { Step::Wait };
+            return if matches!(was, Self::Refused(_)) { FileAction::Recovered } else { FileAction::Wait };
         }
         match self {
-            Self::Refused(refused) if refused == seen => Step::Wait,
-            Self::Changing(before) if before == seen => Step::Read,
+            Self::Refused(refused) if refused == seen => FileAction::Wait,
+            Self::Changing(before) if before == seen => FileAction::Read,
             _ => {
                 *self = Self::Changing(seen.clone());
-                Step::Wait
+                FileAction::Wait
             }
         }
     }
@@ -61,34 +61,34 @@ impl FileChange {
 mod tests {
     use super::*;
 
-    fn looks(size: u64) -> Looks {
+    fn stamps(size: u64) -> Stamps {
         vec![Some(FileStamp { size, ..FileStamp::default() }), None]
     }
 
     #[test]
-    fn a_change_is_taken_when_it_was_seen_twice() {
-        let (loaded, mut state) = (looks(1), FileChange::default());
-        let mut look = |size, expected| assert_eq!(state.look(&looks(size), &loaded), expected, "{size}");
-        look(1, Step::Wait);
-        look(2, Step::Wait);
-        look(3, Step::Wait);
-        look(3, Step::Read);
-        look(3, Step::Read);
-        look(1, Step::Wait);
-        look(3, Step::Wait);
-        look(3, Step::Read);
+    fn a_change_is_read_when_it_was_seen_twice() {
+        let (loaded, mut state) = (stamps(1), FileChange::default());
+        let mut poll = |size, expected| assert_eq!(state.poll(&stamps(size), &loaded), expected, "{size}");
+        poll(1, FileAction::Wait);
+        poll(2, FileAction::Wait);
+        poll(3, FileAction::Wait);
+        poll(3, FileAction::Read);
+        poll(3, FileAction::Read);
+        poll(1, FileAction::Wait);
+        poll(3, FileAction::Wait);
+        poll(3, FileAction::Read);
     }
 
     #[test]
-    fn what_is_broken_is_read_once() {
-        let (loaded, mut state) = (looks(1), FileChange::Refused(looks(2)));
-        let mut look = |size, expected| assert_eq!(state.look(&looks(size), &loaded), expected, "{size}");
-        look(2, Step::Wait);
-        look(2, Step::Wait);
-        look(3, Step::Wait);
-        look(3, Step::Read);
-        let mut state = FileChange::Refused(looks(2));
-        assert_eq!(state.look(&loaded, &loaded), Step::Recovered);
-        assert_eq!(state.look(&loaded, &loaded), Step::Wait);
+    fn invalid_files_are_read_once() {
+        let (loaded, mut state) = (stamps(1), FileChange::Refused(stamps(2)));
+        let mut poll = |size, expected| assert_eq!(state.poll(&stamps(size), &loaded), expected, "{size}");
+        poll(2, FileAction::Wait);
+        poll(2, FileAction::Wait);
+        poll(3, FileAction::Wait);
+        poll(3, FileAction::Read);
+        let mut state = FileChange::Refused(stamps(2));
+        assert_eq!(state.poll(&loaded, &loaded), FileAction::Recovered);
+        assert_eq!(state.poll(&loaded, &loaded), FileAction::Wait);
     }
 }

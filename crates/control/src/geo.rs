@@ -1,4 +1,4 @@
-//! Reloads the geo databases, which tell where clients are, when their files change.
+//! Reloads the geo databases, which locate clients, when their files change.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use pointsman_log::warn;
 use pointsman_sys as sys;
 use tokio::time::sleep;
 
-use super::file_change::{FileChange, Step};
+use super::file_change::{FileAction, FileChange};
 use super::handle::DaemonStopped;
 use super::reload::Reloader;
 
@@ -15,25 +15,25 @@ impl Reloader {
     /// Watches the files until the daemon ends.
     pub async fn watch_geo(&self) {
         let mut state = FileChange::default();
-        while self.look_at_geo(&mut state).await.is_ok() {}
+        while self.poll_geo(&mut state).await.is_ok() {}
     }
 
-    async fn look_at_geo(&self, state: &mut FileChange) -> Result<(), DaemonStopped> {
+    async fn poll_geo(&self, state: &mut FileChange) -> Result<(), DaemonStopped> {
         let base = self.handle.look(|daemon, _| Arc::clone(daemon.setup())).await?;
         sleep(base.config.geo.check_every).await;
         // A reload reads the same files: wait until it is done.
         let _turn = self.turn.lock().await;
         let base = self.handle.look(|daemon, _| Arc::clone(daemon.setup())).await?;
         let config = Arc::clone(&base.config);
-        // The files may lie on a slow network mount.
+        // The files may be on a slow network mount.
         let Ok(seen) = tokio::task::spawn_blocking(move || sys::geo_stamps(&config.geo)).await else {
             return Ok(());
         };
         let loaded = base.world.databases().iter().map(|database| Some(database.stamp)).collect();
-        match state.look(&seen, &loaded) {
-            Step::Wait => Ok(()),
-            Step::Recovered => self.handle.geo_trouble(None).await,
-            Step::Read => match read(&base).await {
+        match state.poll(&seen, &loaded) {
+            FileAction::Wait => Ok(()),
+            FileAction::Recovered => self.handle.geo_trouble(None).await,
+            FileAction::Read => match read(&base).await {
                 Ok(setup) => {
                     *state = FileChange::Loaded;
                     self.handle.relocate(base, setup).await.map(drop)
@@ -47,7 +47,7 @@ impl Reloader {
     }
 }
 
-/// Reads the files and returns the same setup with them, or every mistake in them.
+/// Reads the files and returns the same setup with them, or all errors in them.
 async fn read(base: &Arc<Setup>) -> Result<Arc<Setup>, String> {
     let base = Arc::clone(base);
     let read = tokio::task::spawn_blocking(move || {

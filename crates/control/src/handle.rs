@@ -25,20 +25,20 @@ pub(super) type StateQuery = Box<dyn FnOnce(&Daemon, &Running) + Send>;
 /// A message to the control loop.
 pub(super) enum ControlMessage {
     /// Runs a closure on the state, which copies what its caller needs.
-    Look(StateQuery),
+    Query(StateQuery),
     /// An operator's order.
     Order(Order, oneshot::Sender<Result<String, String>>),
     /// Swaps the geo databases. The first setup is the one that the second was made from: if another one runs
     /// by now, the message is ignored and answered `false`.
     Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
-    /// Why newer geo databases cannot be taken over; `None` clears the error.
+    /// Why newer geo databases cannot be loaded; `None` clears the error.
     GeoTrouble(Option<String>),
     /// Another configuration, read and validated, with its zones updated and signed.
     Reconfigure(Arc<Setup>, Compiled, oneshot::Sender<Result<String, String>>),
     /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
     /// only for this setup.
     Keys(Arc<Setup>, Vec<ZoneView>, Option<Vec<Arc<ZoneKeys>>>),
-    /// What resolvers say of alias targets.
+    /// The results of resolving alias targets.
     Resolved(Vec<Lookup>),
     /// Result of testing whether workflows could be carried out now.
     Ready(Vec<Readiness>),
@@ -66,15 +66,15 @@ pub(super) struct TestRequest {
 /// Why a reload was refused.
 #[derive(Clone, Debug)]
 pub(super) struct ReloadRefused {
-    /// All mistakes in full, for the log and for the operator who asked.
-    pub words: String,
+    /// All errors in full, for the log and for the operator who asked.
+    pub message: String,
     /// One line, for `pointsman status` and the like.
     pub brief: String,
 }
 
 impl From<String> for ReloadRefused {
-    fn from(words: String) -> Self {
-        Self { brief: words.clone(), words }
+    fn from(message: String) -> Self {
+        Self { brief: message.clone(), message }
     }
 }
 
@@ -115,7 +115,7 @@ pub enum TraceEvent {
     Round {
         /// Name of the group.
         group: String,
-        /// One word for each voter's answer.
+        /// The kind of each voter's answer.
         voters: Vec<&'static str>,
     },
     /// An event, as logged and journalled.
@@ -150,11 +150,11 @@ impl Handle {
     ) -> Result<T, DaemonStopped> {
         let (reply, seen) = oneshot::channel();
         let look = move |daemon: &Daemon, running: &Running| drop(reply.send(look(daemon, running)));
-        self.messages.send(ControlMessage::Look(Box::new(look))).await.map_err(|_| DaemonStopped)?;
+        self.messages.send(ControlMessage::Query(Box::new(look))).await.map_err(|_| DaemonStopped)?;
         seen.await.map_err(|_| DaemonStopped)
     }
 
-    /// Inbox for reports that targets send by themselves.
+    /// Inbox for the reports that targets push.
     pub fn inbox(&self) -> &Inbox {
         &self.inbox
     }
@@ -166,7 +166,7 @@ impl Handle {
         said.await.map_err(|_| DaemonStopped)
     }
 
-    /// Takes over another configuration, with its zones updated and signed.
+    /// Applies a new configuration, with its zones updated and signed.
     pub(super) async fn reconfigure(
         &self,
         setup: Arc<Setup>,
@@ -190,7 +190,7 @@ impl Handle {
         self.messages.send(ControlMessage::Keys(setup, zones, keys)).await.map_err(|_| DaemonStopped)
     }
 
-    /// Reports what resolvers say of alias targets.
+    /// Reports the results of resolving alias targets.
     pub(super) async fn resolved(&self, lookups: Vec<Lookup>) -> Result<(), DaemonStopped> {
         self.messages.send(ControlMessage::Resolved(lookups)).await.map_err(|_| DaemonStopped)
     }
@@ -216,7 +216,7 @@ impl Handle {
         said.await.map_err(|_| DaemonStopped)
     }
 
-    /// Records why newer geo databases cannot be taken over; `None` clears the error.
+    /// Records why newer geo databases cannot be loaded; `None` clears the error.
     pub(super) async fn geo_trouble(&self, why: Option<String>) -> Result<(), DaemonStopped> {
         self.messages.send(ControlMessage::GeoTrouble(why)).await.map_err(|_| DaemonStopped)
     }

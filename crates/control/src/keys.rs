@@ -1,4 +1,4 @@
-//! Looks after the keys of signed zones, outside the control loop.
+//! Maintains the keys of signed zones, outside the control loop.
 //!
 //! ```text
 //!            ┌───────────────── every few seconds ─────────────────┐
@@ -33,21 +33,21 @@ use super::shared_keys::Sharing;
 const EVERY: Duration = Duration::from_secs(5);
 /// Time to the next round while a change waits to be served.
 const SOON: Duration = Duration::from_millis(250);
-/// So many times in a row other sites may not take new keys before that is reported: they may have newer ones.
+/// How often in a row the other sites may refuse new keys before that is reported. They may just have newer keys.
 const REFUSALS_MAX: u32 = 2;
 
-/// Looks after the zones' keys until the daemon ends.
-pub(super) async fn look_after(handle: Handle) {
+/// Maintains the zones' keys until the daemon ends.
+pub(super) async fn run(handle: Handle) {
     let weak = WeakHandle::of(handle);
-    let mut keeper = Keeper::default();
-    while let Some(pause) = keeper.round(&weak).await {
+    let mut maintenance = KeyMaintenance::default();
+    while let Some(pause) = maintenance.round(&weak).await {
         tokio::time::sleep(pause).await;
     }
 }
 
 /// State kept from round to round.
 #[derive(Default)]
-struct Keeper {
+struct KeyMaintenance {
     /// What each zone's parent answered last, and when.
     parents: HashMap<Name, (ParentSays, Timestamp)>,
     /// When each zone's parent is to be asked again.
@@ -65,7 +65,7 @@ struct Keeper {
 }
 
 /// Result of one round for one zone.
-struct Tended {
+struct ZoneResult {
     view: ZoneView,
     keys: Option<Arc<ZoneKeys>>,
     ring: Option<KeyRing>,
@@ -75,11 +75,11 @@ struct Tended {
     offer: Option<OrderKind>,
 }
 
-impl Keeper {
+impl KeyMaintenance {
     /// Runs one round and returns the time until the next; `None` if the daemon has ended.
     async fn round(&mut self, weak: &WeakHandle) -> Option<Duration> {
         let handle = weak.upgrade()?;
-        let look = handle.look(|daemon, running| {
+        let query = handle.look(|daemon, running| {
             let setup = Arc::clone(daemon.setup());
             let zones = sys::signed_zones(&setup.config);
             let shared =
@@ -87,7 +87,7 @@ impl Keeper {
             let shared: HashMap<_, _> = shared.collect();
             (setup, daemon.keys_in_force(), running.serving, daemon.decides(), shared)
         });
-        let (setup, in_force, serving, leads, mut shared) = look.await.ok()?;
+        let (setup, in_force, serving, leads, mut shared) = query.await.ok()?;
         // Release the handle while parents and disks are slow, or it would keep the channel open.
         drop(handle);
         if !self.setup.as_ref().is_some_and(|known| Arc::ptr_eq(known, &setup)) {
@@ -107,7 +107,7 @@ impl Keeper {
         let secret = secret.and_then(|etcd| etcd.secret.as_ref());
         for (zone, dnssec) in sys::signed_zones(&setup.config).filter(|(zone, _)| served(zone)) {
             let newest = shared.remove(&zone.name);
-            let tending = Tending {
+            let task = ZoneTask {
                 zone: zone.name.clone(),
                 dnssec: dnssec.clone(),
                 in_force: in_force.iter().find(|keys| *keys.zone() == zone.name).cloned(),
@@ -119,17 +119,17 @@ impl Keeper {
                 sharing: secret.map(|secret| Sharing { secret: secret.clone(), newest }),
                 now,
             };
-            let mut tended = spawn_blocking(move || tending.tend()).await.ok()?;
-            if let Some(offer) = tended.offer.take() {
+            let mut result = spawn_blocking(move || task.run()).await.ok()?;
+            if let Some(offer) = result.offer.take() {
                 let (owner, reason) = (site.clone(), "the keys have changed".to_owned());
                 let taken = weak.upgrade()?.order(Order { owner, reason, what: offer }).await.ok()?;
-                self.offered(&mut tended.view, taken);
+                self.offered(&mut result.view, taken);
             }
-            zones.push(self.tell(tended));
+            zones.push(self.log_changes(result));
         }
-        let wanted: Vec<_> = zones.iter().filter_map(|tended| tended.keys.clone()).collect();
+        let wanted: Vec<_> = zones.iter().filter_map(|result| result.keys.clone()).collect();
         let same = wanted.len() == in_force.len() && wanted.iter().all(|keys| in_force.contains(keys));
-        let views: Vec<_> = zones.into_iter().map(|tended| tended.view).collect();
+        let views: Vec<_> = zones.into_iter().map(|result| result.view).collect();
         let settled = same && self.asking.is_empty() && views.iter().all(|view| view.in_force || !serving);
         let next = views.iter().filter_map(|view| view.next).min();
         let due = next.and_then(|next| Duration::try_from(next.duration_since(now.wall)).ok());
@@ -172,41 +172,43 @@ impl Keeper {
     }
 
     /// Logs new keys, key state changes, and each new problem once.
-    fn tell(&mut self, mut tended: Tended) -> Tended {
-        let zone = tended.view.zone.clone();
-        for (tag, role) in &tended.made {
+    fn log_changes(&mut self, mut result: ZoneResult) -> ZoneResult {
+        let zone = result.view.zone.clone();
+        for (tag, role) in &result.made {
             info!(event = "dnssec.key_made", %zone, tag, %role, "{zone} has a new key: {role} {tag}");
         }
-        for Turn { tag, role, to } in &tended.turns {
+        for Turn { tag, role, to } in &result.turns {
             let state = to.map_or("forgotten", |state| state.word());
             info!(event = "dnssec.key", %zone, tag, %role, state, "{role} {tag} of {zone} is {state} now");
         }
-        if let (Some(ring), Some(keys)) = (tended.ring.take(), &tended.keys) {
+        if let (Some(ring), Some(keys)) = (result.ring.take(), &result.keys) {
             self.read.insert(zone.clone(), (ring, Arc::clone(keys)));
         }
-        let differs = match &tended.view.parent {
+        let differs = match &result.view.parent {
             ParentView::Differs { why, .. } => Some(why.clone()),
             _ => None,
         };
-        let trouble = tended.view.trouble.clone().or(differs);
+        let trouble = result.view.trouble.clone().or(differs);
         match (&trouble, self.troubles.get(&zone)) {
-            (Some(why), before) if before != Some(why) => match tended.view.trouble {
+            (Some(why), before) if before != Some(why) => match result.view.trouble {
                 Some(_) => error!(event = "dnssec.keys_stuck", %zone, "{zone}: {why}"),
                 None => warn!(event = "dnssec.parent_differs", %zone, "{why}"),
             },
-            (None, Some(_)) => info!(event = "dnssec.keys_well", %zone, "the keys of {zone} are well again"),
+            (None, Some(_)) => {
+                info!(event = "dnssec.keys_well", %zone, "the keys of {zone} have no problem any more")
+            }
             _ => {}
         }
         match trouble {
             Some(why) => drop(self.troubles.insert(zone, why)),
             None => drop(self.troubles.remove(&zone)),
         }
-        tended
+        result
     }
 }
 
 /// One zone's work in one round; runs on a thread that may block on disks.
-struct Tending {
+struct ZoneTask {
     zone: Name,
     dnssec: Dnssec,
     in_force: Option<Arc<ZoneKeys>>,
@@ -218,8 +220,8 @@ struct Tending {
     now: Now,
 }
 
-impl Tending {
-    fn tend(self) -> Tended {
+impl ZoneTask {
+    fn run(self) -> ZoneResult {
         let offer = self.sharing.as_ref().map_or(Ok(None), |sharing| sharing.sync(&self.zone, &self.dnssec));
         let result = offer.and_then(|offer| Ok((offer, self.advance()?)));
         let result = result.and_then(|(offer, moved)| Ok((self.keys(&moved.ring)?, moved, offer)));
@@ -231,7 +233,7 @@ impl Tending {
                     let entries: Vec<&SigningKey> = keys.key_signers().iter().map(AsRef::as_ref).collect();
                     view.parent = says.compare(&self.zone, &ring, &entries, *at);
                 }
-                Tended { view, keys: Some(keys), ring: Some(ring), made, turns, offer }
+                ZoneResult { view, keys: Some(keys), ring: Some(ring), made, turns, offer }
             }
             // Keep the keys that are served now.
             Err(why) => {
@@ -239,7 +241,7 @@ impl Tending {
                 let mut view = ZoneView::of(&self.zone, &ring, &self.dnssec.policy, wall);
                 view.trouble = Some(why);
                 let (made, turns) = (Vec::new(), Vec::new());
-                Tended { view, keys: self.in_force, ring: None, made, turns, offer: None }
+                ZoneResult { view, keys: self.in_force, ring: None, made, turns, offer: None }
             }
         }
     }

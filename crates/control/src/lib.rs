@@ -1,5 +1,9 @@
-//! The control loop: the only task that owns mutable state. It takes in messages, decides, compiles at most
-//! one new table, publishes it, and writes the journal.
+//! The control loop, and the background tasks that feed it. The loop handles messages, lets `pointsman_decide` decide,
+//! publishes at most one new table per turn, starts agent calls, and writes the journal.
+//!
+//! The loop is the only owner of the daemon's state; other tasks reach it by message only. It never waits for a disk, a
+//! target or a client. A table is published only if it is newer than the served one, and an invalid configuration
+//! never replaces a valid one.
 //!
 //! - `run`: the loop itself
 //! - `handle`: how other tasks send it messages
@@ -7,14 +11,16 @@
 //! - `notices`: messages to notification channels in flight
 //! - `restore`: reads back what an earlier process stored
 //! - `catch_up`: retries a store that could not be opened for writing
-//! - `reload`, `change`, `geo`, `zone_files`: take over another configuration, zone or geo database
+//! - `reload`, `change`, `geo`, `zone_files`: apply a new configuration, zone or geo database
 //! - `file_change`: decides when files that changed are read
-//! - `aliases`: asks resolvers for the addresses of alias targets
+//! - `aliases`, `resolver`, `exposed`: resolve alias targets
 //! - `keys`, `parent`: roll the keys of signed zones and check the DS records at their parents
 //! - `signatures`: signs zones before their signatures expire
 //! - `ready`: tests whether workflows could be carried out
 //! - `fences`: reads the fencing state kept in databases, and rebuilds the bars of guards
-//! - `tell`, `telemetry`, `unmeasured`: log lines and metrics
+//! - `pending_upgrade`: decides when a new process may take over
+//! - `updates`, `schedules`: turn dynamic updates and schedules into orders
+//! - `event_log`, `telemetry`, `unmeasured`: log lines and metrics
 
 mod aliases;
 mod calls;

@@ -40,12 +40,12 @@ impl Notices {
     }
 
     fn log(call: &Call, outcome: &Outcome) {
-        let (word, words) = outcome.words();
+        let (kind, description) = outcome.words();
         let (execution, about, attempt) = (&call.execution, &call.stage, call.attempt);
-        match word {
-            "applied" => info!(event = "notice.told", %execution, %about, "{words}"),
+        match kind {
+            "applied" => info!(event = "notice.told", %execution, %about, "{description}"),
             _ => {
-                warn!(event = "notice.failed", %execution, %about, attempt, "a channel was not told: {words}")
+                warn!(event = "notice.failed", %execution, %about, attempt, "a notification was not delivered: {description}")
             }
         }
     }

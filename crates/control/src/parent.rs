@@ -49,7 +49,9 @@ async fn ask_authority(
 ) -> Result<Vec<Vec<u8>>, String> {
     let message = dns::ask_server(server, &zone, RecordType::DS, false, deadline).await?;
     if message.flags & AUTHORITATIVE == 0 {
-        return Err(format!("{server} is no authority for the DS of {zone}: is it a server of the parent?"));
+        return Err(format!(
+            "{server} is not authoritative for the DS of {zone}: is it a server of the parent?"
+        ));
     }
     ds_set(&zone, &message)
         .ok_or_else(|| format!("{server} answers {} for the DS of {zone}", message.rcode()))

@@ -18,39 +18,39 @@ use super::handle::{Handle, TestRequest, WeakHandle};
 
 /// Time between two tests while all workflows are ready.
 const EVERY: Duration = Duration::from_secs(60);
-/// Time between two tests while an obstacle stands, so that an operator who removes it soon sees the effect.
+/// Time between two tests while there is an obstacle, so that an operator who removes it soon sees the effect.
 const SOON: Duration = Duration::from_secs(15);
 /// Least time between a test and one that a change causes. If a test takes longer than this, its duration counts.
 const AFTER_CHANGE: Duration = Duration::from_secs(2);
-/// Until the first test: how often to look whether every check has been measured once.
-const FIRST_LOOK_EVERY: Duration = Duration::from_millis(100);
-/// After the first test: how often to look for changes.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Until the first test: how often to check whether every check has been measured once.
+const FIRST_POLL_EVERY: Duration = Duration::from_millis(100);
+/// After the first test: how often to check for changes.
+const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Most requests that are queued; further senders wait.
 pub(super) const REQUESTS_MAX: usize = 64;
 
 /// Tests workflows again and again until the daemon ends.
-pub(super) async fn look_after(handle: Handle, mut requests: mpsc::Receiver<TestRequest>) {
+pub(super) async fn run(handle: Handle, mut requests: mpsc::Receiver<TestRequest>) {
     let weak = WeakHandle::of(handle);
-    let mut tried = Tried::default();
-    while tried.round(&weak).await.is_some() {
-        let pause = if tried.last.is_none() { FIRST_LOOK_EVERY } else { LOOK_EVERY };
+    let mut tester = Tester::default();
+    while tester.round(&weak).await.is_some() {
+        let pause = if tester.last.is_none() { FIRST_POLL_EVERY } else { POLL_EVERY };
         // All requests that arrived during a test share the next one.
-        let _ = tokio::time::timeout(pause, requests.recv_many(&mut tried.requests, REQUESTS_MAX)).await;
-        tried.requests.retain(|request| !request.done.is_closed());
+        let _ = tokio::time::timeout(pause, requests.recv_many(&mut tester.requests, REQUESTS_MAX)).await;
+        tester.requests.retain(|request| !request.done.is_closed());
     }
 }
 
 /// State kept from round to round.
 #[derive(Default)]
-struct Tried {
+struct Tester {
     agents: Option<Agents>,
     /// The last test of all workflows.
     last: Option<LastTest>,
     /// Requests that wait for the next test.
     requests: Vec<TestRequest>,
     /// The obstacles logged last, by workflow, so that each is logged once.
-    told: BTreeMap<String, String>,
+    logged: BTreeMap<String, String>,
 }
 
 #[derive(Clone)]
@@ -69,14 +69,14 @@ impl LastTest {
     }
 }
 
-impl Tried {
+impl Tester {
     /// Tests all workflows if that is due, or else those that were asked for. `None` if the daemon has ended.
     async fn round(&mut self, weak: &WeakHandle) -> Option<()> {
         let (began, last) = (Clock.mono(), self.last.clone());
         let asked: Vec<Option<String>> =
             self.requests.iter().map(|request| request.workflow.clone()).collect();
         let handle = weak.upgrade()?;
-        let look = handle.look(move |daemon, running| {
+        let query = handle.look(move |daemon, running| {
             let (setup, basis) = (daemon.setup(), daemon.readiness_basis());
             let all = asked.contains(&None) || last.is_none_or(|last| last.is_outdated(setup, basis, began));
             let is_due = (all || !asked.is_empty()) && daemon.senses().first_round_over();
@@ -84,7 +84,7 @@ impl Tried {
             is_due
                 .then(|| (Arc::downgrade(setup), all.then_some(basis), daemon.prospects(wanted, running.now)))
         });
-        let Some((setup, basis_of_all, prospects)) = look.await.ok()? else { return Some(()) };
+        let Some((setup, basis_of_all, prospects)) = query.await.ok()? else { return Some(()) };
         // Release the handle while targets are slow, or it would keep the channel open.
         drop(handle);
         let agents = self.agents.get_or_insert_with(|| {
@@ -95,9 +95,9 @@ impl Tried {
         let mut readiness = Vec::new();
         let mut known = BTreeMap::new();
         for prospect in prospects {
-            readiness.push(look_at(agents, prospect, &mut known).await);
+            readiness.push(test_workflow(agents, prospect, &mut known).await);
         }
-        self.tell(&readiness);
+        self.log_changes(&readiness);
         let now = Clock.mono();
         if let Some(basis) = basis_of_all {
             let pause = if readiness.iter().all(Readiness::is_ready) { EVERY } else { SOON };
@@ -113,10 +113,10 @@ impl Tried {
     }
 
     /// Logs each workflow whose obstacles have changed.
-    fn tell(&mut self, readiness: &[Readiness]) {
+    fn log_changes(&mut self, readiness: &[Readiness]) {
         for of in readiness {
             let workflow = &of.workflow;
-            let before = self.told.remove(workflow);
+            let before = self.logged.remove(workflow);
             if of.is_ready() {
                 if before.is_some() {
                     info!(event = "workflow.ready", %workflow, "{workflow} could be carried out now");
@@ -127,13 +127,13 @@ impl Tried {
             if before.as_ref() != Some(&words) {
                 warn!(event = "workflow.not_ready", %workflow, "{workflow} could not be carried out now: {words}");
             }
-            self.told.insert(workflow.clone(), words);
+            self.logged.insert(workflow.clone(), words);
         }
     }
 }
 
 /// Tests every stage of a workflow. `known` holds the stages tested already in this round.
-async fn look_at(
+async fn test_workflow(
     agents: &Agents,
     prospect: Prospect,
     known: &mut BTreeMap<String, Vec<Finding>>,

@@ -1,4 +1,4 @@
-//! Takes over another configuration, or one zone: on SIGHUP, or on request over the control socket.
+//! Applies a new configuration, or one zone file: on SIGHUP, or on request over the control socket.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,15 +27,14 @@ const CATCH_UPS_MAX: usize = 8;
 
 /// Reloads the configuration that the daemon was started with. A bad configuration never replaces a good one.
 ///
-/// A zone whose file has mistakes stays as it is served; everything else is taken over, if it is valid
-/// together with that old zone. Configuration and workflows are taken over together or not at all: they name
-/// each other, and half of a change is a state that nobody has written or checked. An operator can also
-/// reload one zone alone, whatever mistakes there are elsewhere.
+/// A zone whose file has errors keeps its current version. Everything else is applied if it is valid together with that
+/// version. The configuration and the workflows refer to each other, so they are applied together or not at all. An
+/// operator can also reload a single zone, regardless of errors elsewhere.
 #[derive(Debug)]
 pub struct Reloader {
     path: PathBuf,
     pub(super) handle: Handle,
-    /// Lets one reload run at a time: two that read the files at once could be taken over in the wrong order.
+    /// Lets one reload run at a time: two that read the files at once could be applied in the wrong order.
     pub(super) turn: Mutex<()>,
 }
 
@@ -45,10 +44,10 @@ impl Reloader {
         Self { path, handle, turn: Mutex::new(()) }
     }
 
-    /// Reads all files and takes them over if they are valid; returns what is new.
+    /// Reads all files and applies them if they are valid. Returns the changes.
     ///
     /// # Errors
-    /// Every mistake in them, rendered for a person, and what happens now: the old configuration stays, or
+    /// All errors in the files, rendered for a person, and what happens now: the old configuration stays, or
     /// the old version of some zones does.
     pub async fn reload(&self) -> Result<String, String> {
         let path = self.path.clone();
@@ -59,15 +58,15 @@ impl Reloader {
         }
         info!(event = "daemon.reloading", path = %path.display(), "reading {}", path.display());
         let read = move |before: &Setup| sys::load_to_serve(&path, Some(before));
-        let said = self.take_over(None, read, "the configuration that runs goes on").await?;
+        let said = self.apply(None, read, "the running configuration is unchanged").await?;
         match self.settle().await? {
             None => Ok(said),
-            Some(refused) => Err(format!("{refused}; all else: {said}")),
+            Some(refused) => Err(format!("{refused}; everything else: {said}")),
         }
     }
 
     /// Saves the served version of each zone for the next start. Returns the zones whose files were refused,
-    /// with their mistakes, if there are any.
+    /// with their errors, if there are any.
     ///
     /// # Errors
     /// The daemon has ended.
@@ -98,10 +97,10 @@ impl Reloader {
     /// Saves the signatures of updated names. A successor has little time to sign them, because it reads them from the
     /// store.
     async fn keep_signatures(&self) -> Result<(), DaemonStopped> {
-        let look = self.handle.look(|daemon, _| {
+        let query = self.handle.look(|daemon, _| {
             (Arc::clone(daemon.setup()), Arc::clone(daemon.image()), daemon.keys_in_force())
         });
-        let (setup, image, keys) = look.await?;
+        let (setup, image, keys) = query.await?;
         if setup.image.lags_by_more_than(INLINE_NAMES_MAX, image.updates()) {
             // After a failure the successor signs them.
             let _ = spawn_blocking(move || signatures::sign_image(&setup, &image, &keys, None)).await;
@@ -109,7 +108,8 @@ impl Reloader {
         Ok(())
     }
 
-    /// Saves the file of one zone as it is served, or of all. Returns the setup that is served, and whether saving worked.
+    /// Saves the file of one zone as it is served, or of all. Returns the setup that is served, and whether saving
+    /// worked.
     async fn keep_zones(
         &self,
         only: Option<Name>,
@@ -122,18 +122,18 @@ impl Reloader {
         if let Err(why) = &kept {
             warn!(
                 event = "zone.not_kept",
-                "a start that finds a broken zone file will have nothing newer in its place: {why}"
+                "the served zones could not be saved, so a start with an invalid zone file cannot fall back to them: {why}"
             );
         }
         Ok((setup, kept))
     }
 
-    /// Reads the file of one zone and takes it over if it is valid; returns what is new.
+    /// Reads the file of one zone and applies it if it is valid. Returns the changes.
     ///
     /// # Errors
-    /// There is no such zone, or every mistake in its file, rendered for a person.
+    /// There is no such zone, or all errors in its file, rendered for a person.
     pub async fn reload_zone(&self, zone: &str) -> Result<String, String> {
-        let name = Name::parse(zone).map_err(|why| format!("`{zone}` is no name: {why}"))?;
+        let name = Name::parse(zone).map_err(|why| format!("`{zone}` is not a domain name: {why}"))?;
         info!(event = "daemon.reloading", zone = %name, "reading the zone {name}");
         let known = self.handle.look(|daemon, _| daemon.setup().config.zones.clone()).await;
         let known = known.map_err(|gone| gone.to_string())?;
@@ -146,8 +146,8 @@ impl Reloader {
             let (setup, warnings) = sys::reload_zone(before, &itself)?;
             Ok((setup.armed(Arc::clone(&before.tsig), Some(before)), warnings))
         };
-        let said = self.take_over(Some(name.clone()), read, "the zone that is served stays").await?;
-        // Mistakes in other zones were reported when those were read.
+        let said = self.apply(Some(name.clone()), read, "the served zone is unchanged").await?;
+        // Errors in other zones were reported when those were read.
         let (setup, _) = self.keep_zones(Some(name.clone())).await.map_err(|gone| gone.to_string())?;
         match setup.refused.contains_key(&name) {
             true => Err(refused(&setup, &name)),
@@ -155,35 +155,35 @@ impl Reloader {
         }
     }
 
-    /// Reads and takes over one zone, or everything if `zone` is `None`.
-    async fn take_over(
+    /// Reads and applies one zone, or everything if `zone` is `None`. `on_error` ends the error message.
+    async fn apply(
         &self,
         zone: Option<Name>,
         read: impl FnOnce(&Setup) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
-        consolation: &str,
+        on_error: &str,
     ) -> Result<String, String> {
         let _turn = self.turn.lock().await;
-        let said = self.replace(read, consolation).await;
+        let said = self.replace(read, on_error).await;
         // An error means that the daemon has ended, and its records with it.
         let _ = self.handle.reloaded(zone, said.as_ref().map(drop).map_err(Clone::clone)).await;
-        said.map_err(|why| why.words)
+        said.map_err(|why| why.message)
     }
 
     async fn replace(
         &self,
         read: impl FnOnce(&Setup) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
-        consolation: &str,
+        on_error: &str,
     ) -> Result<String, ReloadRefused> {
         let gone = |gone: DaemonStopped| gone.to_string();
         let before = self.handle.look(|daemon, _| Arc::clone(daemon.setup())).await.map_err(gone)?;
         let reads = Arc::clone(&before);
-        let setup = aside(move || read(&reads), consolation).await?;
+        let setup = load_blocking(move || read(&reads), on_error).await?;
         let next = Arc::clone(&setup);
-        let look = self.handle.look(move |daemon, _| {
+        let query = self.handle.look(move |daemon, _| {
             let in_force = daemon.signed().into_iter().flat_map(|signed| signed.keys()).cloned();
             (refusal(daemon, &next.config), in_force.collect())
         });
-        let (refused, in_force): (_, Vec<_>) = look.await.map_err(gone)?;
+        let (refused, in_force): (_, Vec<_>) = query.await.map_err(gone)?;
         if let Some(why) = refused {
             return Err(why.into());
         }
@@ -196,7 +196,7 @@ impl Reloader {
         let same_keys = Arc::ptr_eq(&before.config, &setup.config) && setup.config.zones.iter().all(had_keys);
         let setup = match same_keys {
             true => setup.with_keys(in_force),
-            false => aside(move || sys::make_keys(&setup, Some(&before)), consolation).await?,
+            false => load_blocking(move || sys::make_keys(&setup, Some(&before)), on_error).await?,
         };
         let (compiled, notes) = self.compile(&setup).await?;
         // New alias targets need addresses before the first client asks.
@@ -215,7 +215,7 @@ impl Reloader {
     /// Puts the stored updates into the zones of a new setup, and signs them. Also returns what the operator must know
     /// about updates in the zones that were read.
     async fn compile(&self, setup: &Arc<Setup>) -> Result<(Compiled, Vec<String>), String> {
-        let look = self.handle.look(|daemon, _| {
+        let query = self.handle.look(|daemon, _| {
             (
                 Arc::clone(daemon.image()),
                 daemon.signed().cloned(),
@@ -223,7 +223,7 @@ impl Reloader {
                 Arc::clone(daemon.setup()),
             )
         });
-        let (served, signed, updates, before) = look.await.map_err(|gone| gone.to_string())?;
+        let (served, signed, updates, before) = query.await.map_err(|gone| gone.to_string())?;
         let setup = Arc::clone(setup);
         let compiled = spawn_blocking(move || {
             let image = setup.image.reusing(&served).with_updates(&updates);
@@ -257,16 +257,16 @@ impl Reloader {
     }
 }
 
-/// Lists the mistakes in a zone, and what is served instead.
+/// Lists the errors in a zone, and what is served instead.
 fn refused(setup: &Setup, zone: &Name) -> String {
     let shown = setup.refused.get(zone).map_or_else(String::new, |diagnostics| diagnostics.render(false));
     format!("{shown}{zone} {}", setup.in_place_of(zone))
 }
 
-/// Runs blocking work on another thread, logs its warnings, and renders its mistakes for a person.
-async fn aside(
+/// Runs blocking work on another thread, logs its warnings, and renders its errors for a person.
+async fn load_blocking(
     work: impl FnOnce() -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
-    consolation: &str,
+    on_error: &str,
 ) -> Result<Arc<Setup>, ReloadRefused> {
     match spawn_blocking(work).await.map_err(|why| why.to_string())? {
         Ok((setup, warnings)) => {
@@ -278,8 +278,8 @@ async fn aside(
         Err(diagnostics) => {
             let errors = diagnostics.errors();
             let plural = if errors == 1 { "" } else { "s" };
-            let words = format!("{}{errors} mistake{plural}; {consolation}", diagnostics.render(false));
-            Err(ReloadRefused { words, brief: diagnostics.brief() })
+            let message = format!("{}{errors} error{plural}; {on_error}", diagnostics.render(false));
+            Err(ReloadRefused { message, brief: diagnostics.brief() })
         }
     }
 }

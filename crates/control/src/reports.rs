@@ -9,7 +9,7 @@ use pointsman_workflow::ExecutionView;
 
 /// How many records are read at a time.
 const CHUNK: usize = 2000;
-/// Most records that are looked through.
+/// Most records that are searched.
 const RECORDS_MAX: usize = 100_000;
 
 /// The report on an execution. Blocks while it reads.

@@ -10,9 +10,9 @@ use pointsman_wire::{Message, Name, Rcode, RecordType};
 
 /// Time that one resolver has for an answer: over UDP, and over TCP if that brings none.
 const RESOLVER_WAIT: Duration = Duration::from_secs(3);
-/// Questions that one lookup may take, if a resolver leaves it to us to follow CNAME records.
+/// Most queries for one lookup, if a resolver does not follow CNAME records itself.
 const QUESTIONS_MAX: usize = 8;
-/// CNAME records that are followed.
+/// Most CNAME records in a chain.
 const LINKS_MAX: usize = 16;
 
 /// Asks one resolver after the other until one can say which addresses of this type a name has. Also returns the
@@ -58,7 +58,7 @@ async fn follow(
         };
         return Ok((said, chain.names.split_off(1)));
     }
-    Err(format!("{resolver} leads from one CNAME record of {name} to the next"))
+    Err(format!("the CNAME chain of {name} is too long at {resolver}"))
 }
 
 /// A name and those that its CNAME records lead to.
@@ -90,10 +90,13 @@ impl Chain {
                 return Ok(Vec::new());
             };
             let next = Name::from_wire(&cname.rdata)
-                .map_err(|why| format!("a CNAME record leads nowhere: {why}"))?;
+                .map_err(|why| format!("a CNAME record has an invalid target: {why}"))?;
             self.ttl = self.ttl.min(cname.ttl);
             if self.names.contains(&next) || self.names.len() > LINKS_MAX {
-                return Err(format!("the CNAME records of {} go round in circles", self.names[0]));
+                return Err(format!(
+                    "the CNAME records of {} form a loop or too long a chain",
+                    self.names[0]
+                ));
             }
             self.names.push(next);
         }
@@ -138,10 +141,13 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_may_end_elsewhere_and_never_goes_round() {
+    fn a_chain_may_be_incomplete_but_not_a_loop() {
         assert_eq!(read(&[("a.test", 60, "b.example")]), Ok((0, "a.test. b.example.".to_owned(), 60)));
         let round = read(&[("a.test", 60, "b.test"), ("b.test", 60, "a.test")]);
-        assert!(round.as_ref().is_err_and(|why| why.contains("go round in circles")), "{round:?}");
+        assert!(
+            round.as_ref().is_err_and(|why| why.contains("form a loop or too long a chain")),
+            "{round:?}"
+        );
         let names: Vec<String> = (0..40).map(|nth| format!("n{nth}.test")).collect();
         let mut long = vec![("a.test", 60, "n0.test")];
         long.extend(names.windows(2).map(|pair| (pair[0].as_str(), 60, pair[1].as_str())));

@@ -1,4 +1,4 @@
-//! Reads what an earlier process left in the store, for the daemon to go on from.
+//! Reads what an earlier process left in the store, so that the daemon can resume from it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,8 +32,8 @@ pub(super) struct Opened {
     pub(super) alive: Option<Timestamp>,
     /// The directory was empty: this is a first start, or everything was lost.
     pub(super) new: bool,
-    /// The store can be read but not written to, which may pass.
-    pub(super) may_pass: bool,
+    /// The store can be read but not written to. This may be temporary, so it is retried.
+    pub(super) is_retryable: bool,
 }
 
 /// Opens the store, takes a new epoch, and reads back the state and the executions that are not over.
@@ -49,12 +49,12 @@ pub(super) struct Opened {
 pub(super) fn open(
     directory: &Path,
     mode: StoreMode,
-    tell: impl FnMut(store::Event) + Send + 'static,
+    on_event: impl FnMut(store::Event) + Send + 'static,
     now: Now,
 ) -> Result<Opened, StoreError> {
-    let (mut new, mut may_pass) = (false, false);
+    let (mut new, mut is_retryable) = (false, false);
     let mut converted = Ok(None);
-    let opened = Store::open_with(directory, tell, |contents| {
+    let opened = Store::open_with(directory, on_event, |contents| {
         new = contents.epoch == 1 && contents.state.is_empty();
         plan_import(mode, contents, &mut converted)
     });
@@ -74,29 +74,29 @@ pub(super) fn open(
             let kept = read(directory, mode, &mut converted);
             // Retry only a store whose state was read: otherwise a daemon that does not know that state would
             // overwrite it later.
-            may_pass = kept.is_ok() && converted.is_ok();
+            is_retryable = kept.is_ok() && converted.is_ok();
             (Err(why.to_string()), kept.map_err(|why| why.to_string()))
         }
     };
     let kept = match (kept, &store) {
         (Ok(kept), _) => kept,
         (Err(why), Ok(_)) => {
-            return Ok(Opened::nothing(Err(why), new, may_pass));
+            return Ok(Opened::nothing(Err(why), new, is_retryable));
         }
         // The reason why it cannot be written to says more than the reason why it cannot be read.
         (Err(_), Err(_)) => {
-            return Ok(Opened::nothing(store, new, may_pass));
+            return Ok(Opened::nothing(store, new, is_retryable));
         }
     };
-    let (mut restored, alive, sound) = kept.understood(now);
+    let (mut restored, alive, validity) = kept.parse(now);
     if let Ok(Some(ConversionKind::Export(journal))) = &converted {
-        // The site's own records now follow the shared ones. A database that remembers a token with one of their indices
-        // got it from a leader after this copy was made, and that must disarm role changes.
+        // The site's own records now follow the shared ones. A database that remembers a token with one of their
+        // indices got it from a leader after this copy was made, and that must disarm role changes.
         restored.head = journal.next.saturating_sub(1);
     }
-    let sound = sound.and(converted.map(drop));
+    let validity = validity.and(converted.map(drop));
     let instance = restored.state.get(INSTANCE).and_then(|name| name.as_str()).map(str::to_owned);
-    Ok(Opened { store: sound.and(store), restored, instance, alive, new, may_pass })
+    Ok(Opened { store: validity.and(store), restored, instance, alive, new, is_retryable })
 }
 
 /// How the store was converted when it was opened, or why it could not be.
@@ -149,8 +149,8 @@ fn log_conversion(kind: &ConversionKind) {
 
 impl Opened {
     /// A store of which nothing could be read.
-    pub(super) fn nothing(store: Result<Store, String>, new: bool, may_pass: bool) -> Self {
-        Self { store, restored: Restored::nothing(), instance: None, alive: None, new, may_pass }
+    pub(super) fn nothing(store: Result<Store, String>, new: bool, is_retryable: bool) -> Self {
+        Self { store, restored: Restored::nothing(), instance: None, alive: None, new, is_retryable }
     }
 }
 
@@ -181,14 +181,14 @@ fn read(directory: &Path, mode: StoreMode, converted: &mut Converted) -> Result<
 
 impl Kept {
     /// Parses the state, the executions and the time of the last sign of life. A journal that cannot be
-    /// parsed leaves the rest of the state intact, but no workflow goes on from it.
-    fn understood(self, now: Now) -> (Restored, Option<Timestamp>, Result<(), String>) {
+    /// parsed leaves the rest of the state intact, but no workflow resumes from it.
+    fn parse(self, now: Now) -> (Restored, Option<Timestamp>, Result<(), String>) {
         let Self { epoch, next, replay, state } = self;
         let broken = |index: u64, why: String| format!("record {index} of the journal cannot be read: {why}");
         let marks = store::marks(state.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         let state: BTreeMap<String, Value> = state
             .into_iter()
-            // A value that is no JSON stays as text, so that the daemon reports it instead of missing it.
+            // A value that is not JSON stays as text, so that the daemon reports it instead of missing it.
             .map(|(key, text)| (key, serde_json::from_str(&text).unwrap_or(Value::String(text))))
             .collect();
         let epoch = epoch + Ahead::read(&state).by;
@@ -197,13 +197,13 @@ impl Kept {
         let engine = replayed.and_then(|records| {
             Engine::restore(epoch, marks, records, now.mono).map_err(|why| why.to_string())
         });
-        let (engine, sound) = match engine {
+        let (engine, validity) = match engine {
             Ok(engine) => (engine, Ok(())),
             Err(why) => (Engine::new(epoch), Err(why)),
         };
         let alive = state.get(ALIVE).and_then(|value| serde_json::from_value(value.clone()).ok());
         let head = next.saturating_sub(1);
-        (Restored { epoch, head, state, engine, replayed: records }, alive, sound)
+        (Restored { epoch, head, state, engine, replayed: records }, alive, validity)
     }
 }
 
@@ -234,12 +234,12 @@ mod tests {
 
     /// A daemon that could not read the dials must not overwrite them once the disk works again.
     #[test]
-    fn what_could_not_be_read_is_not_tried_again() {
+    fn an_unreadable_store_is_not_retried() {
         let directory = std::env::temp_dir().join(format!("pointsman-unreadable-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         std::fs::write(directory.join("pointsman.redb"), "no store").unwrap();
         let opened = open(&directory, StoreMode::Single, |_| {}, Clock.now()).unwrap();
-        assert!(opened.store.is_err() && !opened.may_pass);
+        assert!(opened.store.is_err() && !opened.is_retryable);
         std::fs::remove_dir_all(&directory).unwrap();
     }
 }

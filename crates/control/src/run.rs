@@ -1,6 +1,6 @@
 //! The control loop.
 //!
-//! Each turn takes in the messages that have arrived, makes every decision that follows, publishes the new
+//! Each turn handles the messages that have arrived, makes every decision that follows, publishes the new
 //! table and starts agent calls, and only then logs and journals what happened. Nothing here waits for a
 //! disk, a target or a client: slow work runs in other tasks, which send back its result.
 
@@ -61,7 +61,7 @@ pub struct Options {
     pub systemd: Systemd,
     /// What is needed to hand over to a new process; `None` if this daemon cannot.
     pub succession: Option<Arc<Succession>>,
-    /// Whether this process takes over from another, which goes on from the store if this one never serves.
+    /// Whether this process takes over from another, which resumes from the store if this one never serves.
     /// Until [`Handle::established`] it writes nothing that an older version could not read.
     pub succeeds: bool,
 }
@@ -69,7 +69,7 @@ pub struct Options {
 /// How the daemon ended, unless its task panicked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// It was told to stop, or stopped by itself for the reason in its log.
+    /// The daemon was asked to stop, or stopped because of an error in its log.
     Stopped,
     /// Another process has taken over and serves.
     Succeeded,
@@ -78,30 +78,30 @@ pub enum End {
 /// Time that agent calls in flight have to end when the daemon stops. The next start checks what became of
 /// those that are cut off.
 pub const STOP_WAIT: Duration = Duration::from_secs(5);
-/// How often the store is told that the daemon is alive.
+/// How often the daemon records in the store that it is alive.
 const ALIVE_EVERY: Duration = Duration::from_secs(30);
 /// Log target of this module and its submodules, so that one `POINTSMAN_LOG` filter selects all of them.
 const LOG_TARGET: &str = "pointsman::control::run";
 const TICK: Duration = Duration::from_secs(1);
-/// Most probe reports taken in before the next decisions.
+/// Most probe reports handled before the next decisions.
 const REPORTS_MAX: usize = 1024;
 
-/// Starts the daemon, which runs until it is told to stop.
+/// Starts the daemon, which runs until it is asked to stop.
 ///
 /// It ends at once, with the reason in its log, if another daemon owns the store. If the store merely cannot
-/// be written to, DNS is served all the same.
+/// be written to, DNS is still served.
 pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
     let (sender, mut messages) = mpsc::channel(MESSAGES_MAX);
     let (serving, is_serving) = watch::channel(false);
     let inbox = Inbox::default();
     let (tests, test_requests) = mpsc::channel(ready::REQUESTS_MAX);
     let handle = Handle { messages: sender, inbox: inbox.clone(), serving: is_serving, tests };
-    tokio::spawn(aliases::look_after(handle.clone()));
-    tokio::spawn(keys::look_after(handle.clone()));
-    tokio::spawn(ready::look_after(handle.clone(), test_requests));
-    tokio::spawn(schedules::look_after(handle.clone()));
+    tokio::spawn(aliases::run(handle.clone()));
+    tokio::spawn(keys::run(handle.clone()));
+    tokio::spawn(ready::run(handle.clone(), test_requests));
+    tokio::spawn(schedules::run(handle.clone()));
     let (updates, requests) = UpdateQueue::open();
-    tokio::spawn(updates::look_after(handle.clone(), requests));
+    tokio::spawn(updates::run(handle.clone(), requests));
     let task = tokio::spawn(async move {
         let mut next = (options, None);
         loop {
@@ -128,7 +128,7 @@ enum Ended {
     /// The daemon ends.
     For(End),
     /// Start the loop again from the store, because a successor took it and gave it back, or because it can
-    /// be written to at last. The same threads go on answering queries.
+    /// be written to at last. The same threads keep answering queries.
     Again(Box<Options>, Option<Service>),
 }
 
@@ -213,7 +213,7 @@ impl Control {
             tokio::select! {
                 count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if self.is_probing() => {
                     if count == 0 {
-                        self.give_up("probing has ended by itself");
+                        self.give_up("probing stopped unexpectedly");
                     }
                     let now = Clock.now();
                     for report in reports.drain(..) {
@@ -236,10 +236,10 @@ impl Control {
                 Some((found, asked)) = self.fences.found() => self.fences_found(&found, asked),
                 Some(prepared) = self.preparing.join_next() => self.prepared(prepared),
                 Some(written) = self.catch_up.ended() => {
-                    // Go on from the store only if no order was given since this write began; else the next
+                    // Resume from the store only if no order was given since this write began; else the next
                     // write includes it.
                     if written.is_some_and(|written| written == *self.daemon.owed_state()) && !self.is_stopping() {
-                        info!(event = "store.opened", "the store can be written to: the daemon goes on from it");
+                        info!(event = "store.opened", "the store can be written to: the daemon resumes from it");
                         self.stop_probes().await;
                         self.leave(false).await;
                         return self.again();

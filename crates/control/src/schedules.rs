@@ -1,4 +1,4 @@
-//! Starts workflows and drills by the clock. Of several sites, the one that leads does.
+//! Starts scheduled workflows and drills. With several sites, only the leader site starts them.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use pointsman_log::{info, warn};
 
 use super::handle::{Handle, WeakHandle};
 
-/// How often to look at the clock.
+/// How often to check for due runs.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Gives the orders that are due, until the daemon ends.
-pub(super) async fn look_after(handle: Handle) {
+pub(super) async fn run(handle: Handle) {
     let weak = WeakHandle::of(handle);
-    // What was due while no daemon ran is not made up for.
+    // Runs that were missed while the daemon was down are skipped.
     let mut seen = Clock.now().wall;
     loop {
         tokio::time::sleep(EVERY).await;

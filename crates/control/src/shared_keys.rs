@@ -1,8 +1,8 @@
 //! Gives all sites the same keys for signed zones, through the store that they share.
 //!
-//! `pointsman keys` changes the files of the site where it is run, and the site that leads advances rollovers in its own
-//! files. Every site compares its files with the store every few seconds ([`KeySync`]): the newest keys go wherever they
-//! are missing.
+//! `pointsman keys` changes the files of the site where it is run, and the site that leads advances rollovers in its
+//! own files. Every site compares its files with the store every few seconds ([`KeySync`]): the newest keys go wherever
+//! they are missing.
 
 use pointsman_base::SecretRef;
 use pointsman_config::{Config, Dnssec, EtcdStore, Mode, ZoneFile};
@@ -22,14 +22,14 @@ const KEYS: &str = "state/keys/";
 
 /// What the sites share about the keys of a zone.
 pub(super) struct Sharing {
-    /// Encrypts them.
+    /// The secret that encrypts the keys.
     pub(super) secret: SecretRef,
-    /// Those in the store.
+    /// The keys in the store.
     pub(super) newest: Option<SharedKeys>,
 }
 
 impl Sharing {
-    /// Takes over newer keys from the store. If those in the zone's directory are newer, returns the order that gives
+    /// Fetches newer keys from the store. If those in the zone's directory are newer, returns the order that gives
     /// them to all sites.
     pub(super) fn sync(&self, zone: &Name, dnssec: &Dnssec) -> Result<Option<OrderKind>, String> {
         let cipher = cipher(&self.secret)?;

@@ -80,28 +80,28 @@ pub(super) fn sign_image(
         let parts = threads.into_iter().map(|thread| thread.join());
         parts.collect::<Result<Vec<_>, _>>().unwrap_or_else(|broken| std::panic::resume_unwind(broken))
     });
-    let (signed, Account { mut made, anew, .. }) = signing.accounted(parts);
-    // The file keeps the signatures of the zones that were not looked at, until all zones are signed again.
+    let (signed, Account { mut made, anew: newly_made, .. }) = signing.accounted(parts);
+    // The file keeps the signatures of the zones that were skipped, until all zones are signed again.
     if earlier.is_some_and(|earlier| earlier.keys().count() > 1) {
         made = kept.with(made);
     }
     let signed = Arc::new(signed);
     // Before the first start there is no state directory to keep signatures in, which is no problem to report.
-    if anew > 0
+    if newly_made > 0
         && setup.config.state_directory().is_dir()
         && let Err(why) = keep(&file, &Kept::octets(&made))
     {
         warn!(
             event = "dnssec.not_kept",
-            "the next start signs all zones anew: cannot write {}: {why}",
+            "the next start signs all zones again: cannot write {}: {why}",
             file.display()
         );
     }
     let (count, took) = (signed.len(), Clock.mono().since(began));
     telemetry::signed(count, took, signed.renew_at());
     info!(
-        event = "dnssec.signed", signatures = count, anew, octets = signed.octets(), renewed = %signed.renew_at(),
-        "{count} signatures made in {}, {anew} of them anew", show_span(Duration::from_millis(took.as_millis() as u64))
+        event = "dnssec.signed", signatures = count, anew = newly_made, octets = signed.octets(), renewed = %signed.renew_at(),
+        "{count} signatures made in {}, {newly_made} of them new", show_span(Duration::from_millis(took.as_millis() as u64))
     );
     Some(signed)
 }
@@ -153,7 +153,7 @@ impl Signatures {
         }
     }
 
-    /// Signs everything anew if the keys have changed.
+    /// Signs everything again if the keys have changed.
     pub(super) fn set_keys(&mut self, keys: Vec<Arc<ZoneKeys>>, setup: &Arc<Setup>, image: &Arc<Image>) {
         // The same keys may be reported again while signing is in progress; it need not start again.
         if self.keys == keys {
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signatures_from_the_future_are_made_anew_at_once() {
+    fn signatures_from_the_future_are_renewed_at_once() {
         let at = |seconds| Some(Timestamp::from_second(seconds).unwrap());
         let now = Timestamp::from_second(1_000_000).unwrap();
         assert!(!is_due(at(2_000_000), at(999_999), now));

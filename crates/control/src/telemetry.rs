@@ -1,5 +1,5 @@
-//! Metrics. Counters and histograms are updated as events happen; most gauges are set on each scrape, from
-//! the current state.
+//! The metrics and their help texts. Counters and histograms are updated as events happen; most gauges are set on each
+//! scrape, from the current state.
 
 mod events;
 mod scrape;
@@ -20,29 +20,29 @@ pub(super) fn describe() {
     describe_gauge!("pointsman_serving", "1 while DNS is served.");
     describe_gauge!(
         "pointsman_blind",
-        "1 while this site takes itself for blind: it holds its answers and starts nothing."
+        "1 while this site assumes that its own network has failed: it holds its answers and starts no workflow."
     );
     describe_gauge!(
         "pointsman_silences_waiting",
-        "Results without any answer that wait for somebody unrelated to answer."
+        "Timed-out probe results that do not count until an unrelated target responds."
     );
-    describe_gauge!("pointsman_region_health", "1 for the health that a region has, else 0.");
+    describe_gauge!("pointsman_region_health", "1 for the current health of a region, else 0.");
     describe_gauge!(
         "pointsman_service_place_health",
-        "1 for the health that a region has by a service's own checks, else 0."
+        "1 for the health of a region according to a service's own checks, else 0."
     );
     describe_gauge!(
         "pointsman_check_monitoring_only",
-        "1 for a check that is measured and decides nothing, else 0."
+        "1 for a check that is measured but does not affect health, else 0."
     );
     describe_gauge!(
         "pointsman_site_connected",
-        "1 for a site that reaches the store which all sites share, else 0."
+        "1 for a site that is connected to the shared store, else 0."
     );
-    describe_gauge!("pointsman_site_leads", "1 for the site that runs the workflows of all, else 0.");
+    describe_gauge!("pointsman_site_leads", "1 for the leader site, which runs all workflows, else 0.");
     describe_gauge!(
         "pointsman_site_same_config",
-        "0 for a site that has another configuration than this one."
+        "1 for a site with the same configuration as this site, else 0."
     );
     describe_gauge!("pointsman_site_clock_offset_seconds", "How far a site's clock is ahead of this site's.");
     describe_gauge!("pointsman_store_behind", "1 while etcd has lost shared state that a site's copy has.");
@@ -53,43 +53,49 @@ pub(super) fn describe() {
     );
     describe_gauge!(
         "pointsman_failover_stalled",
-        "1 while this site sees a trigger's region lost and its workflow has not failed over."
+        "1 while this site sees that a trigger's region is lost but its workflow has not failed over."
     );
-    describe_gauge!("pointsman_region_duty", "1 for the duty that a region has, else 0.");
-    describe_gauge!("pointsman_region_generation", "Flips of a region, over all time.");
-    describe_gauge!("pointsman_check_verdict", "1 for the verdict that a check has come to, else 0.");
-    describe_gauge!("pointsman_check_unknown_intervals", "For how many intervals nothing could be measured.");
-    describe_gauge!("pointsman_cluster_standing", "1 for how a group of voters stands, else 0.");
+    describe_gauge!("pointsman_region_duty", "1 for the current duty of a region, else 0.");
+    describe_gauge!(
+        "pointsman_region_generation",
+        "Number of flips of a region, including those before a restart."
+    );
+    describe_gauge!("pointsman_check_verdict", "1 for the current verdict of a check, else 0.");
+    describe_gauge!(
+        "pointsman_check_unknown_intervals",
+        "Number of intervals for which a check has not been measurable."
+    );
+    describe_gauge!("pointsman_cluster_standing", "1 for the current standing of a group of voters, else 0.");
     describe_gauge!(
         "pointsman_quorum_margin",
-        "How many voters a group can lose and still commit; below 0: it cannot."
+        "Number of voters that a group can lose and still commit; negative if it cannot commit."
     );
     describe_gauge!("pointsman_cluster_voters", "Voters of a group, as configured.");
     describe_gauge!("pointsman_cluster_voters_reached", "Voters of a group that answered.");
     describe_gauge!(
         "pointsman_cluster_sides",
-        "Sides of a group without a leader whose members do not hear those of other sides; 1: all hear each other."
+        "Number of network partitions in a group without a leader; 1 if all members reach each other."
     );
     describe_gauge!(
         "pointsman_cluster_lag",
-        "How far the best member of a region is behind, in what the system counts: bytes, entries, seconds."
+        "Replication lag of a region's most current member, in the system's unit: bytes, entries or seconds."
     );
     describe_gauge!(
         "pointsman_cluster_parts",
-        "Parts of a sharded system (queues, partitions, ranges): total, lost, critical (one more loss ends it)."
+        "Parts of a sharded system (queues, partitions, ranges) by state: total, lost, or critical (lost after one more failure)."
     );
     describe_gauge!(
         "pointsman_service_share",
-        "Share of a service's answers that a region gets; 0: it is not answered."
+        "Share of a service's answers that a region gets; 0 if the region is not in the answers."
     );
     describe_gauge!("pointsman_service_ttl_seconds", "TTL of a service's answers.");
     describe_gauge!(
         "pointsman_alias_state",
-        "1 for how an alias target stands, else 0: current, unresolved (no address known yet), stale (nobody can be asked, the last known addresses are answered), gone (it has none any more)."
+        "1 for the state of an alias target, else 0: current, unresolved (no address known yet), stale (lookups fail, the last known addresses are answered), gone (the target has no address any more)."
     );
-    describe_gauge!("pointsman_alias_addresses", "Last known addresses of an alias target.");
-    describe_gauge!("pointsman_table_generation", "Number of the table that is served.");
-    describe_gauge!("pointsman_zone_serial", "Serial of a zone, as it is told.");
+    describe_gauge!("pointsman_alias_addresses", "Number of last known addresses of an alias target.");
+    describe_gauge!("pointsman_table_generation", "Generation of the routing table that is served.");
+    describe_gauge!("pointsman_zone_serial", "SOA serial of a zone, as it is served.");
     describe_gauge!("pointsman_zone_records", "Records of a zone, without those of services.");
     describe_gauge!(
         "pointsman_zone_updated_sets",
@@ -101,23 +107,23 @@ pub(super) fn describe() {
     );
     describe_gauge!(
         "pointsman_zone_refused",
-        "1 while a zone's file has mistakes and the version before it is served, or, without any records, none."
+        "1 while a zone's file has errors. The previous version is served if there is one."
     );
-    describe_gauge!("pointsman_zone_history_steps", "Versions of a zone from which a difference is kept.");
+    describe_gauge!(
+        "pointsman_zone_history_steps",
+        "Older versions of a zone from which an incremental transfer (IXFR) is possible."
+    );
     describe_counter!(
         "pointsman_notify_total",
-        "Secondary servers told of another version of a zone, by outcome; ahead: one has a newer version than ours."
+        "NOTIFY messages to secondary servers, by outcome: told, failed, or ahead (the secondary has a newer serial)."
     );
-    describe_gauge!("pointsman_trigger", "1 for how a workflow's trigger stands, else 0.");
-    describe_gauge!(
-        "pointsman_workflow_ready",
-        "1 if a workflow could be carried out now, as far as that can be tried without changing anything, else 0."
-    );
+    describe_gauge!("pointsman_trigger", "1 for the current state of a workflow's trigger, else 0.");
+    describe_gauge!("pointsman_workflow_ready", "1 if a workflow passed its last readiness test, else 0.");
     describe_gauge!(
         "pointsman_drill_passed_timestamp_seconds",
-        "When the last drill of a workflow has passed; without a value if none has."
+        "Time of a workflow's last passed drill, in seconds since the epoch; absent if none has passed."
     );
-    describe_gauge!("pointsman_executions", "Executions that are not over, by state.");
+    describe_gauge!("pointsman_executions", "Unfinished executions, by state.");
     describe_gauge!(
         "pointsman_obligations_open",
         "Open obligations in a region, such as an old writer to fence."
@@ -126,59 +132,56 @@ pub(super) fn describe() {
         "pointsman_database_alert",
         "1 while a database that a workflow moves has this kind of problem, else 0."
     );
-    describe_gauge!("pointsman_automation_enabled", "1 while workflows may start and go on.");
+    describe_gauge!("pointsman_automation_enabled", "1 while workflows may start and continue.");
     describe_gauge!(
         "pointsman_roles_armed",
-        "1 while the state directory knows all that the databases remember: else no role is changed."
+        "1 while the stored state covers the fencing state of all databases. At 0, no database role is changed."
     );
     describe_gauge!("pointsman_store_healthy", "1 while the journal can be written.");
     describe_gauge!(
         "pointsman_config_reload_success",
-        "0 if the configuration on disk could not be taken over."
+        "0 if the configuration on disk could not be applied, else 1."
     );
     describe_gauge!(
         "pointsman_tls_certificate_expiry_timestamp_seconds",
-        "Until when the certificate is valid that clients are shown, in seconds since 1970."
+        "Expiry of the TLS certificate that is presented to clients, in seconds since the epoch."
     );
-    describe_gauge!(
-        "pointsman_geo_reload_success",
-        "0 if newer data on where clients are could not be taken over."
-    );
+    describe_gauge!("pointsman_geo_reload_success", "0 if newer geo databases could not be loaded, else 1.");
     describe_gauge!(
         "pointsman_geo_database_built_seconds",
-        "When a database that tells where clients are was built, in seconds since 1970."
+        "Build time of a geo database, in seconds since the epoch."
     );
-    describe_gauge!("pointsman_geo_networks", "Networks that a database or list tells of.");
-    describe_gauge!("pointsman_dnssec_signatures", "Signatures made ahead of questions.");
-    describe_gauge!("pointsman_dnssec_signing_seconds", "How long making them took.");
+    describe_gauge!("pointsman_geo_networks", "Number of networks in a geo database or network list.");
+    describe_gauge!("pointsman_dnssec_signatures", "Number of precomputed DNSSEC signatures.");
+    describe_gauge!("pointsman_dnssec_signing_seconds", "Duration of the last DNSSEC signing run.");
     describe_gauge!(
         "pointsman_dnssec_renewal_timestamp_seconds",
-        "When they are made anew, in seconds since 1970."
+        "Time of the next DNSSEC re-signing, in seconds since the epoch."
     );
     describe_gauge!(
         "pointsman_dnssec_parent",
-        "1 for what the parent says of a zone's keys: agrees, without (no DS), differs or unknown; else 0."
+        "1 for how the parent's DS records compare with a zone's keys, else 0: agrees, without (no DS), differs or unknown."
     );
-    describe_gauge!("pointsman_dnssec_keys_well", "0 if a zone's keys cannot be looked after.");
+    describe_gauge!(
+        "pointsman_dnssec_keys_well",
+        "0 if a zone's keys cannot be read, advanced or shared, else 1."
+    );
     describe_gauge!(
         "pointsman_dnssec_keys_next_timestamp_seconds",
-        "When something happens to a zone's keys by itself, in seconds since 1970; 0: not known."
+        "Time of the next scheduled change to a zone's keys, in seconds since the epoch; 0 if unknown."
     );
     describe_gauge!(
         "pointsman_dnssec_key_age_seconds",
-        "For how long the oldest key in use has been in use, by role."
+        "Time since the oldest active key became active, by role."
     );
     describe_counter!("pointsman_flips_total", "Changes of a region's health.");
     describe_counter!("pointsman_queries_total", "Answers, by response code.");
-    describe_counter!(
-        "pointsman_query_events_total",
-        "What else happened to queries: transports, truncation, drops."
-    );
-    describe_counter!("pointsman_executions_total", "Executions that are over, by how they ended.");
+    describe_counter!("pointsman_query_events_total", "Other query events: transports, truncation, drops.");
+    describe_counter!("pointsman_executions_total", "Finished executions, by final state.");
     describe_counter!("pointsman_stages_total", "Calls to agents that have ended, by outcome.");
     describe_counter!(
         "pointsman_journal_facts_lost_total",
-        "Facts that never reached the journal because the store stayed away."
+        "Events that were not written to the journal because the store was unavailable for too long."
     );
     describe_gauge!("pointsman_probes_in_flight", "Probes that are under way.");
     describe_counter!(
@@ -187,17 +190,26 @@ pub(super) fn describe() {
     );
     describe_counter!(
         "pointsman_probe_reports_dropped_total",
-        "Results of probes that were dropped because nobody took them in for too long."
+        "Probe results that were dropped because the control loop did not read them in time."
     );
-    describe_counter!("pointsman_push_reports_total", "Reports of targets that report themselves.");
-    describe_counter!("pointsman_push_refused_total", "What came in to be reported and was refused, by why.");
-    describe_counter!("pointsman_alertmanager_notifications_total", "Notifications of an Alertmanager.");
+    describe_counter!("pointsman_push_reports_total", "Reports that targets have pushed.");
+    describe_counter!(
+        "pointsman_push_refused_total",
+        "Refused push reports, Alertmanager notifications and workflow start requests, by reason."
+    );
+    describe_counter!(
+        "pointsman_alertmanager_notifications_total",
+        "Notifications received from an Alertmanager."
+    );
     describe_gauge!(
         "pointsman_alertmanager_age_seconds",
-        "How old the newest notification of an Alertmanager is."
+        "Age of the newest notification from an Alertmanager."
     );
-    describe_gauge!("pointsman_push_age_seconds", "How old the newest report of a target is.");
-    describe_gauge!("pointsman_check_duration_seconds", "How long the newest probe took.");
-    describe_histogram!("pointsman_stage_duration_seconds", "How long a call to an agent took.");
-    describe_histogram!("pointsman_conclude_duration_seconds", "From inputs taken to the table published.");
+    describe_gauge!("pointsman_push_age_seconds", "Age of the newest report that a target has pushed.");
+    describe_gauge!("pointsman_check_duration_seconds", "Duration of a check's newest probe.");
+    describe_histogram!("pointsman_stage_duration_seconds", "Duration of calls to agents.");
+    describe_histogram!(
+        "pointsman_conclude_duration_seconds",
+        "Time from receiving inputs to publishing the routing table."
+    );
 }

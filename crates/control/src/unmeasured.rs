@@ -20,15 +20,15 @@ pub(super) struct Unmeasured(BTreeMap<String, Mono>);
 
 impl Unmeasured {
     /// Logs the checks that have become unmeasurable for too long, and those that are measured again.
-    pub(super) fn look(&mut self, daemon: &Daemon, now: Mono) {
+    pub(super) fn log_changes(&mut self, daemon: &Daemon, now: Mono) {
         let config = &daemon.setup().config;
-        let mut told_before = std::mem::take(&mut self.0);
+        let mut warned_before = std::mem::take(&mut self.0);
         let (mut begun, mut over) = (0_usize, 0_usize);
         for (id, spec) in config.checks.iter() {
             let state = &daemon.senses().checks[id];
             let name: &str = config.checks.name(id);
             let unknown = daemon.senses().unmeasured(config, id, now);
-            match (unknown, told_before.remove(name)) {
+            match (unknown, warned_before.remove(name)) {
                 (Some(_), Some(since)) => drop(self.0.insert(name.to_owned(), since)),
                 (Some((span, reason)), None) if span > spec.schedule.interval * INTERVALS_MAX => {
                     self.0.insert(name.to_owned(), Mono(now.0.saturating_sub(span)));
@@ -38,7 +38,7 @@ impl Unmeasured {
                         warn!(
                             event = "check.unmeasured",
                             check = name,
-                            "{name} has not been measurable for {span}: {reason}. Unknown changes nothing, so that a loss behind it would go unnoticed"
+                            "{name} has not been measurable for {span}: {reason}. An unknown result changes no verdict, so a failure of the target would go unnoticed"
                         );
                     }
                 }

@@ -23,11 +23,11 @@ use tokio::time::{Instant, timeout};
 use super::handle::{ControlMessage, DaemonStopped, Handle, WeakHandle};
 
 /// How long an update may take, in addition to twice the sites' lease.
-const PATIENCE: Duration = Duration::from_secs(10);
+const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// Most updates that wait for their answer.
 const PENDING_MAX: usize = 512;
-/// Shortest time between two lines of the log with the same cause. Anybody can cause them.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+/// Shortest time between two lines of the log with the same cause. Any client can cause such lines.
+const LOG_EVERY: Duration = Duration::from_secs(1);
 
 /// The kind of reason for which an update was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -46,7 +46,7 @@ enum Cause {
 }
 
 impl Cause {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Unsigned => "unsigned",
             Self::Malformed => "malformed",
@@ -100,32 +100,32 @@ fn send(request: UpdateRequest, reply: &[u8], why: Option<(Cause, String)>) -> O
 }
 
 /// Answers updates until the daemon ends.
-pub(super) async fn look_after(handle: Handle, mut queue: UpdateQueue) {
+pub(super) async fn run(handle: Handle, mut queue: UpdateQueue) {
     let weak = WeakHandle::of(handle);
     let (mut pending, mut requests) = (JoinSet::new(), Vec::new());
-    let mut told: HashMap<Cause, Instant> = HashMap::new();
-    let mut tell = |refused: Option<Refused>| {
+    let mut logged: HashMap<Cause, Instant> = HashMap::new();
+    let mut log_refusal = |refused: Option<Refused>| {
         let Some(Refused { cause, text, zone, client }) = refused else { return };
-        if told.get(&cause).is_none_or(|told| told.elapsed() >= TELL_EVERY) {
-            warn!(event = "update.refused", %zone, %client, cause = cause.word(), "{text}");
-            told.insert(cause, Instant::now());
+        if logged.get(&cause).is_none_or(|logged| logged.elapsed() >= LOG_EVERY) {
+            warn!(event = "update.refused", %zone, %client, cause = cause.as_str(), "{text}");
+            logged.insert(cause, Instant::now());
         }
     };
     loop {
         tokio::select! {
-            Some(answered) = pending.join_next() => tell(answered.ok().flatten()),
+            Some(answered) = pending.join_next() => log_refusal(answered.ok().flatten()),
             is_open = queue.take(&mut requests) => {
                 let Some(handle) = weak.upgrade().filter(|_| is_open) else { return };
                 let Ok(setup) = handle.look(|daemon, _| Arc::clone(daemon.setup())).await else { return };
                 if let dropped @ 1.. = queue.take_dropped() {
                     let text = format!("overload: {dropped} updates were dropped without an answer");
-                    tell(Some(Refused { cause: Cause::Overload, text, zone: String::new(), client: String::new() }));
+                    log_refusal(Some(Refused { cause: Cause::Overload, text, zone: String::new(), client: String::new() }));
                 }
                 for request in requests.drain(..) {
                     match admit(request, &setup, pending.len()) {
-                        Err(refused) => tell(refused),
+                        Err(refused) => log_refusal(refused),
                         Ok((admitted, order)) => match submit(&handle, order).await {
-                            Ok(result) => drop(pending.spawn(finish(admitted, result, patience(&setup)))),
+                            Ok(result) => drop(pending.spawn(finish(admitted, result, time_limit(&setup)))),
                             Err(DaemonStopped) => return,
                         },
                     }
@@ -135,8 +135,8 @@ pub(super) async fn look_after(handle: Handle, mut queue: UpdateQueue) {
     }
 }
 
-fn patience(setup: &Setup) -> Duration {
-    PATIENCE + setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease * 2)
+fn time_limit(setup: &Setup) -> Duration {
+    ANSWER_WAIT + setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease * 2)
 }
 
 /// Checks who has sent an update, and makes an order of it. Otherwise the update is answered here.
@@ -175,7 +175,7 @@ fn admit(
         let above = setup.config.zones.iter().map(|zone| &zone.name).filter(|zone| apex.is_at_or_under(zone));
         let hint = above
             .max_by_key(|zone| zone.as_wire().len())
-            .map(|zone| format!("; the name lies in the zone {zone}"));
+            .map(|zone| format!("; the name is in the zone {zone}"));
         let why = format!("there is no such zone here{}", hint.unwrap_or_default());
         return Err(admitted.answer(Rcode::NOTAUTH, Some((Cause::UnknownZone, why))));
     };
@@ -243,15 +243,15 @@ async fn submit(handle: &Handle, order: Order) -> Result<OrderResult, DaemonStop
 }
 
 /// Waits for the result of an update's order, and answers the client.
-async fn finish(admitted: Admitted, result: OrderResult, patience: Duration) -> Option<Refused> {
-    let (rcode, why) = match timeout(patience, result).await {
+async fn finish(admitted: Admitted, result: OrderResult, time_limit: Duration) -> Option<Refused> {
+    let (rcode, why) = match timeout(time_limit, result).await {
         // Other sites may be named below the result.
-        Ok(Ok(Ok(words))) => read_result(words.lines().next().unwrap_or_default()),
+        Ok(Ok(Ok(reply))) => read_result(reply.lines().next().unwrap_or_default()),
         Ok(Ok(Err(why))) => (Rcode::SERVFAIL, Some(why)),
         Ok(Err(_)) => (Rcode::SERVFAIL, Some(DaemonStopped.to_string())),
         Err(_) => {
             let why =
-                format!("it was not stored and served within {}, and may still be", show_span(patience));
+                format!("it was not stored and served within {}, and may still be", show_span(time_limit));
             return admitted.answer(Rcode::SERVFAIL, Some((Cause::Timeout, why)));
         }
     };
@@ -264,7 +264,7 @@ fn read_result(line: &str) -> (Rcode, Option<String>) {
     match (Rcode::parse(code.as_bytes()), why) {
         (Some(Rcode::NOERROR), "") => (Rcode::NOERROR, None),
         (Some(rcode), why) if rcode != Rcode::NOERROR => (rcode, Some(why.to_owned())),
-        // The order was carried out and is not written down.
+        // The order was applied but not stored.
         _ => (Rcode::SERVFAIL, Some(line.to_owned())),
     }
 }

@@ -1,4 +1,4 @@
-//! Takes over the files of zones with `follow: true` when they change, with everything that a reload checks.
+//! Reloads the files of zones with `follow: true` when they change, with the same validation as any reload.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,15 +14,15 @@ use pointsman_wire::Name;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::file_change::{FileChange, Looks, Step};
+use super::file_change::{FileAction, FileChange, Stamps};
 use super::handle::DaemonStopped;
 use super::reload::Reloader;
 
-/// Time between two looks at the files.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Time between two polls of the files.
+const POLL_EVERY: Duration = Duration::from_secs(1);
 
-/// Files that changed no longer ago than this when the daemon began to follow them are read again: it may have read
-/// them before that.
+/// A file that is at most this old when the daemon begins to follow it is read again, because it may have changed after
+/// it was loaded.
 const RECENTLY: Duration = Duration::from_secs(60);
 
 /// How long a writer may keep a file open before the log says so.
@@ -34,7 +34,7 @@ struct Followed {
     named: Vec<PathBuf>,
     files: Vec<PathBuf>,
     /// Their stamps when they were read last; empty if they may have changed since then.
-    loaded: Looks,
+    loaded: Stamps,
     change: FileChange,
     /// When to warn next that a writer has one of them open; `None` while none has.
     warn_at: Option<Mono>,
@@ -71,8 +71,8 @@ struct ZoneFiles {
 }
 
 impl ZoneFiles {
-    /// Looks at all files. Returns the zones to read, with the stamps of their files.
-    fn look(&mut self, config: &Config) -> Vec<(Name, Looks)> {
+    /// Polls all files. Returns the zones to read, with the stamps of their files.
+    fn poll(&mut self, config: &Config) -> Vec<(Name, Stamps)> {
         let zones = || config.zones.iter().filter(|zone| zone.follow);
         self.zones
             .retain(|name, followed| zones().any(|zone| zone.name == *name && followed.named == named(zone)));
@@ -99,7 +99,7 @@ impl ZoneFiles {
                 continue;
             }
             followed.warn_at = None;
-            if followed.change.look(&sys::stamps(&followed.files), &followed.loaded) != Step::Wait {
+            if followed.change.poll(&sys::stamps(&followed.files), &followed.loaded) != FileAction::Wait {
                 // It may include other files now. Their stamps are taken before they are read, so that no later change
                 // is missed.
                 followed.files = sys::files_of(zone);
@@ -110,7 +110,7 @@ impl ZoneFiles {
     }
 
     /// Notes that the files of a zone were read.
-    fn read(&mut self, name: &Name, seen: Looks, is_valid: bool) {
+    fn read(&mut self, name: &Name, seen: Stamps, is_valid: bool) {
         let Some(followed) = self.zones.get_mut(name) else { return };
         match is_valid {
             true => (followed.loaded, followed.change) = (seen, FileChange::Loaded),
@@ -123,26 +123,26 @@ impl Reloader {
     /// Follows the files of zones until the daemon ends.
     pub async fn watch_zones(&self) {
         let mut files = ZoneFiles::default();
-        while self.look_at_zones(&mut files).await.is_ok() {
-            sleep(LOOK_EVERY).await;
+        while self.poll_zones(&mut files).await.is_ok() {
+            sleep(POLL_EVERY).await;
         }
     }
 
-    async fn look_at_zones(&self, files: &mut ZoneFiles) -> Result<(), DaemonStopped> {
+    async fn poll_zones(&self, files: &mut ZoneFiles) -> Result<(), DaemonStopped> {
         let config = self.handle.look(|daemon, _| Arc::clone(&daemon.setup().config)).await?;
         if !config.zones.iter().any(|zone| zone.follow) {
             return Ok(());
         }
-        let mut looking = std::mem::take(files);
-        // The files may lie on a slow network mount.
-        let looked = spawn_blocking(move || {
-            let due = looking.look(&config);
-            (looking, due)
+        let mut polling = std::mem::take(files);
+        // The files may be on a slow network mount.
+        let polled = spawn_blocking(move || {
+            let due = polling.poll(&config);
+            (polling, due)
         });
-        let Ok((looked, due)) = looked.await else { return Ok(()) };
-        *files = looked;
+        let Ok((polled, due)) = polled.await else { return Ok(()) };
+        *files = polled;
         for (zone, seen) in due {
-            // Mistakes are logged where the reload is refused.
+            // Errors are logged where the reload is refused.
             let said = self.reload_zone(&zone.to_string()).await;
             if let Ok(said) = &said {
                 info!("reloaded: {said}");

@@ -17,7 +17,7 @@ const REMOVE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// Shell script that waits until its standard input ends, which happens however the demo ends, and then kills
 /// the programs. `running` has a file for each process group that has not been waited for. SIGQUIT comes
 /// first: it makes PostgreSQL end at once with its children, which are not in its process group.
-const KEEPER: &str = r#"
+const CLEANUP_SCRIPT: &str = r#"
 read -r _
 signal() { for file in "$1"/running/*; do kill "-$2" "-${file##*/}"; done 2>/dev/null; }
 signal "$1" QUIT; sleep 2; signal "$1" KILL
@@ -29,7 +29,7 @@ signal "$1" QUIT; sleep 2; signal "$1" KILL
 pub struct Directory {
     path: PathBuf,
     keep: bool,
-    keeper: Option<Child>,
+    cleanup_shell: Option<Child>,
 }
 
 impl Directory {
@@ -57,7 +57,7 @@ impl Directory {
         for name in ["logs", "running"] {
             std::fs::create_dir(path.join(name))?;
         }
-        Ok(Self { path, keep, keeper: None })
+        Ok(Self { path, keep, cleanup_shell: None })
     }
 
     /// Starts a shell that kills the programs and removes the directory if the demo is killed.
@@ -66,10 +66,14 @@ impl Directory {
     /// The shell cannot be started.
     pub fn watch(&mut self) -> io::Result<()> {
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", KEEPER, "keeper"]).arg(&self.path).arg(if self.keep { "keep" } else { "remove" });
+        shell.args(["-c", CLEANUP_SCRIPT, "keeper"]).arg(&self.path).arg(if self.keep {
+            "keep"
+        } else {
+            "remove"
+        });
         shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         // In a process group of its own, so that Ctrl-C reaches only the demo.
-        self.keeper = Some(shell.process_group(0).spawn()?);
+        self.cleanup_shell = Some(shell.process_group(0).spawn()?);
         Ok(())
     }
 
@@ -97,10 +101,10 @@ impl Drop for Directory {
             }
             std::thread::sleep(REMOVE_AGAIN_AFTER);
         }
-        if let Some(mut keeper) = self.keeper.take() {
+        if let Some(mut cleanup_shell) = self.cleanup_shell.take() {
             // The directory is already gone, so the shell is not needed.
-            let _ = keeper.kill();
-            let _ = keeper.wait();
+            let _ = cleanup_shell.kill();
+            let _ = cleanup_shell.wait();
         }
     }
 }

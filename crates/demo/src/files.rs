@@ -144,7 +144,7 @@ fn workflow(places: &Places) -> String {
     format!(
         "version: 1
 name: petstore-failover
-description: Make room in the other region, switch the database over, then send it the traffic.
+description: Add capacity in the other region, switch the database over, then send it the traffic.
 stages:
   prescale:
     agent: capacity

@@ -1,6 +1,6 @@
 //! `pointsman demo`: shows a whole failover and the way back on one machine, in under a minute.
-//!
-//! The daemon is the real one. What it watches is simulated in this process, and the demo says so; with
+//! All traffic stays on the loopback interface. The daemon is the real one. What it watches is simulated in this
+//! process, and the demo says so; with
 //! `--real` it is etcd and PostgreSQL. Nothing is left behind, however the demo ends.
 
 mod client;
@@ -34,7 +34,7 @@ pub enum Failed {
     /// Something that the demo needs is not installed.
     #[error("{0}")]
     Missing(String),
-    /// The story did not go as it should.
+    /// The failover did not go as expected, or the demo was interrupted.
     #[error("{0}")]
     Wrong(String),
 }
@@ -51,11 +51,11 @@ pub fn run(options: Options) -> Result<(), Failed> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|why| Failed::Missing(format!("no event loop: {why}")))?;
+        .map_err(|why| Failed::Missing(format!("cannot start the async runtime: {why}")))?;
     runtime
         .block_on(async {
             let stop = Stop::listen().map_err(|why| format!("cannot listen for signals: {why}"))?;
-            story::tell(tools.as_ref(), options.keep, stop).await
+            story::run(tools.as_ref(), options.keep, stop).await
         })
         .map_err(Failed::Wrong)
 }

@@ -15,12 +15,12 @@ use super::timeline::{Timeline, Who};
 #[derive(Clone, Default, Debug)]
 pub struct Shared {
     acts: Arc<AtomicU32>,
-    told: Arc<Mutex<Heard>>,
+    printed: Arc<Mutex<Printed>>,
 }
 
 /// The latest health and answers that the listener has printed.
 #[derive(Default, Debug)]
-struct Heard {
+struct Printed {
     health: BTreeMap<String, Health>,
     answers: BTreeMap<String, Vec<String>>,
 }
@@ -33,26 +33,26 @@ impl Shared {
 
     /// Whether a region's latest flip was to this health. There may have been others before.
     pub fn has_become(&self, region: &str, health: Health) -> bool {
-        self.heard().health.get(region) == Some(&health)
+        self.printed().health.get(region) == Some(&health)
     }
 
     /// Whether the service's answers contain this region only.
     pub fn answers(&self, service: &str, region: &str) -> bool {
-        self.heard().answers.get(service).is_some_and(|regions| regions == &[region])
+        self.printed().answers.get(service).is_some_and(|regions| regions == &[region])
     }
 
-    fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn printed(&self) -> MutexGuard<'_, Printed> {
+        self.printed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn hear(&self, event: &Event) {
-        let mut heard = self.heard();
+    fn record(&self, event: &Event) {
+        let mut printed = self.printed();
         match event {
-            Event::Flip { region, to, .. } => drop(heard.health.insert(region.clone(), *to)),
+            Event::Flip { region, to, .. } => drop(printed.health.insert(region.clone(), *to)),
             Event::Answers { services, .. } => {
                 for answer in services {
                     let regions = answer.regions.iter().map(|(region, _)| region.clone()).collect();
-                    heard.answers.insert(answer.service.clone(), regions);
+                    printed.answers.insert(answer.service.clone(), regions);
                 }
             }
             _ => {}
@@ -62,11 +62,11 @@ impl Shared {
 
 /// Prints the daemon's trace events. A check's result is printed only if it has changed, and once more after
 /// each act, so that results that stayed the same show as well.
-pub async fn listen(timeline: Timeline, mut told: UnboundedReceiver<TraceEvent>, shared: Shared) {
+pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent>, shared: Shared) {
     let mut last: BTreeMap<String, String> = BTreeMap::new();
     let mut act = 0;
     let mut running = String::new();
-    while let Some(told) = told.recv().await {
+    while let Some(traced) = events.recv().await {
         let now = shared.acts.load(Ordering::Relaxed);
         if std::mem::replace(&mut act, now) != now {
             last.clear();
@@ -74,7 +74,7 @@ pub async fn listen(timeline: Timeline, mut told: UnboundedReceiver<TraceEvent>,
         let mut new = |what: &str, says: &str| {
             last.insert(what.to_owned(), says.to_owned()).is_none_or(|was| was != says)
         };
-        match told {
+        match traced {
             TraceEvent::Sample { check, finding } => {
                 if check.starts_with("eu-west") && new(&check, finding.word()) {
                     let words = format!("{check}: {}: {}", finding.word(), finding.words());
@@ -89,7 +89,7 @@ pub async fn listen(timeline: Timeline, mut told: UnboundedReceiver<TraceEvent>,
             }
             TraceEvent::Event(event) => {
                 timeline.event(&event);
-                shared.hear(&event);
+                shared.record(&event);
             }
             TraceEvent::Call { execution, stage, agent, outcome } => {
                 if execution != running {

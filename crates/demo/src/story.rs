@@ -24,10 +24,10 @@ use super::timeline::{Timeline, Who};
 use super::world::World;
 
 /// Longest wait for a single step of the demo.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STEP_WAIT: Duration = Duration::from_secs(30);
 
 /// Runs the demo, with real programs if `tools` are given, else with simulated ones.
-pub async fn tell(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<(), String> {
+pub async fn run(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<(), String> {
     let timeline = Timeline::begin();
     let mut directory = Directory::new(keep).map_err(|why| why.to_string())?;
     introduce(timeline, tools, keep, &directory);
@@ -43,19 +43,19 @@ pub async fn tell(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<(
     let (setup, _) = sys::load(&config).map_err(|diagnostics| diagnostics.render(false))?;
     let sockets = Sockets::bind(&setup.config.listen.dns, 1).map_err(|why| why.to_string())?;
     let server = sockets.udp_addresses()[0];
-    let (tell, told) = mpsc::unbounded_channel();
+    let (trace, events) = mpsc::unbounded_channel();
     let options = Options {
         setup,
         signed: None,
         sockets: Some(sockets),
-        listener: Some(tell),
+        listener: Some(trace),
         systemd: Systemd::new(),
         succession: None,
         succeeds: false,
     };
     let (mut handle, daemon) = control::start(options);
     let (shared, client_log) = (Shared::default(), ClientLog::default());
-    let listener = tokio::spawn(listener::listen(timeline, told, shared.clone()));
+    let listener = tokio::spawn(listener::listen(timeline, events, shared.clone()));
     let served = stop.unless(async { handle.serving().await.map_err(|gone| gone.to_string()) }).await;
     timeline.line(Who::Good, "daemon", &format!("serves gtm.example.com on {server}"));
     let client = tokio::spawn(client::run(timeline, server, Arc::clone(&world.database), client_log.clone()));
@@ -68,10 +68,10 @@ pub async fn tell(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<(
     client.abort();
     let _ = client.await;
     handle.stop().await;
-    let _ = timeout(PATIENCE, daemon).await;
+    let _ = timeout(STEP_WAIT, daemon).await;
     listener.abort();
     result?;
-    sum_up(timeline, &world, &client_log.seen()).await
+    summarise(timeline, &world, &client_log.seen()).await
 }
 
 fn introduce(timeline: Timeline, tools: Option<&Tools>, keep: bool, directory: &Directory) {
@@ -94,14 +94,14 @@ fn introduce(timeline: Timeline, tools: Option<&Tools>, keep: bool, directory: &
         }
     }
     let path = directory.path().display();
-    let fate = if keep { "they stay" } else { "removed at the end, unless with --keep" };
+    let fate = if keep { "kept" } else { "removed at the end, unless you pass --keep" };
     timeline.say(&format!("  files      {path} ({fate})"));
     timeline.say("");
 }
 
 async fn play(timeline: Timeline, handle: &Handle, world: &mut World, shared: &Shared) -> Result<(), String> {
-    let act = |words: &str| {
-        timeline.act(words);
+    let act = |text: &str| {
+        timeline.act(text);
         shared.new_act();
     };
     let region = |name: &'static str, health: Health| {
@@ -117,22 +117,22 @@ async fn play(timeline: Timeline, handle: &Handle, world: &mut World, shared: &S
     act("two of three store members in eu-west are killed; its web server still answers");
     world.stores[0].kill(0);
     world.stores[0].kill(1);
-    told("eu-west loses its quorum", || shared.has_become("eu-west", Health::NoQuorum)).await?;
+    until_printed("eu-west loses its quorum", || shared.has_become("eu-west", Health::NoQuorum)).await?;
     until(handle, "the workflow has succeeded", |daemon| over(daemon, 1)).await?;
-    told("petstore answers us-east", || shared.answers("petstore", "us-east")).await?;
+    until_printed("petstore answers us-east", || shared.answers("petstore", "us-east")).await?;
     sleep(Duration::from_secs(3)).await;
 
     act("the two members come back");
     world.stores[0].revive(0).await?;
     world.stores[0].revive(1).await?;
-    told("eu-west is healthy again", || shared.has_become("eu-west", Health::Healthy)).await?;
-    if let Some(words) = world.database.way_back() {
-        timeline.act(words);
+    until_printed("eu-west is healthy again", || shared.has_become("eu-west", Health::Healthy)).await?;
+    if let Some(text) = world.database.way_back() {
+        timeline.act(text);
         world.database.go_back(Region::EuWest).await?;
         timeline.act("the server in eu-west follows the one in us-east");
     }
-    told("storefront is back in eu-west", || shared.answers("storefront", "eu-west")).await?;
-    timeline.act("storefront is back; for petstore a person now runs the workflow the other way");
+    until_printed("storefront is back in eu-west", || shared.answers("storefront", "eu-west")).await?;
+    timeline.act("storefront is back; for petstore an operator now runs the workflow the other way");
     let order = Order {
         owner: "you".to_owned(),
         reason: "eu-west is healthy again".to_owned(),
@@ -146,7 +146,7 @@ async fn play(timeline: Timeline, handle: &Handle, world: &mut World, shared: &S
     };
     handle.order(order).await.map_err(|gone| gone.to_string())??;
     until(handle, "the workflow has succeeded again", |daemon| over(daemon, 2)).await?;
-    told("petstore is back in eu-west", || shared.answers("petstore", "eu-west")).await?;
+    until_printed("petstore is back in eu-west", || shared.answers("petstore", "eu-west")).await?;
     sleep(Duration::from_secs(2)).await;
     Ok(())
 }
@@ -164,27 +164,27 @@ async fn until(
     what: &str,
     is_so: impl Fn(&Daemon) -> bool + Copy + Send + 'static,
 ) -> Result<(), String> {
-    patiently(what, async || {
+    poll_until(what, async || {
         handle.look(move |daemon, _| is_so(daemon)).await.map_err(|gone| gone.to_string())
     })
     .await
 }
 
 /// Waits until the listener has printed that a condition holds, a moment after the daemon knows it.
-async fn told(what: &str, is_so: impl Fn() -> bool) -> Result<(), String> {
-    patiently(what, async || Ok(is_so())).await
+async fn until_printed(what: &str, is_so: impl Fn() -> bool) -> Result<(), String> {
+    poll_until(what, async || Ok(is_so())).await
 }
 
-async fn patiently(what: &str, mut is_so: impl AsyncFnMut() -> Result<bool, String>) -> Result<(), String> {
+async fn poll_until(what: &str, mut is_so: impl AsyncFnMut() -> Result<bool, String>) -> Result<(), String> {
     let wait = async {
         while !is_so().await? {
             sleep(Duration::from_millis(50)).await;
         }
         Ok::<(), String>(())
     };
-    timeout(PATIENCE, wait)
+    timeout(STEP_WAIT, wait)
         .await
-        .unwrap_or_else(|_| Err(format!("after {} it is still not so that {what}", show_span(PATIENCE))))
+        .unwrap_or_else(|_| Err(format!("timed out after {} waiting until {what}", show_span(STEP_WAIT))))
 }
 
 fn times(n: u64) -> String {
@@ -196,7 +196,7 @@ fn times(n: u64) -> String {
 }
 
 /// Prints a summary, and checks that the demo showed what it promises.
-async fn sum_up(timeline: Timeline, world: &World, seen: &Seen) -> Result<(), String> {
+async fn summarise(timeline: Timeline, world: &World, seen: &Seen) -> Result<(), String> {
     let database = &world.database;
     let promotions = database.promotions(Region::EuWest).await?;
     let held = database.holds(Region::EuWest, &seen.taken).await?;
@@ -233,10 +233,10 @@ async fn sum_up(timeline: Timeline, world: &World, seen: &Seen) -> Result<(), St
         (scaled != 1, "capacity was not added exactly once in us-east"),
     ]
     .into_iter()
-    .filter_map(|(wrong, words)| wrong.then_some(words))
+    .filter_map(|(wrong, text)| wrong.then_some(text))
     .collect();
     match wrong.is_empty() {
         true => Ok(()),
-        false => Err(format!("the story did not go as it should: {}", wrong.join("; "))),
+        false => Err(format!("the demo did not go as expected: {}", wrong.join("; "))),
     }
 }

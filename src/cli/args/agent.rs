@@ -8,50 +8,50 @@ use pointsman_sys::Format;
 
 #[derive(Subcommand, Debug)]
 pub enum AgentCommand {
-    /// Carries out stages of workflows on this machine, when a daemon asks for it. Needs no configuration.
+    /// Runs workflow stages on this machine at the request of a daemon. Needs no configuration file.
     Run {
-        /// Where to take calls. Anything but a loopback address needs a certificate.
+        /// The address to listen on. Any address but a loopback address needs `--certificate`.
         #[arg(long, value_name = "ADDRESS:PORT", requires = "token", required_unless_present = "bus")]
         listen: Option<SocketAddr>,
-        /// File with the token that daemons must show. Whoever has it can run programs as this user.
+        /// File with the token that daemons must send. Anyone who has the token can run programs as this user.
         #[arg(long, value_name = "FILE", requires = "listen")]
         token: Option<PathBuf>,
-        /// File that says where calls come over Kafka instead: `kafka` and `etcd`, as the daemon's configuration has
-        /// them for the agent.
+        /// Receives calls over Kafka instead. The file has the keys `kafka` and `etcd`, as in the agent's entry in the
+        /// daemon's configuration.
         #[arg(long, value_name = "FILE", conflicts_with = "listen")]
         bus: Option<PathBuf>,
-        /// Directory for what must be remembered, so that nothing is done twice.
+        /// Directory where the agent records its calls, so that no stage runs twice.
         #[arg(long, value_name = "DIRECTORY")]
         state: PathBuf,
-        /// File with a certificate, PEM; read again when it changes.
+        /// PEM file with the TLS certificate. It is reloaded when it changes.
         #[arg(long, value_name = "FILE", requires_all = ["key", "listen"])]
         certificate: Option<PathBuf>,
-        /// File with its key, PEM.
+        /// PEM file with the certificate's private key.
         #[arg(long, value_name = "FILE", requires = "certificate")]
         key: Option<PathBuf>,
-        /// Where log lines go; `auto`: journald under systemd, text on a terminal, else JSON.
+        /// The log format. `auto` is journald under systemd, text on a terminal, and JSON otherwise.
         #[arg(long, default_value = "auto")]
         log: Format,
     },
-    /// Tests whether an agent can be relied on: it gets calls twice, late, and out of order. They run the program
-    /// `true` there. Exits with 1 if a test fails.
+    /// Tests how an agent handles duplicate, late and reordered calls. The calls run the program `true` on the agent's
+    /// machine. Exits with 1 if a test fails.
     Test {
-        /// Where it takes calls.
+        /// The agent's URL.
         #[arg(requires = "token", required_unless_present = "bus")]
         url: Option<String>,
-        /// File with its token.
+        /// File with the agent's token.
         #[arg(long, value_name = "FILE", requires = "url")]
         token: Option<PathBuf>,
         /// PEM file with the CA certificates to trust, instead of those of the system.
         #[arg(long, value_name = "FILE", requires = "url")]
         ca: Option<PathBuf>,
-        /// File that says where it takes calls over Kafka, as for `run`.
+        /// Tests an agent that receives calls over Kafka. The file is the same as for `agent run --bus`.
         #[arg(long, value_name = "FILE", conflicts_with = "url")]
         bus: Option<PathBuf>,
-        /// File with another operation, as JSON, for an agent that runs no programs.
+        /// JSON file with the operation to use instead of `true`, for an agent that runs no programs.
         #[arg(long, value_name = "FILE")]
         op: Option<PathBuf>,
-        /// A shell command that kills the agent (`kill -9`) and has it started again, to test what it knows afterwards.
+        /// A shell command that kills the agent (`kill -9`) and restarts it, to test recovery from a crash.
         #[arg(long, value_name = "COMMAND")]
         restart: Option<String>,
     },

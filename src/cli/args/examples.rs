@@ -1,8 +1,9 @@
-//! An example for each command. They are shown by `--help` and on the man pages, with the names of config/pointsman.yaml.
+//! An example for each command. They are shown by `--help` and on the man pages, with the names of
+//! config/pointsman.yaml.
 
 use clap::Command;
 
-const EXAMPLES: [&str; 51] = [
+const EXAMPLES: [&str; 53] = [
     "pointsman serve --config /etc/pointsman/pointsman.yaml",
     "pointsman check",
     "pointsman convert gdnsd /etc/gdnsd --to converted",
@@ -10,14 +11,16 @@ const EXAMPLES: [&str; 51] = [
     "pointsman geo 192.0.2.7 2001:db8::7",
     "pointsman probe eu-west/service sessions",
     "pointsman status",
+    "pointsman status --problems",
+    "pointsman status eu-west storefront",
     "pointsman top",
     "pointsman explain storefront.gtm.example.com --client 192.0.2.7",
-    "pointsman region drain eu-west --expires 2h --reason \"the kernel is updated\"",
-    "pointsman region force eu-west --expires 1h --reason \"its checks are wrong\"",
-    "pointsman region hold eu-west --expires 1d --reason \"its disks are replaced first\"",
+    "pointsman region drain eu-west --expires 2h --reason \"kernel update\"",
+    "pointsman region force eu-west --expires 1h --reason \"faulty checks\"",
+    "pointsman region hold eu-west --expires 1d --reason \"disks must be replaced first\"",
     "pointsman region release eu-west --reason \"the disks are new\"",
     "pointsman dial storefront eu-west=90 us-east=10 --expires 1h --reason \"try the new release\"",
-    "pointsman automation off --expires 4h --reason \"the network is rebuilt\"",
+    "pointsman automation off --expires 4h --reason \"network maintenance\"",
     "pointsman automation on --reason \"the network is back\"",
     "pointsman workflow lint workflows/petstore-failover.yaml",
     "pointsman workflow list",
@@ -29,10 +32,10 @@ const EXAMPLES: [&str; 51] = [
     "pointsman workflow drill storefront-failover --from eu-west --reason \"every first Monday\"",
     "pointsman workflow approve --reason \"eu-west is gone for good\"",
     "pointsman workflow decline --reason \"eu-west is coming back\"",
-    "pointsman workflow pause petstore-failover --reason \"look at the standby first\"",
+    "pointsman workflow pause petstore-failover --reason \"check the standby first\"",
     "pointsman workflow resume petstore-failover --reason \"the standby is fine\"",
     "pointsman workflow cancel petstore-failover --reason \"eu-west is back\"",
-    "pointsman workflow retry petstore-failover promote-database --reason \"its disk has room again\"",
+    "pointsman workflow retry petstore-failover promote-database --reason \"disk space freed\"",
     "pointsman workflow skip petstore-failover prescale --reason \"scaled by hand\"",
     "pointsman workflow resolve petstore-failover prescale --as applied --reason \"seen in the console\"",
     "pointsman guard petstore-db eu-west --data /var/lib/postgresql/16/main",
@@ -61,7 +64,7 @@ pub fn add_to(root: Command) -> Command {
     EXAMPLES.iter().fold(root, |command, example| with_example(command, example, example.split(' ').skip(1)))
 }
 
-/// Puts the example to the command that it calls. `words`: those of the example that are not yet followed.
+/// Adds the example to the subcommand that it calls. `words`: the example's arguments below `command`.
 fn with_example<'a>(command: Command, example: &str, mut words: impl Iterator<Item = &'a str>) -> Command {
     match words.next().filter(|word| command.find_subcommand(word).is_some()) {
         Some(word) => {

@@ -1,4 +1,4 @@
-//! `guard`: what the process beside a database server is told.
+//! The arguments of `guard`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use reqwest::Url;
 pub struct GuardArguments {
     /// The cluster that the server belongs to.
     pub cluster: String,
-    /// The region that it lies in.
+    /// The server's region.
     pub region: String,
     /// PostgreSQL: the server's data directory.
     #[arg(long, value_name = "DIRECTORY")]
@@ -21,21 +21,21 @@ pub struct GuardArguments {
     /// any name.
     #[arg(long, default_value = "server")]
     pub name: String,
-    /// How long a promotion waits for a server that nobody can reach.
+    /// The length of the guard's lease: a promotion waits this long for an unreachable server.
     #[arg(long, value_parser = parse_span, value_name = "DURATION", default_value = "20s")]
     pub lease: Duration,
-    /// How long systemd takes at most to stop the server, whatever state it is in.
+    /// The longest time that systemd needs to stop the server, in any state.
     #[arg(long, value_parser = parse_span, value_name = "DURATION", default_value = "5s")]
     pub stops_within: Duration,
-    /// The HTTP API of a site; give those of all. If etcd is lost as a whole, the writer goes on while all of them
-    /// confirm that they promote nobody.
+    /// The URL of a site's HTTP API. Repeat it for every site. If all of etcd is lost, the writer keeps running while
+    /// every site confirms that it promotes no server.
     #[arg(long = "ask", value_name = "URL")]
     pub sites: Vec<Url>,
-    /// Removes what etcd has about the guards of this region, also that its server may not be the writer. For 30 s the
-    /// server may then start as the writer even if etcd went backwards or no site is running.
+    /// Deletes this region's guard state from etcd, including any ban on its server being the writer. For the next 30 s
+    /// the server may start as the writer, even if etcd has lost data or no site is running.
     #[arg(long)]
     pub forget: bool,
-    /// Where log lines go; `auto`: journald under systemd, text on a terminal, else JSON.
+    /// The log format. `auto` is journald under systemd, text on a terminal, and JSON otherwise.
     #[arg(long, default_value = "auto")]
     pub log: Format,
 }

@@ -8,7 +8,7 @@ use clap::{Subcommand, ValueEnum};
 pub enum KeysCommand {
     /// Lists the keys of all signed zones.
     List,
-    /// Shows a zone's keys, and what each waits for until when.
+    /// Shows a zone's keys, their states, and the next step of each.
     Status {
         /// The zone.
         zone: String,
@@ -18,50 +18,50 @@ pub enum KeysCommand {
         /// The zone.
         zone: String,
     },
-    /// Makes the keys that a zone lacks. With one site the daemon does so itself at its first start.
+    /// Generates the keys that a zone lacks. With a single site, the daemon does this at its first start.
     Generate {
         /// The zone.
         zone: String,
     },
-    /// Takes in keys of BIND or ldns that are in use: their .private and .key files.
+    /// Imports active keys from the .private and .key files of BIND or ldns.
     Import {
         /// The zone.
         zone: String,
-        /// The files, without an ending or with either.
+        /// The key files, with either extension or with none.
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
-    /// Makes a successor for a zone's key. It takes over once caches know it and, if it needs one, the parent
-    /// has its DS record.
+    /// Starts a key rollover. The new key becomes active once it has propagated to caches and, for a KSK or CSK, the
+    /// parent has its DS record.
     Roll {
         /// The zone.
         zone: String,
-        /// Which key to replace, where there are two: by default the zone-signing one.
+        /// The key to replace if the zone has two; by default the ZSK.
         #[arg(long)]
         role: Option<KeyRole>,
     },
-    /// States that all servers of the parent have the DS record of a key.
+    /// Confirms that all servers of the parent have the DS record of a key.
     DsSeen {
         /// The zone.
         zone: String,
         /// The key's tag.
         tag: u16,
     },
-    /// Takes the steps of key rollovers that are due. Only needed where several sites share the key files:
-    /// a single site's daemon does it by itself.
+    /// Performs the rollover steps that are due. Only needed if you copy the key files to several sites; otherwise the
+    /// daemon does this automatically.
     Advance {
         /// The zone.
         zone: String,
     },
-    /// Begins the way back to an unsigned zone: the parent is asked to take its DS away.
+    /// Starts to turn DNSSEC off for a zone, by asking the parent to delete its DS record.
     Unsign {
         /// The zone.
         zone: String,
-        /// States that no server of the parent has a DS record any more, also for a zone whose keys are lost and
-        /// that has no `dnssec:` any more.
+        /// Confirms that no server of the parent has a DS record. Also works for a zone whose keys are lost and whose
+        /// `dnssec:` was removed.
         #[arg(long, conflicts_with = "cancel")]
         ds_gone: bool,
-        /// The zone stays signed after all.
+        /// Cancels `keys unsign`: the zone stays signed.
         #[arg(long)]
         cancel: bool,
     },
@@ -70,10 +70,10 @@ pub enum KeysCommand {
 /// What a key is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum KeyRole {
-    /// The parent points at it, and it signs everything.
+    /// Combined signing key: has a DS record at the parent, and signs all records.
     Csk,
-    /// The parent points at it, and it signs the DNSKEY set.
+    /// Key-signing key: has a DS record at the parent, and signs the DNSKEY set.
     Ksk,
-    /// It signs everything else.
+    /// Zone-signing key: signs all other records.
     Zsk,
 }

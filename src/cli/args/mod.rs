@@ -37,34 +37,34 @@ pub fn command() -> clap::Command {
     examples::add_to(Arguments::command())
 }
 
-const EXIT_CODES: &str = "Exit codes: 0 done, or the answer is yes · 1 the answer is no: a mistake was found, an \
-order was refused, a region is not healthy · 2 wrong usage · 3 the daemon cannot be reached, or a file cannot be read";
+const EXIT_CODES: &str = "Exit codes: 0 success · 1 a file has errors, an order was refused, or a region is not \
+healthy · 2 usage error · 3 the daemon cannot be reached, or a file cannot be read";
 
-const PROBE_EXIT_CODES: &str = "Exit codes: 0 all pass, all clusters have a quorum · 1 one fails · 2 wrong usage · \
-3 none fails and one could not be measured, or the configuration cannot be read";
+const PROBE_EXIT_CODES: &str = "Exit codes: 0 all checks pass and all clusters have a quorum · 1 a check fails · \
+2 usage error · 3 no check fails but one could not be measured, or the configuration cannot be read";
 
-/// The configuration, if no other is named.
+/// The default configuration file.
 pub const CONFIG: &str = "/etc/pointsman/pointsman.yaml";
-/// Names another one.
+/// The environment variable for `--config`.
 pub const CONFIG_VARIABLE: &str = "POINTSMAN_CONFIG";
-/// Names the site that this is.
+/// The environment variable for `--site`.
 pub const SITE_VARIABLE: &str = "POINTSMAN_SITE";
-/// Names the daemon's control socket.
+/// The environment variable for `--control`.
 pub const CONTROL_VARIABLE: &str = "POINTSMAN_CONTROL";
 
-/// What every command takes.
+/// Options of every command.
 #[derive(Args, Debug, Clone)]
 pub struct Common {
     /// The configuration file.
     #[arg(short, long, global = true, env = CONFIG_VARIABLE, default_value = CONFIG)]
     pub config: PathBuf,
-    /// The site that this is, if one configuration file serves several.
+    /// The name of this site, if several sites share one configuration file.
     #[arg(long, global = true, value_name = "NAME", env = SITE_VARIABLE)]
     pub site: Option<String>,
     /// The daemon's control socket; by default the one that the configuration names.
     #[arg(long, global = true, value_name = "SOCKET", env = CONTROL_VARIABLE)]
     pub control: Option<PathBuf>,
-    /// For people, or for scripts.
+    /// The output format.
     #[arg(short, long, global = true, default_value = "text")]
     pub output: Output,
 }
@@ -78,7 +78,7 @@ fn parse_upgrade_wait(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// For whom output is.
+/// The output format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Output {
     /// For people.
@@ -91,26 +91,27 @@ pub enum Output {
 pub enum Command {
     /// Runs the daemon.
     Serve {
-        /// Where log lines go; `auto`: journald under systemd, text on a terminal, else JSON.
+        /// The log format. `auto` is journald under systemd, text on a terminal, and JSON otherwise.
         #[arg(long, default_value = "auto")]
         log: Format,
     },
-    /// Reads the configuration, its zones and workflows; prints every mistake, or what it guarantees.
+    /// Validates the configuration, its zones and its workflows. Prints all errors, or else the guaranteed failover
+    /// times.
     Check {
         /// The configuration file; by default that of `--config`.
         file: Option<PathBuf>,
-        /// Also reads the secrets, with the rights of the user who runs this; by default none is read.
+        /// Also reads the secrets, with the permissions of the current user.
         #[arg(long)]
         secrets: bool,
-        /// Also asks for the addresses of alias targets; by default no resolver is asked.
+        /// Also resolves the alias targets.
         #[arg(long)]
         resolve: bool,
     },
-    /// Puts the configuration of another server in Pointsman's words, and says what has no counterpart.
+    /// Converts the configuration of another DNS server, and lists what cannot be converted.
     #[command(subcommand)]
     Convert(ConvertCommand),
-    /// Prints what the server answers while every region is healthy, as dig does. Needs no daemon, and
-    /// asks nobody but resolvers for the addresses of alias targets.
+    /// Prints what the server answers while every region is healthy, as dig does. Needs no daemon. The only network
+    /// traffic is to resolve alias targets.
     Query(Query),
     /// Shows what the configured geo databases say about addresses. Needs no daemon.
     Geo {
@@ -118,42 +119,41 @@ pub enum Command {
         #[arg(required = true)]
         addresses: Vec<IpAddr>,
     },
-    /// Runs checks of the configuration once and shows what they see, phase by phase. Needs no daemon.
+    /// Runs configured checks once and shows their results, phase by phase. Needs no daemon.
     #[command(after_help = PROBE_EXIT_CODES)]
     Probe {
-        /// Checks by their names in `status` (eu-west/service/http), all those below a name (eu-west,
-        /// eu-west/service), or clusters: then every voter is asked. For checks that only receive
-        /// reports (push, alertmanager) the running daemon's verdict is shown.
+        /// Checks by their names in `status` (eu-west/service/http), prefixes of such names (eu-west, eu-west/service),
+        /// or clusters. For a cluster, every voter is probed. For checks that only receive reports (push,
+        /// alertmanager), the running daemon's verdict is shown.
         #[arg(required = true, value_name = "CHECK")]
         names: Vec<String>,
     },
     /// Shows regions, clusters, services and workflows as the daemon sees them.
     Status,
-    /// Shows the same on the whole terminal, and keeps it up to date.
+    /// Shows the status full-screen and refreshes it every 2 s.
     Top,
-    /// Tells which region a name is answered with, and why each other one is not.
+    /// Shows which regions are in the answer for a name, and why the others are not.
     Explain {
-        /// A dynamic name, or one with an ALIAS record.
+        /// A service, one of its DNS names, or a name with an ALIAS record.
         name: String,
-        /// The client that asks, or the network that a resolver asks for: an address, or
-        /// 192.0.2.0/24.
+        /// The client's address, or its EDNS client subnet such as 192.0.2.0/24.
         #[arg(long, value_name = "ADDRESS")]
         client: Option<Prefix>,
     },
-    /// Drains, forces or holds a region, for a given reason and time; `release` ends that.
+    /// Sets or releases an override on a region: drain, force or hold.
     #[command(subcommand)]
     Region(Region),
     /// Sets what share of a service's traffic each region gets.
     Dial {
         /// The service.
         service: String,
-        /// Shares, such as eu-west=100; regions that are left out get none.
+        /// The shares, such as eu-west=100; regions that are left out get none.
         #[arg(required_unless_present = "release", value_parser = share, value_name = "REGION=SHARE")]
         shares: Vec<(String, u32)>,
-        /// For how long, at most 72h; by default until it is released.
+        /// How long the dial lasts, at most 72h; by default until it is released.
         #[arg(long, value_parser = parse_span, value_name = "DURATION")]
         expires: Option<Duration>,
-        /// Lets the service's policy decide again.
+        /// Removes the dial, so that the service's policy applies again.
         #[arg(long, conflicts_with_all = ["shares", "expires"])]
         release: bool,
         #[command(flatten)]
@@ -161,19 +161,18 @@ pub enum Command {
         #[command(flatten)]
         why: Why,
     },
-    /// Switches automation off and on. Off: no workflow starts or goes on; answers still follow health.
+    /// Switches automation off and on. While it is off, no workflow starts or continues. Answers still follow health.
     #[command(subcommand)]
     Automation(AutomationCommand),
     /// Checks, starts, shows and steers workflows.
     #[command(subcommand)]
     Workflow(WorkflowCommand),
-    /// Runs beside a database server, and has systemd stop it unless it may be the writer.
+    /// Runs on a database server's machine, and makes systemd stop the server if it is a writer without a lease.
     Guard(GuardArguments),
-    /// Carries out stages of workflows on other machines.
+    /// Runs and tests remote agents, which run workflow stages on other machines.
     #[command(subcommand)]
     Agent(AgentCommand),
-    /// Makes, shows and rolls the keys of signed zones, on their files; a running daemon follows within
-    /// seconds.
+    /// Manages the DNSSEC key files of signed zones. A running daemon applies changes within seconds.
     #[command(subcommand)]
     Keys(KeysCommand),
     /// Shows the records of a zone as they are served, and undoes dynamic updates.
@@ -182,36 +181,36 @@ pub enum Command {
     /// Repairs the daemon's stored state.
     #[command(subcommand)]
     Store(StoreCommand),
-    /// Takes the configuration on disk over, as SIGHUP does; prints what is new, or what is wrong.
+    /// Applies the configuration on disk, as SIGHUP does. Prints the changes, or the errors.
     Reload {
-        /// Only the file of this zone, even if other files have mistakes.
+        /// Reloads only this zone's file, even if other files have errors.
         #[arg(long, value_name = "NAME")]
         zone: Option<String>,
     },
-    /// Has the daemon hand over to a new process of the program on disk, without losing a query;
-    /// if the new process fails to start, the running daemon continues.
+    /// Replaces the daemon with a new process of the binary on disk, without losing a query. If the new process fails
+    /// to start, the running daemon continues.
     Upgrade {
         /// How long to wait for running stages of workflows before the upgrade is refused; at most 7m.
         #[arg(long, value_parser = parse_upgrade_wait, value_name = "DURATION", default_value = "5m")]
         wait: Duration,
     },
-    /// Prints the completions for a shell, to be loaded by it: `source <(pointsman completions bash)`.
+    /// Prints a shell's completion script. To load it: `source <(pointsman completions bash)`.
     Completions {
-        /// The shell that is to load them.
+        /// The shell.
         shell: clap_complete::Shell,
     },
     /// Writes a man page for each command.
     #[command(hide = true)]
     Manual {
-        /// The directory that they are written to.
+        /// The output directory.
         directory: PathBuf,
     },
-    /// Plays a failover on this machine, in under a minute.
+    /// Demonstrates a failover on this machine, in under a minute.
     Demo {
-        /// With etcd and PostgreSQL, if they are installed, instead of stand-ins.
+        /// Uses the installed etcd and PostgreSQL instead of simulated ones.
         #[arg(long)]
         real: bool,
-        /// Leaves the configuration, the journal and the logs behind.
+        /// Keeps the configuration, the journal and the logs afterwards.
         #[arg(long)]
         keep: bool,
     },
@@ -219,11 +218,11 @@ pub enum Command {
 
 #[derive(Subcommand, Debug)]
 pub enum ConvertCommand {
-    /// Converts that of gdnsd 3, with its zones. Nothing of gdnsd is changed.
+    /// Converts the configuration and the zones of gdnsd 3. The original files are not changed.
     Gdnsd {
         /// The directory that has `config` and `zones`, such as /etc/gdnsd.
         directory: PathBuf,
-        /// The directory to write to; it must be empty, or not be there yet.
+        /// The directory to write to; it must be empty or not exist.
         #[arg(long, value_name = "DIRECTORY")]
         to: PathBuf,
     },
@@ -231,16 +230,16 @@ pub enum ConvertCommand {
 
 #[derive(Subcommand, Debug)]
 pub enum ZoneCommand {
-    /// Prints a zone as a master file: what its file says, with what dynamic updates have changed.
+    /// Prints a zone as a master file: the records of its zone file, with all dynamic updates applied.
     Export {
         /// The zone.
         zone: String,
     },
-    /// Gives records that dynamic updates have changed back to the zone's file.
+    /// Discards dynamic updates, so that the records of the zone file are served again.
     Reset {
         /// The zone.
         zone: String,
-        /// The name of the records, in full; by default all names.
+        /// The fully qualified name of the records; by default all names.
         name: Option<String>,
         /// The type of the records; by default all types.
         #[arg(value_name = "TYPE")]
@@ -252,10 +251,10 @@ pub enum ZoneCommand {
 
 #[derive(Subcommand, Debug)]
 pub enum StoreCommand {
-    /// After the state directory was lost or restored: takes over what the databases remember of earlier
-    /// moves, so that workflows can change database roles again. With `--from`: after etcd has lost data.
+    /// Adopts the fencing state that the databases keep, so that workflows can change database roles again. Run it
+    /// after the state directory was lost or restored. If etcd has lost data, use `--from`.
     Adopt {
-        /// Instead, after etcd was restored or wiped: writes this site's copy of the shared state back to etcd.
+        /// Writes the named site's copy of the shared state back to etcd, after etcd was restored or wiped.
         /// Changes that only other copies have are lost. `status` shows what each copy has.
         #[arg(long, value_name = "SITE")]
         from: Option<String>,
@@ -266,54 +265,55 @@ pub enum StoreCommand {
 
 #[derive(Args, Debug)]
 pub struct Query {
-    /// A single zone file, whatever the configuration says.
+    /// Answers from this zone file and ignores the configuration.
     #[arg(long, value_name = "FILE")]
     pub zone: Option<PathBuf>,
     /// The zone's apex, if the file does not begin with $ORIGIN or a full SOA name.
     #[arg(long, requires = "zone", value_name = "NAME")]
     pub origin: Option<String>,
-    /// The name to ask for.
+    /// The name to query.
     pub name: String,
-    /// The type to ask for.
+    /// The record type to query.
     #[arg(default_value = "A")]
     pub qtype: String,
-    /// The client that asks.
+    /// The client's address.
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
     pub client: IpAddr,
-    /// The network that the client asks for (EDNS client subnet), such as 192.0.2.0/24.
+    /// The EDNS client subnet, such as 192.0.2.0/24.
     #[arg(long, value_name = "NETWORK", conflicts_with = "no_edns")]
     pub subnet: Option<Prefix>,
     /// Asks for signatures (the DO bit).
     #[arg(long, conflicts_with = "no_edns")]
     pub dnssec: bool,
-    /// The largest UDP answer that the client takes.
+    /// The largest UDP answer that the client accepts.
     #[arg(long, default_value_t = 1232, value_name = "OCTETS", conflicts_with = "no_edns")]
     pub bufsize: u16,
-    /// Asks without EDNS.
+    /// Sends the query without EDNS.
     #[arg(long)]
     pub no_edns: bool,
-    /// Over UDP alone, even if not all fits; by default a truncated answer is asked for again over TCP.
+    /// Uses only UDP; by default a truncated answer is retried over TCP.
     #[arg(long, conflicts_with = "tcp")]
     pub udp: bool,
-    /// Over TCP from the start.
+    /// Uses only TCP.
     #[arg(long)]
     pub tcp: bool,
 }
 
 #[derive(Subcommand, Debug)]
 pub enum Region {
-    /// Takes traffic off the region, even if it is healthy. Says what stays there until a workflow moves it.
+    /// Takes traffic off the region, even if it is healthy. Lists the writers and services that stay until a workflow
+    /// moves them.
     Drain {
         #[command(flatten)]
-        word: RegionWord,
+        target: RegionOverride,
         /// First runs the workflows that move database writers and their services out of the region.
         #[arg(long = "move")]
         moves: bool,
     },
     /// Keeps traffic on the region, whatever its health.
-    Force(RegionWord),
+    Force(RegionOverride),
     /// Keeps the region out once it is out of service, even if it becomes healthy again.
-    Hold(RegionWord),
+    Hold(RegionOverride),
     /// Ends a drain, force or hold, and lets the region return to services that keep it out.
     Release {
         /// The region.
@@ -324,13 +324,13 @@ pub enum Region {
 }
 
 #[derive(Args, Debug)]
-pub struct RegionWord {
+pub struct RegionOverride {
     /// The region.
     pub region: String,
-    /// For how long, at most 72h.
+    /// How long the override lasts, at most 72h.
     #[arg(long, value_parser = parse_span, value_name = "DURATION")]
     pub expires: Duration,
-    /// Even if it leaves a service without a fit region.
+    /// Proceeds even if a service is left without a fit region.
     #[arg(long)]
     pub even_if_empty: bool,
     #[command(flatten)]
@@ -339,15 +339,15 @@ pub struct RegionWord {
 
 #[derive(Subcommand, Debug)]
 pub enum AutomationCommand {
-    /// Stops workflows from starting and going on.
+    /// Prevents workflows from starting or continuing.
     Off {
-        /// For how long, at most 72h.
+        /// How long automation stays off, at most 72h.
         #[arg(long, value_parser = parse_span, value_name = "DURATION")]
         expires: Duration,
         #[command(flatten)]
         why: Why,
     },
-    /// Lets workflows start and go on again.
+    /// Lets workflows start and continue again.
     On {
         #[command(flatten)]
         why: Why,
@@ -366,7 +366,7 @@ mod tests {
     use clap::CommandFactory as _;
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn the_command_line_is_valid() {
         super::Arguments::command().debug_assert();
     }
 }

@@ -2,13 +2,13 @@
 
 use clap::Args;
 
-/// Names whoever gives orders.
+/// The environment variable for `--owner`.
 pub const OWNER_VARIABLE: &str = "POINTSMAN_OWNER";
 
 /// Why an order is given, and by whom.
 #[derive(Args, Debug, Clone)]
 pub struct Why {
-    /// Why the order is given; it is journaled and shown.
+    /// The reason for the order. It is recorded in the journal and shown to other operators.
     #[arg(long)]
     pub reason: String,
     /// Who gives the order; by default the user who is logged in.
@@ -19,10 +19,10 @@ pub struct Why {
 /// The guards that an order overrides, one flag for each.
 #[derive(Args, Debug, Clone, Copy)]
 pub struct EvenIf {
-    /// Even to a region that is not fit: broken, unknown, drained or held.
+    /// Proceeds even if the target region is not fit: failed, unknown, drained or held.
     #[arg(long)]
     pub even_if_unfit: bool,
-    /// Even to a region whose database takes no writes.
+    /// Proceeds even if the database in the target region accepts no writes.
     #[arg(long)]
     pub even_if_standby: bool,
 }

@@ -22,23 +22,23 @@ pub enum WorkflowCommand {
         /// The execution, or its workflow; by default the newest.
         execution: Option<String>,
     },
-    /// Tells the story of an execution: when something broke, when that was known, what was done about it and why, and
-    /// what it cost.
+    /// Prints the incident report of an execution: when the failure began, when it was detected, what was done and why,
+    /// and what was lost.
     Report {
         /// The execution, or its workflow; by default the newest.
         execution: Option<String>,
-        /// Write it as one HTML file, which needs nothing else.
+        /// Writes the report as a self-contained HTML file.
         #[arg(long, value_name = "FILE")]
         html: Option<std::path::PathBuf>,
     },
-    /// Shows whether workflows could be carried out now, and how to fix what would stop them. Exits with 1 if
-    /// something would stop one.
+    /// Tests whether workflows could run now, and shows how to fix any obstacles. Exits with 1 if a workflow is not
+    /// ready.
     Ready {
         /// The workflow; by default all.
         workflow: Option<String>,
     },
     /// Shows what a workflow would do, stage by stage, and how long that took before. Changes nothing. If a daemon
-    /// runs, also shows what would keep it from being carried out now.
+    /// runs, also shows the current obstacles.
     Plan {
         /// The workflow.
         workflow: String,
@@ -48,11 +48,11 @@ pub enum WorkflowCommand {
         /// The region to move to; by default the other one.
         #[arg(long, value_name = "REGION")]
         to: Option<String>,
-        /// Another value of one of the workflow's parameters. May be given again.
+        /// Sets a parameter of the workflow. Can be repeated.
         #[arg(long = "set", value_parser = parameter, value_name = "NAME=VALUE")]
         parameters: Vec<(String, String)>,
     },
-    /// Starts a workflow by hand.
+    /// Starts a workflow manually, and prints the ID of the execution.
     Run {
         /// The workflow.
         workflow: String,
@@ -62,60 +62,60 @@ pub enum WorkflowCommand {
         /// The region to move to; by default the other one.
         #[arg(long, value_name = "REGION")]
         to: Option<String>,
-        /// Another value of one of the workflow's parameters. May be given again.
+        /// Sets a parameter of the workflow. Can be repeated.
         #[arg(long = "set", value_parser = parameter, value_name = "NAME=VALUE")]
         parameters: Vec<(String, String)>,
         #[command(flatten)]
         even_if: EvenIf,
-        /// Even if regions named in the workflow's file contradict `--from` and `--to`.
+        /// Proceeds even if regions named in the workflow's file contradict `--from` and `--to`.
         #[arg(long)]
         even_if_contradictory: bool,
         #[command(flatten)]
         why: Why,
     },
-    /// Sends a small share of the clients where a workflow would send all of them, for a while. Moves no database, and
-    /// runs no program. It has passed if the region stays well until its end. With --whole the workflow itself runs, and
-    /// at the end everything moves back.
+    /// Sends a small share of the clients to a workflow's target region for a limited time. Moves no database and runs
+    /// no program. The drill passes if the target region stays healthy until the end. With `--whole`, the workflow
+    /// itself runs, and everything moves back at the end.
     Drill {
         /// The workflow.
         workflow: String,
-        /// The region that serves.
+        /// The region that serves the clients now.
         #[arg(long, value_name = "REGION")]
         from: String,
-        /// The region to try; by default the other one.
+        /// The region to test; by default the other one.
         #[arg(long, value_name = "REGION")]
         to: Option<String>,
-        /// The share of the clients, at most 50.
+        /// The percentage of the clients, at most 50.
         #[arg(long, default_value_t = 1, conflicts_with = "whole")]
         percent: u32,
         /// Moves everything: all clients, databases, and whatever else the workflow does.
         #[arg(long)]
         whole: bool,
-        /// For how long, at most 72h.
+        /// How long the drill lasts, at most 72h.
         #[arg(long, value_parser = parse_span, value_name = "DURATION", default_value = "15m")]
         expires: Duration,
         #[command(flatten)]
         why: Why,
     },
-    /// Lets a stage do what it asks permission for.
+    /// Approves a stage that waits for approval.
     Approve(Guarded),
-    /// Refuses what a stage asks permission for; the execution stays paused.
+    /// Declines a stage that waits for approval. The execution stays paused.
     Decline(Steered),
-    /// Pauses an execution: it starts nothing new until resumed.
+    /// Pauses an execution: it starts no further stage until it is resumed.
     Pause(Steered),
     /// Resumes a paused execution.
     Resume(Steered),
     /// Ends the execution at the next safe point.
     Cancel(Steered),
-    /// Tries a failed stage again.
+    /// Retries a failed stage.
     Retry(Steered),
-    /// Takes a stage as settled without doing it.
+    /// Skips a stage: the execution continues without it.
     Skip(Guarded),
-    /// States what became of a stage whose outcome nobody knows.
+    /// Records the outcome of a stage that Pointsman could not determine. Also closes an obligation, given its number.
     Resolve {
         #[command(flatten)]
         steered: Steered,
-        /// What became of it.
+        /// The outcome that you have verified.
         #[arg(long = "as", value_name = "OUTCOME")]
         resolution: Resolution,
     },
@@ -131,24 +131,24 @@ pub struct Steered {
     pub why: Why,
 }
 
-/// What sends clients or a writer's role on, and is guarded.
+/// Arguments of a decision that can move clients or a writer, and that guards can therefore refuse.
 #[derive(Args, Debug)]
 pub struct Guarded {
     #[command(flatten)]
     pub steered: Steered,
     #[command(flatten)]
     pub even_if: EvenIf,
-    /// Even if regions named in the workflow's file contradict the direction of the move.
+    /// Proceeds even if regions named in the workflow's file contradict the direction of the move.
     #[arg(long)]
     pub even_if_contradictory: bool,
 }
 
-/// What became of a stage.
+/// The outcome of a stage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Resolution {
-    /// It was applied.
+    /// The stage took effect.
     Applied,
-    /// It was not, and cannot still happen.
+    /// The stage did not take effect, and no longer can.
     NotApplied,
 }
 

@@ -50,7 +50,7 @@ async fn cassandra_by_roles_over_tls() {
     right.shown();
     house.write("password", crate::logins::RIGHT);
     right.well(&right.ask().await);
-    assert!(right.shown().contains("a request that takes a quorum passes"));
+    assert!(right.shown().contains("a request that needs a quorum passes"));
 
     // A role that may only log in sees the ring, but cannot make the proving read.
     let asked = at(&address, &login("blind")).ask().await;

@@ -167,7 +167,7 @@ fn a_zone_is_reloaded_by_itself() {
     assert_eq!(daemon.addresses("host2.child.a.test"), ["198.18.0.2"], "served from what was read before");
     let said = daemon.cli(&["reload", "--zone", "child.a.test"]);
     assert!(!said.succeeded() && said.err.contains("child.zone:1:"), "{said}");
-    assert!(said.err.contains("the zone that is served stays"), "{said}");
+    assert!(said.err.contains("the served zone is unchanged"), "{said}");
     assert_eq!(daemon.addresses("host2.child.a.test"), ["198.18.0.2"]);
     let said = daemon.cli(&["reload", "--zone", "b.test"]);
     assert!(!said.succeeded() && said.err.contains("there is no zone b.test"), "{said}");

@@ -30,7 +30,7 @@ pub(super) async fn script() -> Response {
     file("text/javascript; charset=utf-8", include_str!("page.js"))
 }
 
-/// The report on an execution, which has its style in itself and needs nothing else.
+/// The report on an execution, as a self-contained page with an inline style sheet.
 pub(super) fn of_report(report: &Report) -> Response {
     let digest = digest(&SHA256, report::STYLE.as_bytes());
     let digest = base64(digest);

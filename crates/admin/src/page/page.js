@@ -27,9 +27,9 @@ function ago(then) {
     if (seconds >= size) return `${Math.floor(seconds / size)} ${unit}`;
   return `${seconds} s`;
 }
-const since = (then) => (then ? make("time", { datetime: then, title: then }, `since ${ago(then)}`) : null);
+const since = (then) => (then ? make("time", { datetime: then, title: then }, `for ${ago(then)}`) : null);
 
-// Details that stay open while what is around them is made anew.
+// A <details> element that stays open when its section is rebuilt.
 function details(key, title, ...children) {
   const element = make("details", { "data-key": key }, make("summary", {}, title), ...children);
   element.open = open.has(key);
@@ -41,7 +41,7 @@ const open = new Set();
 const shown = new Map();
 let now = new Date();
 
-// Fills a section, unless it would be the same again: a reader's place and selection stay.
+// Fills a section. Unchanged content is left alone, to keep the scroll position and the selection.
 function fill(id, children) {
   const section = document.getElementById(id);
   const into = section.querySelector(":scope > div");
@@ -67,7 +67,7 @@ function region(region) {
     kind === "good" ? null : make("p", {}, region.why),
     region.duty === "active" ? null : make("p", {}, `${plain(region.duty)}: ${region.duty_why || ""}`),
     first && kind === "good" ? make("p", { class: "quiet" }, `${first.name}: ${first.reason}`) : null,
-    region.obligations.map((owed) => make("p", {}, `owes: ${owed}`)),
+    region.obligations.map((owed) => make("p", {}, `open obligation: ${owed}`)),
     details(`region ${region.name}`, broken.length ? `${broken.length} of ${count(region.checks.length, "check")} do not pass` : count(region.checks.length, "check"),
       make("ul", {}, [...broken, ...region.checks.filter((check) => check.verdict === "pass")].map(check))));
 }
@@ -103,7 +103,7 @@ function service(service) {
   const kind = service.answers.length ? "good" : "bad";
   return make("article", { class: kind },
     make("h3", {}, service.name),
-    make("p", {}, state(kind, to.join(" · ") || "no region"), make("span", { class: "quiet" }, ` for ${service.ttl} s`)),
+    make("p", {}, state(kind, to.join(" · ") || "no region"), make("span", { class: "quiet" }, ` · TTL ${service.ttl} s`)),
     service.answers.length > 1 ? bar : null,
     details(`service ${service.name}`, service.rule,
       make("p", {}, service.names.join(", ")),
@@ -112,12 +112,12 @@ function service(service) {
 
 function cluster(group) {
   const kind = STANDING[group.standing] || "bad";
-  const told = (group.evidence && group.evidence.told) || [];
+  const reports = (group.evidence && group.evidence.told) || [];
   return make("article", { class: kind },
     make("h3", {}, group.name, make("span", { class: "quiet" }, ` ${group.kind}`)),
     state(kind, plain(group.standing)),
     make("p", {}, group.reason),
-    make("ul", { class: "voters", "aria-label": "Voters" }, told.map((voter) =>
+    make("ul", { class: "voters", "aria-label": "Voters" }, reports.map((voter) =>
       make("li", { title: voter.words }, `${voter.voter.replace(/^\w+:\/\//, "")}: ${plain(voter.says)}`))));
 }
 
@@ -157,7 +157,7 @@ const stall = (stall) =>
 
 function site(site) {
   const kind = site.away_since || site.blind || site.copy || !site.connected ? "bad" : site.differs?.length ? "odd" : "good";
-  const words = site.away_since ? "away" : site.blind ? "blind" : !site.connected ? (site.here ? "without the store" : "unknown") : "connected";
+  const words = site.away_since ? "away" : site.blind ? "blind" : !site.connected ? (site.here ? "cannot reach the shared store" : "unknown") : "connected";
   return make("article", { class: kind },
     make("h3", {}, site.name, make("span", { class: "quiet" }, site.here ? " (this one)" : "")),
     state(kind, words), site.leads ? " leads" : "",
@@ -175,13 +175,13 @@ function summary(status, executions) {
   for (const { cluster, kind } of status.database_alerts || []) said.push(`${cluster}: ${plain(kind)}`);
   for (const { workflow } of status.stalls || []) said.push(`${workflow} is stalled`);
   if (status.store_behind) said.push("etcd has lost shared state");
-  if (waits) said.push(`${waits} workflow${waits > 1 ? "s wait" : " waits"} for a person`);
+  if (waits) said.push(`${waits} workflow${waits > 1 ? "s wait" : " waits"} for an operator`);
   if (!status.serving && status.mode !== "observe") said.push("DNS is not served");
   if (status.mode === "act" && !status.automation.enabled) said.push("automation is off");
   return said.join("; ");
 }
 
-async function look() {
+async function refresh() {
   try {
     const ask = async (path) => {
       const answer = await fetch(path, { cache: "no-store" });
@@ -191,7 +191,7 @@ async function look() {
     const [status, executions] = await Promise.all([ask("v1/status"), ask("v1/executions")]);
     now = new Date(status.at);
     const newest = executions.slice().reverse();
-    tell(summary(status, executions));
+    showSummary(summary(status, executions));
     document.getElementById("site").textContent = `${status.site} · ${status.mode} · ${status.version}`;
     map(status.regions);
     const alerts = [...(status.stalls || []).map(stall), ...(status.database_alerts || []).map(databaseAlert)];
@@ -203,20 +203,20 @@ async function look() {
     fill("executions", newest.slice(0, 20).map(execution));
     fill("sites", (status.sites || []).map(site));
   } catch (why) {
-    tell(`The daemon does not answer; below is what it said last (${why.message})`);
+    showSummary(`The daemon does not answer; this is its last known state (${why.message})`);
   }
 }
 
-function tell(words) {
+function showSummary(words) {
   const summary = document.getElementById("summary");
   if (summary.textContent !== words) summary.textContent = words;
   document.title = `${words} · Pointsman`;
 }
 
-// A page that nobody sees asks for nothing.
+// A hidden page sends no requests.
 async function run() {
-  if (!document.hidden) await look();
+  if (!document.hidden) await refresh();
   setTimeout(run, EVERY);
 }
-document.addEventListener("visibilitychange", () => document.hidden || look());
+document.addEventListener("visibilitychange", () => document.hidden || refresh());
 run();

@@ -7,7 +7,7 @@ use pointsman_base::{Timestamp, show_span};
 use pointsman_decide::Report;
 use pointsman_workflow::{ExecutionView, LOST_TRANSACTIONS};
 
-/// The figures that people ask for first: what they are, and their values.
+/// The key figures of an execution, as labels and values.
 pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
     let after = |then: Option<Timestamp>, from: Option<Timestamp>| {
         let seconds = then?.duration_since(from?).as_secs_f64().max(0.0);
@@ -20,31 +20,31 @@ pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
     let since = |span: Option<String>| span.map_or_else(String::new, |span| format!(", {span} after that"));
     let mut figures = Vec::new();
     if let Some(broke) = report.broke {
-        figures.push(("it broke", moment(broke)));
+        figures.push(("failure began", moment(broke)));
     }
     if let Some(known) = report.known {
-        figures.push(("it was known", moment(known) + &since(after(report.known, report.broke))));
+        figures.push(("failure detected", moment(known) + &since(after(report.known, report.broke))));
     }
     let started = Some(execution.started);
     let first = report.known.or(report.broke);
-    figures.push(("the workflow began", moment(execution.started) + &since(after(started, first))));
+    figures.push(("workflow started", moment(execution.started) + &since(after(started, first))));
     if let Some(moved) = report.moved {
         let whole = after(report.moved, report.broke.or(started)).unwrap_or_default();
         let kept = report
             .ttl
-            .map_or_else(String::new, |ttl| format!("; resolvers may keep old answers for {ttl} s"));
+            .map_or_else(String::new, |ttl| format!("; resolvers may keep old answers for {ttl} s (TTL)"));
         figures.push(("clients were moved", format!("{}, {whole} after the beginning{kept}", moment(moved))));
     }
     for (key, value) in &report.measured {
         let (what, unit) = match key.as_str() {
-            "seconds_without_writer" => ("nobody could write", "s"),
+            "seconds_without_writer" => ("time without a writer", "s"),
             LOST_TRANSACTIONS if execution.losses.iter().any(|loss| loss.at_least) => {
                 ("lost, as counted", "transactions or more")
             }
             LOST_TRANSACTIONS => ("lost, as counted", "transactions"),
             "lost_bytes_at_least" => ("lost at least", "bytes of the old writer's log"),
             "lost_transactions_at_least" => ("lost at least", "transactions"),
-            _ => ("lost at least", "s of what was written"),
+            _ => ("lost at least", "s of writes"),
         };
         figures.push((what, format!("{value} {unit}")));
     }
@@ -52,7 +52,7 @@ pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
         figures.push(("lost", "an unknown number of transactions".to_owned()));
     }
     if let Some(ended) = execution.ended {
-        figures.push(("it was over", moment(ended)));
+        figures.push(("workflow ended", moment(ended)));
     }
     figures
 }
@@ -86,7 +86,7 @@ pub(super) const STYLE: &str = "
     .person { border-left: .25rem solid #d97706; padding-left: .5rem }
 ";
 
-/// The report as one HTML file, which needs nothing else.
+/// The report as a self-contained HTML file.
 pub fn page(report: &Report) -> String {
     let title = escaped(&title(&report.execution));
     let mut out = format!(
@@ -111,11 +111,11 @@ pub fn page(report: &Report) -> String {
             escaped(&step.what)
         );
     }
-    out.push_str("</table>\n<p>Decisions of people have a mark on the left.</p>\n</html>\n");
+    out.push_str("</table>\n<p>Decisions of operators are marked on the left.</p>\n</html>\n");
     out
 }
 
-/// The text with those characters written out that HTML would take for its own.
+/// Escapes a text for HTML.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

@@ -20,13 +20,13 @@ use crate::fences::Asked;
 use crate::handle::{ControlMessage, ReloadRefused, TraceEvent};
 use crate::restore::ALIVE;
 use crate::signatures::Signatures;
+use crate::telemetry;
 use crate::telemetry::Durations;
-use crate::{keys, telemetry};
 
 impl Control {
     pub(super) fn report(&mut self, report: Report, now: Now) {
         let config = Arc::clone(&self.daemon.setup().config);
-        let told = self.listener.is_some().then(|| match &report {
+        let traced = self.listener.is_some().then(|| match &report {
             Report::Sample(sample) => TraceEvent::Sample {
                 check: config.checks.name(sample.check).to_string(),
                 finding: sample.finding.clone(),
@@ -46,20 +46,20 @@ impl Control {
                 self.daemon.round(round, now);
             }
         }
-        if let Some((listener, told)) = self.listener.as_ref().zip(told) {
+        if let Some((listener, traced)) = self.listener.as_ref().zip(traced) {
             // An error means that the listener has gone.
-            let _ = listener.send(told);
+            let _ = listener.send(traced);
         }
     }
 
-    /// Takes in news from the store that the sites share.
+    /// Handles an event of the shared store.
     pub(super) fn shared(&mut self, event: SharedEvent) {
         let decided = self.daemon.decides();
         self.daemon.shared(event, Clock.now());
         if decided && !self.daemon.decides() {
-            // Another site goes on with what is under way, and looks whether it was done.
+            // The new leader site resumes the running stages, and checks whether they took effect.
             self.calls.break_off();
-            self.fences.lead_lost();
+            self.fences.leadership_lost();
         }
     }
 
@@ -82,17 +82,17 @@ impl Control {
 
     pub(super) fn call_ended(&mut self, call: &Call, outcome: Outcome) {
         let (word, words) = outcome.words();
-        self.told_call(call, Some(format!("{word}: {words}")));
+        self.trace_call(call, Some(format!("{word}: {words}")));
         self.daemon.outcome(call, outcome);
     }
 
     pub(super) async fn message(&mut self, message: ControlMessage, inputs: &mut Inputs) {
         match message {
-            ControlMessage::Look(look) => look(&self.daemon, &self.running()),
+            ControlMessage::Query(query) => query(&self.daemon, &self.running()),
             ControlMessage::Order(order, reply) => self.order(order, reply),
             ControlMessage::Reloaded(zone, taken) => {
-                if let Err(ReloadRefused { words, .. }) = &taken {
-                    error!(target: LOG_TARGET, event = "daemon.reload_failed", "the configuration was not taken over: {words}");
+                if let Err(ReloadRefused { message, .. }) = &taken {
+                    error!(target: LOG_TARGET, event = "daemon.reload_failed", "the configuration was not applied: {message}");
                 }
                 self.daemon.reloaded(zone, taken.err().map(|why| why.brief), Clock.now());
             }
@@ -122,7 +122,7 @@ impl Control {
                 if let Some(why) = &why {
                     error!(
                         target: LOG_TARGET, event = "geo.reload_failed",
-                        "clients are found by the data that were read before: {why}"
+                        "the new geo databases cannot be loaded, so the previous ones stay in use: {why}"
                     );
                 }
                 self.daemon.geo_in_trouble(why);
@@ -144,7 +144,7 @@ impl Control {
         }
     }
 
-    /// Takes in the fencing state that databases keep, and adopts it if an operator's order asked for that.
+    /// Receives the fencing state that databases keep, and adopts it if an operator's order asked for that.
     pub(super) fn fences_found(&mut self, found: &[Memory], asked: Option<Asked>) {
         let Some((order, reply)) = asked else { return self.daemon.remembered(found, Clock.now()) };
         match self.daemon.adopt(found, &order, Clock.now()) {
@@ -157,7 +157,7 @@ impl Control {
 
     fn order(&mut self, order: Order, reply: oneshot::Sender<Result<String, String>>) {
         if order.what == OrderKind::Adopt && self.daemon.decides() {
-            return self.fences.look(&self.daemon, Some((order, reply)));
+            return self.fences.start_round(&self.daemon, Some((order, reply)));
         }
         match self.daemon.order(order, Clock.now()) {
             Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
@@ -181,7 +181,7 @@ impl Control {
         self.systemd.reloading();
         let same_config = Arc::ptr_eq(&old, &setup.config);
         let words = match same_config {
-            true => zones_words(&setup.changed_zones(self.daemon.setup())),
+            true => describe_zone_changes(&setup.changed_zones(self.daemon.setup())),
             false => difference(&old, &setup.config),
         };
         let doubts = self.daemon.stale_zones(&setup);
@@ -193,7 +193,7 @@ impl Control {
         }
         if let (Some(certificate), Some(files)) = (self.certificate(), &setup.config.tls) {
             certificate.follow(PemFiles::from(files));
-            // In the background: a certificate file may lie on a mount that hangs.
+            // In the background: a certificate file may be on a mount that hangs.
             tokio::spawn(renew(Arc::clone(certificate)));
         }
         self.signatures = Signatures::of(signed.as_ref());
@@ -216,7 +216,7 @@ impl Control {
         }
     }
 
-    /// Takes in the state of the zones' keys, unless it belongs to a setup that has been replaced.
+    /// Receives the state of the zones' keys, unless it belongs to a setup that has been replaced.
     fn keys(&mut self, setup: &Arc<Setup>, zones: Vec<ZoneView>, keys: Option<Vec<Arc<ZoneKeys>>>) {
         if !Arc::ptr_eq(setup, self.daemon.setup()) {
             return;
@@ -235,7 +235,7 @@ impl Control {
         let now = Clock.now();
         let setup = Arc::clone(self.daemon.setup());
         self.signatures.renew(&setup, self.daemon.image(), now.wall);
-        self.unmeasured.look(&self.daemon, now.mono);
+        self.unmeasured.log_changes(&self.daemon, now.mono);
         self.catch_up.try_if_due(
             setup.config.state_directory(),
             || self.daemon.owed_state().clone(),
@@ -243,7 +243,7 @@ impl Control {
         );
         self.daemon.keep_writers(false, now);
         if self.daemon.wants_fences() {
-            self.fences.look_again(&self.daemon);
+            self.fences.start_round_if_due(&self.daemon);
         }
         if now.mono >= self.alive_at {
             self.daemon.keep(ALIVE, &now.wall);
@@ -253,7 +253,7 @@ impl Control {
     }
 }
 
-fn zones_words(changed: &[String]) -> String {
+fn describe_zone_changes(changed: &[String]) -> String {
     match changed {
         [] => "no zone has changed".to_owned(),
         changed => format!("zones changed: {}", changed.join(", ")),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use pointsman_decide::{SharedWork, Write};
 use pointsman_io::Clock;
 use pointsman_log::info;
-use pointsman_store::{self as store, Batch, SharedStore};
+use pointsman_store::{Batch, SharedStore};
 use pointsman_workflow::Call;
 
 use super::{Control, LOG_TARGET, publish};
@@ -25,7 +25,8 @@ impl Control {
             }
             telemetry::concluded(Clock.mono().since(now.mono));
         }
-        // A process that stood still may have lost its lead without knowing it. Whoever leads now makes these calls.
+        // A process that was suspended may have lost leadership without knowing it. The current leader site makes these
+        // calls.
         let leads = self.shared.as_ref().is_none_or(SharedStore::leads);
         for call in effects.calls.into_iter().filter(|_| leads) {
             self.perform(call);
@@ -71,11 +72,11 @@ impl Control {
     }
 
     fn perform(&mut self, call: Call) {
-        self.told_call(&call, None);
+        self.trace_call(&call, None);
         self.calls.perform(call);
     }
 
-    pub(super) fn told_call(&self, call: &Call, outcome: Option<String>) {
+    pub(super) fn trace_call(&self, call: &Call, outcome: Option<String>) {
         if let Some(listener) = &self.listener {
             let (execution, stage) = (call.execution.to_string(), call.stage.clone());
             let _ = listener.send(TraceEvent::Call { execution, stage, agent: call.op.agent(), outcome });
@@ -94,7 +95,7 @@ impl Control {
         }
     }
 
-    /// Hands over what the store of all sites needs.
+    /// Passes pending writes to the shared store, and delivers the leader site's replies to orders.
     fn share(&mut self, work: SharedWork) {
         let SharedWork { write, own, stands, answers } = work;
         if let Some(shared) = &mut self.shared {
@@ -112,7 +113,7 @@ impl Control {
         }
     }
 
-    /// Leaves the store of all sites. `for_good`: another site leads at once; otherwise this one is back in a moment.
+    /// Leaves the shared store. `for_good`: another site leads at once; otherwise this one is back in a moment.
     pub(super) async fn leave(&mut self, for_good: bool) {
         if let Some(shared) = self.shared.take() {
             shared.end(for_good).await;

@@ -8,14 +8,15 @@ use pointsman_io::{Certificate, Clock};
 use pointsman_log::{error, info, warn};
 use pointsman_notify::Notifier;
 use pointsman_serve::{Server, Sockets};
-use pointsman_store::{self as store, Store};
+use pointsman_store::Store;
 
 use super::{Control, LOG_TARGET, STOP_WAIT};
 use crate::handle::Running;
 use crate::restore::ALIVE;
 
 impl Control {
-    /// Opens DNS after the first round of checks, when that takes too long, or at once on recent state.
+    /// Starts serving DNS after the first round of checks or after `open_after`, or at once if the stored state is
+    /// recent.
     pub(super) fn open_if_due(&mut self) {
         if self.server.is_some() || self.is_stopping() || self.daemon.setup().config.mode == Mode::Observe {
             return;
@@ -23,7 +24,7 @@ impl Control {
         let first_round = self.daemon.senses().first_round_over();
         let late = Clock.mono() >= self.open_at;
         // Orders that were given elsewhere meanwhile must count from the first answer on. Alias targets need their
-        // addresses, and zones what updates have changed.
+        // addresses, and zones need their dynamic updates.
         let has_updates = self.daemon.amendment().is_none();
         let is_prepared = self.daemon.has_joined() && self.daemon.has_asked_for_aliases() && has_updates;
         if !(late || ((first_round || self.fresh) && is_prepared)) {
@@ -39,12 +40,12 @@ impl Control {
         self.daemon.serves(true);
         if !self.daemon.has_joined() {
             warn!(
-                target: LOG_TARGET, "the store that the sites share was not reached in time: DNS is served by what this site has kept"
+                target: LOG_TARGET, "the shared store was not reached in time: DNS is served from this site's copy"
             );
         }
         let basis = match (first_round, self.fresh) {
             (true, _) => "after the first round of checks",
-            (_, true) => "on the state that the process before this one left",
+            (_, true) => "from the state of the previous process",
             _ => "although the first round of checks is not over",
         };
         let generation = self.table.load().generation();
@@ -106,7 +107,7 @@ impl Control {
     /// Stops the daemon because of a fault that only a new process can repair. The service manager starts
     /// one, which serves from the state that this one leaves.
     pub(super) fn give_up(&mut self, why: &str) {
-        error!(target: LOG_TARGET, event = "daemon.broken", "{why}; giving up, to be started again");
+        error!(target: LOG_TARGET, event = "daemon.broken", "{why}; exiting so that the service manager restarts the daemon");
         self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
         self.daemon.stop();
     }
@@ -115,7 +116,7 @@ impl Control {
         if !self.calls.is_empty() {
             warn!(
                 target: LOG_TARGET, calls = self.calls.len(),
-                "calls are still under way; they are looked at again at the next start"
+                "calls are still under way; their outcome is checked at the next start"
             );
         }
         self.calls.abort();

@@ -13,7 +13,7 @@ use pointsman_io::{Clock, Net};
 use pointsman_log::{error, info, warn};
 use pointsman_probe::{Inbox, Probes};
 use pointsman_serve::UpdateSender;
-use pointsman_store::{self as store, Identity, SharedStore, StoreError};
+use pointsman_store::{Identity, SharedStore, StoreError};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -28,7 +28,7 @@ use crate::telemetry::Durations;
 use crate::unmeasured::Unmeasured;
 use crate::{signatures, telemetry};
 
-/// At most this old, the state that an earlier process left is served from at once.
+/// If the state of an earlier process is at most this old, DNS is served from it without waiting for checks.
 const FRESH: Duration = Duration::from_secs(300);
 
 impl Control {
@@ -42,23 +42,23 @@ impl Control {
         telemetry::describe();
         let Options { setup, signed, sockets, listener, systemd, succession, succeeds } = options;
         let now = Clock.now();
-        let (tell_stored, stored) = mpsc::unbounded_channel();
+        let (stored_sender, stored) = mpsc::unbounded_channel();
         let directory = setup.config.state_directory().to_owned();
         let mode = if setup.config.store.etcd.is_some() { StoreMode::Shared } else { StoreMode::Single };
         let opened = tokio::task::spawn_blocking(move || {
             // The store's writer thread must never block on this channel, so it is unbounded; it stays short
             // because there is one write at a time.
-            restore::open(&directory, mode, move |event| drop(tell_stored.send(event)), now)
+            restore::open(&directory, mode, move |event| drop(stored_sender.send(event)), now)
         });
         let opened =
             opened.await.unwrap_or_else(|why| Ok(Opened::nothing(Err(why.to_string()), false, false)));
-        let Opened { store, restored, instance, alive, new, may_pass } = opened?;
+        let Opened { store, restored, instance, alive, new, is_retryable } = opened?;
         let (store, storeless) = match store {
             Ok(store) => (Some(store), None),
             Err(why) => {
-                let why = match may_pass {
+                let why = match is_retryable {
                     true => format!("{why}; it is tried again every {}", show_span(catch_up::EVERY)),
-                    false => format!("{why}; start the daemon again when that is mended"),
+                    false => format!("{why}; fix that, then restart the daemon"),
                 };
                 error!(target: LOG_TARGET, %why, "no store to write to: DNS will be served, workflows are paused");
                 (None, Some(why))
@@ -83,7 +83,7 @@ impl Control {
         daemon.serves(service.is_some());
         if new && shared.is_none() {
             let directory = setup.config.state_directory().display();
-            warn!(target: LOG_TARGET, event = "store.new", %directory, "the state directory {directory} is new: nothing is known of dials, of words on regions and of workflows from before");
+            warn!(target: LOG_TARGET, event = "store.new", %directory, "the state directory {directory} is new: earlier dials, overrides and executions are unknown");
         }
         daemon.reads_fences(new, now);
         let fresh = daemon.knows_every_region() && is_fresh(alive, now);
@@ -126,7 +126,7 @@ impl Control {
             store,
             shared,
             asked: BTreeMap::new(),
-            catch_up: if may_pass { CatchUp::from(now.mono) } else { CatchUp::default() },
+            catch_up: if is_retryable { CatchUp::from(now.mono) } else { CatchUp::default() },
             replies: BTreeMap::new(),
             unwritten: Vec::new(),
             listener,
@@ -148,7 +148,7 @@ impl Control {
 fn is_fresh(alive: Option<pointsman_base::Timestamp>, now: Now) -> bool {
     let age = alive.and_then(|alive| Duration::try_from(now.wall.duration_since(alive)).ok());
     if let Some(age) = age {
-        info!(target: LOG_TARGET, age = %show_span(age), "the process before this one was last alive {} ago", show_span(age));
+        info!(target: LOG_TARGET, age = %show_span(age), "the previous process was last alive {} ago", show_span(age));
     }
     age.is_some_and(|age| age <= FRESH)
 }

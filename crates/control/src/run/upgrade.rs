@@ -29,7 +29,7 @@ const PREPARE_WAIT: Duration = Duration::from_secs(120);
 /// round of checks may take (`open_after`).
 const TAKE_OVER_WAIT: Duration = Duration::from_secs(30);
 /// Time for the answer to the upgrade order to leave before this process ends.
-const LAST_WORDS: Duration = Duration::from_millis(100);
+const REPLY_WAIT: Duration = Duration::from_millis(100);
 
 /// An upgrade that was requested and has not begun to hand over.
 pub(super) struct PendingUpgrade {
@@ -81,12 +81,12 @@ impl Control {
     /// The successor is prepared, or has failed.
     pub(super) fn prepared(&mut self, prepared: Result<Result<Successor, String>, JoinError>) {
         let Some(mut upgrade) = self.upgrade.take() else { return };
-        match prepared.unwrap_or_else(|broken| Err(format!("the upgrade broke: {broken}"))) {
+        match prepared.unwrap_or_else(|broken| Err(format!("the upgrade panicked: {broken}"))) {
             Ok(successor) => {
                 (upgrade.successor, upgrade.waiting.prepared_at) = (Some(successor), Clock.mono());
                 self.upgrade = Some(upgrade);
             }
-            Err(why) => not_succeeded(&why, upgrade.reply),
+            Err(why) => fail_upgrade(&why, upgrade.reply),
         }
     }
 
@@ -100,7 +100,7 @@ impl Control {
             return drop(upgrade.reply.send(Err("the daemon is stopping".to_owned())));
         }
         if upgrade.has_waited && upgrade.reply.is_closed() {
-            return not_succeeded("the command that requested it has ended", upgrade.reply);
+            return fail_upgrade("the command that requested it has ended", upgrade.reply);
         }
         let obstacle = self.obstacle();
         match (upgrade.waiting.action(obstacle.as_ref(), Clock.mono()), obstacle) {
@@ -112,7 +112,7 @@ impl Control {
                 return self.begin_to_stop();
             }
             (Action::Refuse, Some(obstacle)) => {
-                return not_succeeded(&obstacle.refusal(upgrade.wait), upgrade.reply);
+                return fail_upgrade(&obstacle.refusal(upgrade.wait), upgrade.reply);
             }
             (Action::Replace, _) => {
                 // Dropping a successor waits for the end of its process.
@@ -179,7 +179,7 @@ impl Control {
                         self.decide();
                     }
                 }
-                Some(message) = messages.recv() => asked_to_stop |= self.answer_shortly(message),
+                Some(message) = messages.recv() => asked_to_stop |= self.answer_during_handover(message),
             }
         };
         let failed = match taken {
@@ -199,7 +199,7 @@ impl Control {
                         // Tells the successor that it may read QUIC packets now.
                         drop(successor);
                     });
-                    tokio::time::sleep(LAST_WORDS).await;
+                    tokio::time::sleep(REPLY_WAIT).await;
                     stopped.await
                 });
                 self.stop_probes().await;
@@ -207,16 +207,16 @@ impl Control {
                 loop {
                     tokio::select! {
                         _ = &mut ending => break,
-                        Some(message) = messages.recv() => drop(self.answer_shortly(message)),
+                        Some(message) = messages.recv() => drop(self.answer_during_handover(message)),
                     }
                 }
                 self.end().await;
                 return Ended::For(End::Succeeded);
             }
             Ok((Err(why), successor)) => format!("process {} did not take over: {why}", successor.id()),
-            Err(broken) => format!("the upgrade broke: {broken}"),
+            Err(broken) => format!("the upgrade panicked: {broken}"),
         };
-        not_succeeded(&failed, reply);
+        fail_upgrade(&failed, reply);
         self.stop_probes().await;
         if asked_to_stop {
             self.end().await;
@@ -225,7 +225,7 @@ impl Control {
         self.again()
     }
 
-    /// Starts the control loop again from the store, while the same threads go on answering queries.
+    /// Starts the control loop again from the store, while the same threads keep answering queries.
     pub(super) fn again(self) -> Ended {
         let Self { daemon, table, server, sockets, listener, systemd, succession, .. } = self;
         let (setup, signed) = (Arc::clone(daemon.setup()), daemon.signed().cloned());
@@ -235,9 +235,9 @@ impl Control {
 
     /// Answers a control message while the store is another process's: the state can be read but not changed.
     /// Returns whether the message was to stop.
-    fn answer_shortly(&self, message: ControlMessage) -> bool {
+    fn answer_during_handover(&self, message: ControlMessage) -> bool {
         match message {
-            ControlMessage::Look(look) => look(&self.daemon, &self.running()),
+            ControlMessage::Query(query) => query(&self.daemon, &self.running()),
             ControlMessage::Order(_, reply)
             | ControlMessage::Reconfigure(_, _, reply)
             | ControlMessage::Upgrade(_, reply) => {
@@ -259,12 +259,12 @@ impl Control {
     }
 }
 
-fn not_succeeded(why: &str, reply: Reply) {
+fn fail_upgrade(why: &str, reply: Reply) {
     let _ = reply.send(Err(no_upgrade(why)));
 }
 
 /// Logs a failed upgrade and returns the answer for the operator who asked for it.
 pub(crate) fn no_upgrade(why: &str) -> String {
-    error!(target: LOG_TARGET, event = "daemon.upgrade_failed", "no upgrade: {why}; this process goes on");
-    format!("{why}\nthe daemon that runs goes on")
+    error!(target: LOG_TARGET, event = "daemon.upgrade_failed", "no upgrade: {why}; this process keeps running");
+    format!("{why}\nthe current daemon keeps running")
 }

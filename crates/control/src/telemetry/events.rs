@@ -8,8 +8,8 @@ use pointsman_decide::{Daemon, Event, Setup};
 use pointsman_health::Sample;
 use pointsman_workflow::{Outcome, State};
 
-/// Makes every counter that this setup can raise exist. Prometheus sees no increase in a counter that first appears with
-/// its first event.
+/// Creates every counter that this setup can increment. Prometheus sees no increase in a counter that first appears
+/// with its first event.
 pub(crate) fn start_counters(setup: &Setup) {
     let config = &setup.config;
     for rare in ["pointsman_probe_limit_hits_total", "pointsman_probe_reports_dropped_total"] {
@@ -21,7 +21,7 @@ pub(crate) fn start_counters(setup: &Setup) {
     for workflow in &setup.workflows {
         let name = ("workflow", workflow.name.clone());
         for state in [State::Succeeded, State::SucceededWithExceptions, State::Failed, State::Cancelled] {
-            let labels = [name.clone(), ("state", state_word(state).to_owned())];
+            let labels = [name.clone(), ("state", state_label(state).to_owned())];
             counter!("pointsman_executions_total", &labels).increment(0);
         }
         for stage in workflow.stages.iter().chain(&workflow.finally) {
@@ -53,7 +53,7 @@ pub(crate) fn start_counters(setup: &Setup) {
 }
 
 /// Duration of each check's newest probe, as a gauge: a histogram for each of thousands of checks would be
-/// dozens of series where one is looked at, and a kilobyte of memory. The gauges are looked up once.
+/// dozens of series instead of one, and a kilobyte of memory. The gauges are looked up once.
 #[derive(Debug)]
 pub(crate) struct Durations {
     checks: Named<CheckId, Gauge>,
@@ -65,7 +65,7 @@ impl Durations {
     pub(crate) fn of(config: &Config) -> Self {
         let of = |name: &str| gauge!("pointsman_check_duration_seconds", "check" => name.to_owned());
         Self {
-            // A cluster check is measured by group, and a target that reports by itself is not probed.
+            // A cluster check is measured by group, and a target that pushes its reports is not probed.
             checks: config.checks.map(|id, check| match &check.kind {
                 CheckKind::Cluster(_) => Gauge::noop(),
                 kind if kind.is_told() => Gauge::noop(),
@@ -133,17 +133,17 @@ pub(crate) fn call(workflow: &str, stage: &str, outcome: &'static str, took: std
 
 /// Counts an execution that has ended.
 pub(crate) fn execution_over(workflow: &str, state: State) {
-    counter!("pointsman_executions_total", "workflow" => workflow.to_owned(), "state" => state_word(state))
+    counter!("pointsman_executions_total", "workflow" => workflow.to_owned(), "state" => state_label(state))
         .increment(1);
 }
 
-/// Records how long it took from taking in inputs to the published table.
+/// Records how long it took from receiving inputs to the published table.
 pub(crate) fn concluded(took: std::time::Duration) {
     histogram!("pointsman_conclude_duration_seconds").record(took);
 }
 
 /// The value of the `state` label.
-pub(super) fn state_word(state: State) -> &'static str {
+pub(super) fn state_label(state: State) -> &'static str {
     match state {
         State::Running => "running",
         State::Paused => "paused",

@@ -16,7 +16,7 @@ use pointsman_workflow::State;
 
 use crate::handle::Running;
 
-use super::events::state_word;
+use super::events::state_label;
 
 /// Sets every gauge from the current state.
 pub fn refresh(daemon: &Daemon, running: &Running) {
@@ -223,7 +223,7 @@ fn workflows(daemon: &Daemon, running: &Running) {
         }
         for each in [State::Running, State::Paused, State::Failing, State::Cancelling] {
             let count = executions.iter().filter(|view| view.workflow == workflow.name && view.state == each);
-            let labels = [("workflow", workflow.name.clone()), ("state", state_word(each).to_owned())];
+            let labels = [("workflow", workflow.name.clone()), ("state", state_label(each).to_owned())];
             gauge!("pointsman_executions", &labels).set(count.count() as f64);
         }
     }
@@ -333,7 +333,7 @@ mod tests {
 
     /// A gauge of a removed region must disappear, so that alerts on it resolve.
     #[test]
-    fn gauges_last_as_long_as_what_they_speak_of() {
+    fn gauges_last_as_long_as_their_subject() {
         let idle = Duration::from_millis(200);
         let recorder =
             PrometheusBuilder::new().idle_timeout(MetricKindMask::GAUGE, Some(idle)).build_recorder();

@@ -43,7 +43,7 @@ const SETTINGS: [&str; 8] = [
     "wal_retrieve_retry_interval=200ms",
 ];
 
-/// The rights that the `database` agent needs, an application role and its table.
+/// The privileges that the `database` agent needs, an application role and its table.
 const ROLES: &str = "
 CREATE ROLE repl REPLICATION LOGIN PASSWORD '{password}';
 CREATE ROLE app LOGIN PASSWORD '{password}';
@@ -185,7 +185,7 @@ impl Servers {
         let password = format!("{:032x}", u128::from_ne_bytes(random.expose()));
         let root = self.root();
         fs::DirBuilder::new().mode(0o700).create(&root)?;
-        self.give_away(&root)?;
+        self.chown_to_server(&root)?;
         for (path, text) in [
             (self.password_file(), password.clone()),
             // Format of the password file (libpq, "The Password File"): host, port, database, user, password.
@@ -193,7 +193,7 @@ impl Servers {
         ] {
             let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
             writeln!(file, "{text}")?;
-            self.give_away(&path)?;
+            self.chown_to_server(&path)?;
         }
         Ok(password)
     }
@@ -215,15 +215,15 @@ impl Servers {
         self.ports[region as usize]
     }
 
-    fn give_away(&self, path: &Path) -> std::io::Result<()> {
-        match self.tools.servant {
+    fn chown_to_server(&self, path: &Path) -> std::io::Result<()> {
+        match self.tools.run_as {
             Some((user, group)) => chown(path, Some(user), Some(group)),
             None => Ok(()),
         }
     }
 
     fn command(&self, program: &str) -> Command {
-        let mut command = command(&self.tools.postgres.join(program), self.tools.servant);
+        let mut command = command(&self.tools.postgres.join(program), self.tools.run_as);
         command.env("PGPASSFILE", self.root().join("pgpass"));
         command
     }
@@ -231,7 +231,7 @@ impl Servers {
     /// Starts a server as a standby of the other one, and waits until it streams.
     async fn follow(&self, region: Region) -> Result<(), String> {
         let signal = self.data(region).join("standby.signal");
-        let made = fs::File::create(&signal).and_then(|_| self.give_away(&signal));
+        let made = fs::File::create(&signal).and_then(|_| self.chown_to_server(&signal));
         made.map_err(|why| format!("{}: {why}", signal.display()))?;
         self.launch(region, DATABASE, "SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'").await
     }

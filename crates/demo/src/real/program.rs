@@ -13,12 +13,12 @@ use tokio::time::{sleep, timeout};
 use crate::directory::Directory;
 
 /// How often to check whether a program has started.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const START_POLL_EVERY: Duration = Duration::from_millis(50);
 /// How long a program may take to start, even on a busy machine.
 pub const START_MAX: Duration = Duration::from_secs(30);
 /// How long a program may take to end after it was asked to. After that it is killed.
 const END_MAX: Duration = Duration::from_secs(5);
-const LOOK_AT_END_EVERY: Duration = Duration::from_millis(10);
+const EXIT_POLL_EVERY: Duration = Duration::from_millis(10);
 /// Last lines of a log that are quoted in an error.
 const LOG_LINES_MAX: usize = 8;
 
@@ -31,12 +31,12 @@ pub struct Program {
     running: PathBuf,
 }
 
-/// A command without the environment of this process, which may name other servers. `servant`: user and group
+/// A command without the environment of this process, which may name other servers. `run_as`: user and group
 /// to run it as.
-pub fn command(program: &Path, servant: Option<(u32, u32)>) -> Command {
+pub fn command(program: &Path, run_as: Option<(u32, u32)>) -> Command {
     let mut command = Command::new(program);
     command.env_clear().env("LC_ALL", "C").env("PATH", "/usr/local/bin:/usr/bin:/bin").current_dir("/");
-    if let Some((user, group)) = servant {
+    if let Some((user, group)) = run_as {
         command.uid(user).gid(group);
     }
     command
@@ -61,7 +61,7 @@ impl Program {
         Ok(program)
     }
 
-    /// Runs a program that ends by itself, and waits for it.
+    /// Runs a program to completion.
     ///
     /// # Errors
     /// The program cannot be started, does not end in time, or fails.
@@ -69,8 +69,8 @@ impl Program {
         let mut program = Self::start(command, name, directory)?;
         match program.wait(START_MAX).await {
             Some(status) if status.success() => Ok(()),
-            Some(_) => Err(program.complaint("has failed")),
-            None => Err(program.complaint("does not end")),
+            Some(_) => Err(program.error_with_log("has failed")),
+            None => Err(program.error_with_log("did not finish in time")),
         }
     }
 
@@ -93,14 +93,14 @@ impl Program {
         self.child.try_wait().ok().flatten()
     }
 
-    /// Waits until the program ends by itself; `None` if it does not end in time.
+    /// Waits until the program exits; `None` if it does not end in time.
     pub async fn wait(&mut self, within: Duration) -> Option<ExitStatus> {
         let ended = async {
             loop {
                 if let Some(status) = self.ended() {
                     return status;
                 }
-                sleep(LOOK_AT_END_EVERY).await;
+                sleep(EXIT_POLL_EVERY).await;
             }
         };
         timeout(within, ended).await.ok()
@@ -116,19 +116,19 @@ impl Program {
                 if self.ended().is_some() {
                     return false;
                 }
-                sleep(LOOK_EVERY).await;
+                sleep(START_POLL_EVERY).await;
             }
             true
         };
         match timeout(START_MAX, wait).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(self.complaint("has ended by itself")),
-            Err(_) => Err(self.complaint("does not get ready")),
+            Ok(false) => Err(self.error_with_log("exited unexpectedly")),
+            Err(_) => Err(self.error_with_log("did not become ready in time")),
         }
     }
 
     /// An error message with the last lines of the program's log.
-    fn complaint(&self, what: &str) -> String {
+    fn error_with_log(&self, what: &str) -> String {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         let last = lines[lines.len().saturating_sub(LOG_LINES_MAX)..].join("\n  ");
@@ -140,12 +140,12 @@ impl Drop for Program {
     fn drop(&mut self) {
         // SIGQUIT makes PostgreSQL end at once with its children; etcd just ends.
         self.signal(Signal::QUIT);
-        let tries = END_MAX.as_millis() / LOOK_AT_END_EVERY.as_millis();
+        let tries = END_MAX.as_millis() / EXIT_POLL_EVERY.as_millis();
         for _ in 0..tries {
             if self.ended().is_some() {
                 break;
             }
-            std::thread::sleep(LOOK_AT_END_EVERY);
+            std::thread::sleep(EXIT_POLL_EVERY);
         }
         self.kill();
         let _ = std::fs::remove_file(&self.running);

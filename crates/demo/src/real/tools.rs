@@ -8,7 +8,7 @@ const DEBIAN: &str = "/usr/lib/postgresql";
 /// The PostgreSQL programs that are needed, all from one directory.
 const PROGRAMS: [&str; 4] = ["postgres", "initdb", "pg_basebackup", "pg_rewind"];
 /// Users to run PostgreSQL as if the demo runs as root, which PostgreSQL refuses.
-const SERVANTS: [&str; 2] = ["postgres", "nobody"];
+const SERVER_USERS: [&str; 2] = ["postgres", "nobody"];
 
 /// The programs that are needed, and the user to run PostgreSQL as.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub struct Tools {
     /// Directory of PostgreSQL's programs.
     pub postgres: PathBuf,
     /// User and group to run PostgreSQL as; `None` for those of this process.
-    pub servant: Option<(u32, u32)>,
+    pub run_as: Option<(u32, u32)>,
 }
 
 impl Tools {
@@ -39,7 +39,7 @@ impl Tools {
             .chain(debian(Path::new(DEBIAN)))
             .find(|directory| PROGRAMS.iter().all(|program| directory.join(program).is_file()));
         match (etcd, postgres) {
-            (Some(etcd), Some(postgres)) => Ok(Self { etcd, postgres, servant: servant()? }),
+            (Some(etcd), Some(postgres)) => Ok(Self { etcd, postgres, run_as: run_as()? }),
             (etcd, postgres) => {
                 let packages: Vec<&str> =
                     [etcd.is_none().then_some("etcd-server"), postgres.is_none().then_some("postgresql")]
@@ -65,15 +65,15 @@ fn debian(root: &Path) -> Vec<PathBuf> {
     versions.into_iter().map(|(_, directory)| directory).collect()
 }
 
-fn servant() -> Result<Option<(u32, u32)>, String> {
+fn run_as() -> Result<Option<(u32, u32)>, String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(None);
     }
     let users = std::fs::read_to_string("/etc/passwd").map_err(|why| format!("/etc/passwd: {why}"))?;
-    match SERVANTS.iter().find_map(|name| ids(&users, name)) {
+    match SERVER_USERS.iter().find_map(|name| ids(&users, name)) {
         Some(ids) => Ok(Some(ids)),
         None => Err("PostgreSQL refuses to run as root, and there is no user `postgres`: \
-                     run the demo as somebody else"
+                     run the demo as another user"
             .to_owned()),
     }
 }
