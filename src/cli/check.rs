@@ -1,10 +1,10 @@
 //! `check`: prints all errors in the configuration, or else its guarantees.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::time::Duration;
 
-use pointsman_base::{listed, show_span};
+use pointsman_base::{listed, rounded_span, rounded_up_span, show_span};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_control as control;
 use pointsman_decide::{self as decide, Lookup, Setup, spare_sites};
@@ -15,10 +15,13 @@ use pointsman_sys as sys;
 
 use super::args::{Common, Output};
 use super::exit::{Done, Exit};
-use super::text::{Paint, colour, complain, paint, print, print_json};
+use super::text::{Paint, colour, complain, count, paint, print, print_json};
 use super::{client, promotion};
 
-pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) -> Done {
+/// Stands for the name of each service in an entry that several services share.
+const ANY_SERVICE: &str = "SERVICE";
+
+pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool, all_services: bool) -> Done {
     let loaded = sys::load(file);
     let (setup, warnings) = match loaded {
         Ok(loaded) => loaded,
@@ -26,8 +29,7 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) ->
             return Err(Exit::Missing(diagnostics.render(colour(true))));
         }
         Err(diagnostics) => {
-            let errors = diagnostics.errors();
-            let count = if errors == 1 { "1 error".to_owned() } else { format!("{errors} errors") };
+            let count = count(diagnostics.errors(), "error");
             return Err(Exit::No(format!("{}{}: {count}", diagnostics.render(colour(true)), file.display())));
         }
     };
@@ -42,7 +44,9 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool) ->
     let guarantees = setup.guarantees();
     match common.output {
         Output::Json => print_json(&promotion::with_waits(&setup, &guarantees)),
-        Output::Text => print(&report(&file.display().to_string(), &setup, &guarantees, secrets, resolved)),
+        Output::Text => {
+            print(&report(&file.display().to_string(), &setup, &guarantees, secrets, resolved, all_services))
+        }
     }
     Ok(())
 }
@@ -114,9 +118,10 @@ fn report(
     guarantees: &[Guarantee],
     secrets_read: bool,
     resolved: Option<Vec<Lookup>>,
+    all_services: bool,
 ) -> String {
     let config = &setup.config;
-    let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
+
     let voters: usize = config.groups.values().map(|group| group.members.len()).sum();
     let mut out = format!(
         "{path} is {}: {}, {}, {} with {}, {}, {}, {}\n",
@@ -157,9 +162,7 @@ fn report(
             together.map_or(String::new(), |max| format!(", while no more than {max} targets fail together"));
         out.push_str(&format!("\nguaranteed times, including {jitter} % jitter{together}\n"));
     }
-    for guarantee in guarantees {
-        out.push_str(&show(guarantee, promotion::wait(setup, guarantee)));
-    }
+    out.push_str(&services(setup, guarantees, all_services));
     out.push_str(&capacity(setup));
     for (id, cluster) in config.clusters.iter() {
         if let Some(failover) = cluster.kind.failover() {
@@ -254,26 +257,58 @@ fn orders(config: &Config) -> String {
     out
 }
 
-/// The lines for one service. `promotion`: how long its workflow may have to wait for a promotion, and the
-/// cluster that is promoted.
-fn show(guarantee: &Guarantee, promotion: Option<(Duration, String)>) -> String {
-    let by = match guarantee.switched_by {
-        SwitchedBy::Health => "its answers follow health",
-        SwitchedBy::Workflow => "a workflow or an operator moves it",
-    };
-    let mut out = format!("  {} ({by})\n", guarantee.service);
+/// The guarantees of all services. Unless `separately` is set, services with the same guarantees share one entry.
+fn services(setup: &Setup, guarantees: &[Guarantee], separately: bool) -> String {
+    let mut groups: Vec<Vec<&Guarantee>> = Vec::new();
+    let mut positions = HashMap::new();
+    for guarantee in guarantees {
+        let name = if separately { &guarantee.service } else { ANY_SERVICE };
+        let key = bounds(setup, guarantee, name);
+        let position = *positions.entry((key, separately.then_some(name))).or_insert(groups.len());
+        match groups.get_mut(position) {
+            Some(group) => group.push(guarantee),
+            None => groups.push(vec![guarantee]),
+        }
+    }
+    let mut out = String::new();
+    for group in &groups {
+        let names: Vec<&str> = group.iter().map(|guarantee| guarantee.service.as_str()).collect();
+        let (title, name) = match names[..] {
+            [name] => (name.to_owned(), name),
+            _ => (format!("{}: {}", count(names.len(), "service"), listed(&names)), ANY_SERVICE),
+        };
+        out.push_str(&format!("  {title} {}", bounds(setup, group[0], name)));
+    }
+    if groups.len() < guarantees.len() {
+        out.push_str("  `check --all-services` lists every service separately\n");
+    }
+    out
+}
+
+/// What follows the name of a service in its entry. `name` replaces the service's name in the names of its own checks.
+fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
+    let promotion = promotion::wait(setup, guarantee);
+    let mut out = match guarantee.switched_by {
+        SwitchedBy::Health => "(answers follow health)\n",
+        SwitchedBy::Workflow => "(moved by a workflow or an operator)\n",
+    }
+    .to_owned();
     let mut line = |what: &str, value: String, note: &str| {
         let note = if note.is_empty() { String::new() } else { format!("  {note}") };
         out.push_str(&format!("    {what:<46} {value:>10}{note}\n"));
     };
     for (region, detection) in &guarantee.detection {
-        let refused = show_span(detection.refused);
-        let note = format!("{refused} if it refuses; slowest check: {}", detection.check);
-        line(&format!("a broken {region} is known within"), show_span(detection.within), &note);
+        let refused = rounded_up_span(detection.refused);
+        let check = match detection.check.strip_prefix(&guarantee.service) {
+            Some(rest) if rest.starts_with('/') => format!("{name}{rest}"),
+            _ => detection.check.clone(),
+        };
+        let note = format!("{refused} if it refuses; slowest check: {check}");
+        line(&format!("a broken {region} is known within"), rounded_up_span(detection.within), &note);
     }
     match (guarantee.switched_by, guarantee.hold) {
         (SwitchedBy::Workflow, Some(hold)) => {
-            line("then its workflow waits", show_span(hold), "and takes the time of its stages");
+            line("then its workflow waits", rounded_up_span(hold), "and takes the time of its stages");
         }
         (SwitchedBy::Workflow, None) => line("no workflow moves it automatically", "-".to_owned(), ""),
         (SwitchedBy::Health, _) => {}
@@ -283,19 +318,25 @@ fn show(guarantee: &Guarantee, promotion: Option<(Duration, String)>) -> String 
         let note = format!(
             "if the old writer does not respond: wal_receiver_timeout of the standbys of {cluster}, assuming its default"
         );
-        line("the promotion may have to wait", show_span(*wait), &note);
+        line("the promotion may have to wait", rounded_up_span(*wait), &note);
     }
-    line("answers may be cached (TTL) for at most", show_span(guarantee.ttl), "while no verdict is in doubt");
+    line(
+        "answers may be cached (TTL) for at most",
+        rounded_up_span(guarantee.ttl),
+        "while no verdict is in doubt",
+    );
     match guarantee.switched_by {
-        SwitchedBy::Health => line("the last client has left within", show_span(guarantee.staleness_max), ""),
+        SwitchedBy::Health => {
+            line("the last client has left within", rounded_up_span(guarantee.staleness_max), "")
+        }
         SwitchedBy::Workflow => line(
             "the last client has left within",
-            show_span(guarantee.staleness_max + waits),
+            rounded_up_span(guarantee.staleness_max + waits),
             "plus the time of the workflow's stages",
         ),
     }
     match guarantee.dwell_min {
-        Some(dwell) => line("a region that was out stays out at least", show_span(dwell), ""),
+        Some(dwell) => line("a region that was out stays out at least", rounded_span(dwell), ""),
         None => line(
             "a region that was out stays out",
             "held".to_owned(),

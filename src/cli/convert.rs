@@ -11,7 +11,7 @@ use pointsman_sys as sys;
 
 use super::args::{Common, ConvertCommand};
 use super::exit::{Done, Exit};
-use super::text::{colour, complain, print};
+use super::text::{colour, complain, count, print};
 
 /// The site, unless `--site` names it.
 const SITE: &str = "ns1";
@@ -69,7 +69,7 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
         let words = "was written, but has errors: correct them there, or in gdnsd's files and convert again";
         return Err(Exit::No(format!("{}{} {words}", diagnostics.render(colour(true)), config.display())));
     }
-    let count = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
+
     let gone = if left_out == 0 {
         String::new()
     } else {

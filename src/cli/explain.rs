@@ -25,7 +25,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
     }
     if service.regions.is_empty() {
         let (name, ttl, rule) = (text::both_ways(&service.name), service.ttl, &service.rule);
-        let targets = aliases(&service.aliases, Clock.now().wall);
+        let targets = aliases(&service.aliases, Clock.now().wall, true);
         print(&format!("{name} is answered with TTL {ttl} s: {rule}\n\n{targets}"));
         return Ok(());
     }
@@ -80,7 +80,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         .collect();
     out.push_str(&table(&["REGION", "ANSWERED", "WHY"], &rows));
     if !service.aliases.is_empty() {
-        out.push_str(&format!("\n{}", aliases(&service.aliases, Clock.now().wall)));
+        out.push_str(&format!("\n{}", aliases(&service.aliases, Clock.now().wall, true)));
     }
     print(&out);
     Ok(())

@@ -12,6 +12,7 @@ mod geo;
 mod guard;
 mod keys;
 mod manual;
+mod next_steps;
 mod order;
 mod paste;
 mod plan;
@@ -23,6 +24,8 @@ mod region;
 mod report;
 mod serve;
 mod status;
+mod status_filter;
+mod status_problems;
 mod status_tables;
 mod store;
 mod text;
@@ -47,14 +50,16 @@ pub fn run() -> ExitCode {
     }
     let done = match command {
         Command::Serve { log } => serve::run(&common, log),
-        Command::Check { file, secrets, resolve } => {
-            check::run(&common, file.as_ref().unwrap_or(&common.config), secrets, resolve)
+        Command::Check { file, secrets, resolve, all_services } => {
+            check::run(&common, file.as_ref().unwrap_or(&common.config), secrets, resolve, all_services)
         }
         Command::Convert(command) => convert::run(&common, &command),
         Command::Query(query) => query::run(&common, &query),
         Command::Geo { addresses } => geo::run(&common, &addresses),
         Command::Probe { names } => probe::run(&common, &names),
-        Command::Status => status::run(&common),
+        Command::Status { names, problems } => {
+            status::run(&common, &status_filter::Filter { names, problems })
+        }
         Command::Top => status::top(&common),
         Command::Explain { name, client } => explain::run(&common, &name, client),
         Command::Region(region) => region::run(&common, region),

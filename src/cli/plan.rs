@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{RegionId, show_span};
+use pointsman_base::{RegionId, rounded_span, show_span};
 use pointsman_config::Config;
 use pointsman_control as control;
 use pointsman_decide::view::Status;
@@ -182,7 +182,7 @@ fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> St
     let (undos, last) = rest.split_at(plan.rollback.len());
     let rollback: Vec<PlannedStage> = plan.rollback.iter().map(|undo| undo.stage.clone()).collect();
     let time = match total {
-        Some(total) => format!("It would take about {}, as before.", rounded(total)),
+        Some(total) => format!("It would take about {}, as before.", rounded_span(total)),
         None => "The total time is unknown, because not every stage has run before.".to_owned(),
     };
     let mut text = format!(
@@ -208,8 +208,8 @@ fn rows(stages: &[PlannedStage], earlier: &[Option<Earlier>], plan: &Plan) -> St
         let needs: Vec<&str> = stage.needs.iter().map(|need| stages[*need].name.as_str()).collect();
         let took = match (&stage.left_out, earlier) {
             (Some(_), _) => "nothing".to_owned(),
-            (None, Some(Earlier { median, runs: 1 })) => format!("{} last time", rounded(*median)),
-            (None, Some(Earlier { median, runs })) => format!("{} (median of {runs})", rounded(*median)),
+            (None, Some(Earlier { median, runs: 1 })) => format!("{} last time", rounded_span(*median)),
+            (None, Some(Earlier { median, runs })) => format!("{} (median of {runs})", rounded_span(*median)),
             (None, None) => format!("at most {}", show_span(stage.policy.timeout)),
         };
         let does = match &stage.left_out {
@@ -224,11 +224,4 @@ fn rows(stages: &[PlannedStage], earlier: &[Option<Earlier>], plan: &Plan) -> St
     };
     let rows: Vec<_> = stages.iter().zip(earlier).map(row).collect();
     table(&["STAGE", "AFTER", "TAKES", "WHAT IT DOES"], &rows)
-}
-
-fn rounded(span: Duration) -> String {
-    show_span(match span.as_secs() {
-        0 => Duration::from_millis(span.as_millis() as u64),
-        seconds => Duration::from_secs(seconds),
-    })
 }

@@ -8,18 +8,19 @@ use pointsman_workflow::{ExecutionView, ObligationView};
 use super::args::{Common, Output};
 use super::exit::{Done, Exit};
 use super::paste::pasted;
-use super::status_tables::{aliases, checks, databases, groups, regions, services, sites, workflows, zones};
-use super::text::{Paint, ago, paint, print, print_json};
-use super::{client, text};
+use super::status_filter::Filter;
+use super::status_tables::{shared_store, tables};
+use super::text::{Paint, paint, print, print_json};
+use super::{client, status_problems, text};
 
 /// The refresh interval of `top`.
 const REFRESH_EVERY: Duration = Duration::from_secs(2);
 
-pub(super) fn run(common: &Common) -> Done {
+pub(super) fn run(common: &Common, filter: &Filter) -> Done {
     let status: Status = client::get(common, "/v1/status", &[])?;
     match common.output {
-        Output::Json => print_json(&status),
-        Output::Text => print(&pasted(common, &show_status(&status, &unfinished(common, &status)?))),
+        Output::Json => print_json(&filter.apply(&status)),
+        Output::Text => print(&pasted(common, &show_status(&status, &unfinished(common, &status)?, filter))),
     }
     let unfit: Vec<_> = status.regions.iter().filter(|region| !region.health.serves()).collect();
     match unfit.is_empty() {
@@ -49,9 +50,10 @@ pub(super) fn top(common: &Common) -> Done {
     let mut rows = usize::from(size.ws_row);
     loop {
         let text = match client::get::<Status>(common, "/v1/status", &[]) {
-            Ok(status) => {
-                pasted(common, &show_status(&status, &unfinished(common, &status).unwrap_or_default()))
-            }
+            Ok(status) => pasted(
+                common,
+                &show_status(&status, &unfinished(common, &status).unwrap_or_default(), &Filter::default()),
+            ),
             Err(Exit::No(why) | Exit::Missing(why)) => format!("{why}\n"),
         };
         let text = super::text::harmless(&text, super::text::colour(false));
@@ -70,7 +72,7 @@ pub(super) fn top(common: &Common) -> Done {
     }
 }
 
-fn show_status(status: &Status, under_way: &str) -> String {
+fn show_status(status: &Status, under_way: &str, filter: &Filter) -> String {
     let colour = text::colour(false);
     let mut out = format!(
         "site {}  mode {}  table {}  {}  {}\n",
@@ -83,76 +85,13 @@ fn show_status(status: &Status, under_way: &str) -> String {
         },
         status.at.strftime("%Y-%m-%dT%H:%M:%SZ"),
     );
-    if let Some(why) = &status.blind {
-        let why = format!(
-            "this site is blind (it assumes that its own network has failed): {why}; answers are held, and no workflow starts"
-        );
-        out.push_str(&format!("{}\n", paint(&why, Paint::Bad, colour)));
-    }
-    if let Some(since) = status.state_new_since {
-        let since = ago(since, status.at);
-        let why = format!(
-            "the state directory was created {since} ago: earlier dials, overrides and executions are unknown"
-        );
-        out.push_str(&format!("{}\n", paint(&why, Paint::Warn, colour)));
-    }
-    for reload in &status.refused_reloads {
-        let what =
-            reload.zone.as_ref().map_or("the configuration".to_owned(), |zone| format!("the zone {zone}"));
-        let since = ago(reload.since, status.at);
-        let why = format!("{what} on disk was not applied {since} ago: {}", reload.why);
-        out.push_str(&format!("{}\n", paint(&why, Paint::Bad, colour)));
-    }
-    if let Some(why) = &status.disarmed {
-        out.push_str(&format!("{}\n", paint(why, Paint::Bad, colour)));
-    }
-    if !status.automation.enabled {
-        let why = format!("automation is held: {}", status.automation.because.join("; "));
-        out.push_str(&format!("{}\n", paint(&why, Paint::Warn, colour)));
-    }
-    for alert in &status.database_alerts {
-        out.push_str(&format!("{}\n", paint(&alert.what, Paint::Bad, colour)));
-        out.extend(alert.command.iter().map(|command| format!("  {command}\n")));
-    }
-    for stall in &status.stalls {
-        let (workflow, region, why) = (&stall.workflow, &stall.region, &stall.why);
-        let text = format!("{region} is lost, and {workflow} has not failed over: {why}. To override:");
-        out.push_str(&format!("{}\n  {}\n", paint(&text, Paint::Bad, colour), stall.command));
-    }
-    out.push_str(&super::ready::lines(&status.readiness));
-    out.push_str(&sites(status));
+    let problems = status_problems::summary(status);
+    out.push_str(if problems.is_empty() && under_way.is_empty() { "no problems\n" } else { &problems });
     out.push_str(&paint(under_way, Paint::Warn, colour));
-    out.push('\n');
-    out.push_str(&regions(status));
-    out.push('\n');
-    out.push_str(&checks(status));
-    if !status.groups.is_empty() {
-        out.push('\n');
-        out.push_str(&groups(status));
+    out.push_str(&shared_store(status));
+    let tables = tables(&filter.apply(status), filter.is_set());
+    if tables.is_empty() && !filter.names.is_empty() {
+        out.push_str(&format!("\nno entry matches {}\n", filter.names.join(" or ")));
     }
-    if !status.services.is_empty() {
-        out.push('\n');
-        out.push_str(&services(status));
-    }
-    if !status.aliases.is_empty() {
-        out.push('\n');
-        out.push_str(&aliases(&status.aliases, status.at));
-    }
-    if !status.workflows.is_empty() {
-        out.push('\n');
-        out.push_str(&workflows(status));
-    }
-    if !status.zones.is_empty() {
-        out.push('\n');
-        out.push_str(&zones(status));
-    }
-    if !status.signed_zones.is_empty() {
-        out.push('\n');
-        out.push_str(&super::keys::show_zones(&status.signed_zones, status.at, true));
-    }
-    if let Some(geo) = &status.geo {
-        out.push('\n');
-        out.push_str(&databases(geo, status.at));
-    }
-    out
+    out + &tables
 }

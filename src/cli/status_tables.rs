@@ -1,27 +1,53 @@
 //! The tables of `status`.
 
-use pointsman_base::{Health, Timestamp, listed, show_span};
+use pointsman_base::{Health, Timestamp, listed, rounded_span};
 use pointsman_cluster::{Evidence, MemberReport, Standing};
 use pointsman_config::SwitchedBy;
 use pointsman_decide::view::{GeoView, ProofView, Status};
-use pointsman_decide::{AliasState, AliasView, in_place_of_refused};
+use pointsman_decide::{AliasState, AliasView};
 use pointsman_geo::Database;
 use pointsman_health::Verdict;
 use pointsman_region::Duty;
 
+use super::status_filter::{Entry, all_checks, problems_first};
 use super::text;
 use super::text::{Cell, Paint, ago, paint, painted, table};
 
-/// Most services listed one by one. For sites with thousands there are `explain` and `--output json`.
-const SERVICES_LISTED_MAX: usize = 50;
+/// Most rows of a table that can be long, unless a filter is set. Rows with a problem are never left out.
+const ROWS_MAX: usize = 50;
+
+/// All tables that have rows, each after an empty line. `in_full`: leaves no row out.
+pub(super) fn tables(status: &Status, in_full: bool) -> String {
+    let tables = [
+        (!status.regions.is_empty()).then(|| regions(status)),
+        (!status.sites.is_empty()).then(|| sites(status)),
+        all_checks(status).next().map(|_| checks(status, in_full)),
+        (!status.groups.is_empty()).then(|| groups(status)),
+        (!status.services.is_empty()).then(|| services(status, in_full)),
+        (!status.aliases.is_empty()).then(|| aliases(&status.aliases, status.at, in_full)),
+        (!status.workflows.is_empty()).then(|| workflows(status)),
+        (!status.zones.is_empty()).then(|| zones(status)),
+        (!status.signed_zones.is_empty())
+            .then(|| super::keys::show_zones(&status.signed_zones, status.at, true)),
+        status.geo.as_ref().map(|geo| databases(geo, status.at)),
+    ];
+    tables.into_iter().flatten().flat_map(|table| ["\n".to_owned(), table]).collect()
+}
+
+/// The entries to list, problems first, and a line about those that are left out.
+fn shortened<'a, T: Entry>(entries: impl IntoIterator<Item = &'a T>, in_full: bool) -> (Vec<&'a T>, String) {
+    let mut entries = problems_first(entries);
+    let shown = ROWS_MAX.max(entries.partition_point(|entry| entry.has_problem()));
+    if in_full || entries.len() <= shown {
+        return (entries, String::new());
+    }
+    let more = entries.split_off(shown).len();
+    (entries, format!("… and {more} more without a problem; `status NAME` or `--output json` lists them\n"))
+}
 
 /// The sites that share a store: which one leads, which are away, and how they differ from this site.
-pub(super) fn sites(status: &Status) -> String {
-    if status.sites.is_empty() {
-        return String::new();
-    }
-    let rows: Vec<_> = status
-        .sites
+fn sites(status: &Status) -> String {
+    let rows: Vec<_> = problems_first(&status.sites)
         .iter()
         .map(|site| {
             let (state, colour) = match (site.connected, site.serving) {
@@ -46,15 +72,11 @@ pub(super) fn sites(status: &Status) -> String {
             ]
         })
         .collect();
-    format!(
-        "\n{}{}",
-        table(&["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"], &rows),
-        shared_store(status)
-    )
+    table(&["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"], &rows)
 }
 
 /// The size of etcd, and the copies that an operator can choose from if it has lost shared state.
-fn shared_store(status: &Status) -> String {
+pub(super) fn shared_store(status: &Status) -> String {
     let mut out = String::new();
     if let Some(usage) = status.store_usage {
         let (used, quota) = (usage.bytes as f64, usage.quota_or_default() as f64);
@@ -86,7 +108,7 @@ fn shared_store(status: &Status) -> String {
     out
 }
 
-pub(super) fn databases(geo: &GeoView, now: Timestamp) -> String {
+fn databases(geo: &GeoView, now: Timestamp) -> String {
     let row = |database: &Database| {
         vec![
             database.file.as_str().into(),
@@ -97,17 +119,11 @@ pub(super) fn databases(geo: &GeoView, now: Timestamp) -> String {
         ]
     };
     let rows: Vec<_> = geo.databases.iter().map(row).collect();
-    let mut out = table(&["GEO", "KIND", "BUILT", "AGE", "NETWORKS"], &rows);
-    if let Some(why) = &geo.trouble {
-        let words = format!("newer files cannot be loaded: {}", why.trim_end());
-        out.push_str(&format!("{}\n", paint(&words, Paint::Bad, text::colour(false))));
-    }
-    out
+    table(&["GEO", "KIND", "BUILT", "AGE", "NETWORKS"], &rows)
 }
 
-pub(super) fn zones(status: &Status) -> String {
-    let rows: Vec<Vec<_>> = status
-        .zones
+fn zones(status: &Status) -> String {
+    let rows: Vec<Vec<_>> = problems_first(&status.zones)
         .iter()
         .map(|zone| {
             let transfers = match (&zone.withheld, zone.transfers) {
@@ -127,21 +143,11 @@ pub(super) fn zones(status: &Status) -> String {
             "{name} has {sets} record sets from dynamic updates; `pointsman zone export {name}` shows them\n"
         ));
     }
-    for zone in &status.zones {
-        for problem in &zone.update_problems {
-            out.push_str(&format!("{}\n", paint(problem, Paint::Bad, text::colour(false))));
-        }
-        if let Some(why) = &zone.refused {
-            let words = format!("{} {}: {why}", zone.name, in_place_of_refused(zone.vacant));
-            out.push_str(&format!("{}\n", paint(&words, Paint::Bad, text::colour(false))));
-        }
-    }
     out
 }
 
-pub(super) fn regions(status: &Status) -> String {
-    let rows: Vec<_> = status
-        .regions
+fn regions(status: &Status) -> String {
+    let rows: Vec<_> = problems_first(&status.regions)
         .iter()
         .map(|region| {
             let health = match region.last_known {
@@ -174,13 +180,10 @@ pub(super) fn regions(status: &Status) -> String {
     table(&["REGION", "HEALTH", "FOR", "DUTY", "WHY"], &rows)
 }
 
-pub(super) fn checks(status: &Status) -> String {
-    let rows: Vec<_> = status
-        .regions
+fn checks(status: &Status, in_full: bool) -> String {
+    let (checks, left_out) = shortened(all_checks(status), in_full);
+    let rows: Vec<_> = checks
         .iter()
-        .flat_map(|region| &region.checks)
-        .chain(&status.anchors)
-        .chain(status.services.iter().flat_map(|service| &service.places).flat_map(|place| &place.checks))
         .map(|check| {
             let verdict = match check.verdict {
                 Verdict::Pass => painted("pass", Paint::Good),
@@ -193,7 +196,7 @@ pub(super) fn checks(status: &Status) -> String {
             }
             if let Some(seconds) = check.unknown_for {
                 let span = std::time::Duration::from_secs(seconds as u64);
-                words.push_str(&format!(" · not measurable for {}", show_span(span)));
+                words.push_str(&format!(" · not measurable for {}", rounded_span(span)));
             }
             if check.monitoring_only {
                 words.push_str(" · monitors only");
@@ -201,12 +204,12 @@ pub(super) fn checks(status: &Status) -> String {
             vec![check.name.as_str().into(), verdict, words.into()]
         })
         .collect();
-    table(&["CHECK", "VERDICT", "WHY"], &rows)
+    table(&["CHECK", "VERDICT", "WHY"], &rows) + &left_out
 }
 
-pub(super) fn groups(status: &Status) -> String {
+fn groups(status: &Status) -> String {
     let mut rows = Vec::new();
-    for group in &status.groups {
+    for group in problems_first(&status.groups) {
         let standing = match group.standing {
             Some(standing) => painted(standing.word(), standing_paint(standing)),
             None => painted("-", Paint::Dim),
@@ -265,7 +268,7 @@ fn proof(proof: Option<&ProofView>) -> Cell {
 
 /// A voter's report, and its age if it is not current.
 fn describe_report(report: &MemberReport) -> String {
-    let span = |seconds: u64| show_span(std::time::Duration::from_secs(seconds));
+    let span = |seconds: u64| rounded_span(std::time::Duration::from_secs(seconds));
     match report.answered_ago {
         Some(0) => report.words.clone(),
         Some(seconds) => format!("{} · answered {} ago", report.words, span(seconds)),
@@ -281,11 +284,10 @@ fn parts(evidence: Option<&Evidence>) -> String {
     }
 }
 
-pub(super) fn services(status: &Status) -> String {
-    let rows: Vec<_> = status
-        .services
+fn services(status: &Status, in_full: bool) -> String {
+    let (services, left_out) = shortened(&status.services, in_full);
+    let rows: Vec<_> = services
         .iter()
-        .take(SERVICES_LISTED_MAX)
         .map(|service| {
             vec![
                 service.name.as_str().into(),
@@ -296,21 +298,14 @@ pub(super) fn services(status: &Status) -> String {
             ]
         })
         .collect();
-    let mut out = table(&["SERVICE", "ANSWERS", "TTL", "SWITCHED BY", "WHY"], &rows);
-    let more = status.services.len().saturating_sub(SERVICES_LISTED_MAX);
-    if more > 0 {
-        out.push_str(&format!("… and {more} more; --output json lists them all\n"));
-    }
-    out
+    table(&["SERVICE", "ANSWERS", "TTL", "SWITCHED BY", "WHY"], &rows) + &left_out
 }
 
 /// Alias targets: those with a problem first.
-pub(super) fn aliases(views: &[AliasView], now: Timestamp) -> String {
-    let mut views: Vec<&AliasView> = views.iter().collect();
-    views.sort_by_key(|view| (view.state == AliasState::Current, !view.why.is_empty()));
+pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> String {
+    let (views, left_out) = shortened(views, in_full);
     let rows: Vec<_> = views
         .iter()
-        .take(SERVICES_LISTED_MAX)
         .map(|view| {
             let paint = match view.state {
                 AliasState::Current => Paint::Good,
@@ -331,16 +326,11 @@ pub(super) fn aliases(views: &[AliasView], now: Timestamp) -> String {
             ]
         })
         .collect();
-    let mut out = table(&["ALIAS TARGET", "STATE", "FOR", "ADDRESSES", "ANSWERED FOR"], &rows);
-    if let Some(more @ 1..) = views.len().checked_sub(SERVICES_LISTED_MAX) {
-        out.push_str(&format!("… and {more} more; --output json lists them all\n"));
-    }
-    out
+    table(&["ALIAS TARGET", "STATE", "FOR", "ADDRESSES", "ANSWERED FOR"], &rows) + &left_out
 }
 
-pub(super) fn workflows(status: &Status) -> String {
-    let rows: Vec<_> = status
-        .workflows
+fn workflows(status: &Status) -> String {
+    let rows: Vec<_> = problems_first(&status.workflows)
         .iter()
         .map(|workflow| {
             let paint = match workflow.state.as_str() {

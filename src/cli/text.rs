@@ -1,8 +1,9 @@
 //! Output for people: tables, ages, and colour on terminals only.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::time::Duration;
 
-use pointsman_base::Timestamp;
+use pointsman_base::{Timestamp, rounded_span};
 use pointsman_wire::{Name, to_unicode};
 use serde::Serialize;
 
@@ -118,23 +119,20 @@ pub(super) fn paint(text: &str, paint: Paint, colour: bool) -> String {
     }
 }
 
+/// A number with its noun: `1 zone`, `2 zones`.
+pub(super) fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// A name as it is queried, followed by its Unicode form if that differs.
 pub(super) fn both_ways(name: &str) -> String {
     let read = Name::parse(name).ok().and_then(|name| to_unicode(name.as_wire()));
     read.map_or_else(|| name.to_owned(), |read| format!("{name} ({})", read.trim_end_matches('.')))
 }
 
-/// Time since `then`, in its two largest units.
+/// Time since `then`, in whole seconds or coarser.
 pub(super) fn ago(then: Timestamp, now: Timestamp) -> String {
-    let seconds = now.duration_since(then).as_secs().max(0).unsigned_abs();
-    let (days, hours) = (seconds / 86_400, seconds / 3600 % 24);
-    let (minutes, rest) = (seconds / 60 % 60, seconds % 60);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{rest}s"),
-        (0, 0, _) => format!("{minutes}m{rest}s"),
-        (0, _, _) => format!("{hours}h{minutes}m"),
-        _ => format!("{days}d{hours}h"),
-    }
+    rounded_span(Duration::from_secs(now.duration_since(then).as_secs().max(0).unsigned_abs()))
 }
 
 #[cfg(test)]
@@ -151,6 +149,9 @@ mod tests {
     fn ages_are_short() {
         let now = Timestamp::from_second(1_000_000).unwrap();
         let ago = |seconds: i64| ago(Timestamp::from_second(1_000_000 - seconds).unwrap(), now);
-        assert_eq!([ago(5), ago(75), ago(3725), ago(90_061), ago(-3)], ["5s", "1m15s", "1h2m", "1d1h", "0s"]);
+        assert_eq!(
+            [ago(5), ago(75), ago(3725), ago(90_061), ago(-3)],
+            ["5 s", "1 min 15 s", "1 h 2 min", "1 d 1 h", "0 s"]
+        );
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use pointsman_base::{Mono, show_span};
+use pointsman_base::{Mono, rounded_span};
 use pointsman_control::{RunningStage, UpgradeObstacle};
 use pointsman_io::Clock;
 use pointsman_workflow::ExecutionView;
@@ -110,7 +110,7 @@ impl Progress {
             return;
         }
         let left = Duration::from_secs(self.limit.saturating_sub(now.since(self.began)).as_secs());
-        text::complain(&format!("waiting for {obstacle} ({} left)", show_span(left)));
+        text::complain(&format!("waiting for {obstacle} ({} left)", rounded_span(left)));
         self.shown = Some((obstacle.clone(), now));
     }
 }

@@ -1,7 +1,7 @@
 //! `workflow`: checks, lists, shows, runs and steers workflows.
 
 use pointsman_admin::SETTLED_MAX;
-use pointsman_base::{SourceText, Timestamp};
+use pointsman_base::{SourceText, Timestamp, rounded_span};
 use pointsman_config::WorkflowUse;
 use pointsman_control as control;
 use pointsman_decide::view::Status;
@@ -13,11 +13,11 @@ use pointsman_workflow::{
     parse,
 };
 
-use super::args::{Common, Guarded, Output, Resolution, Steered, WorkflowCommand};
+use super::args::{Common, Guarded, Output, Resolution, Steered, Why, WorkflowCommand};
 use super::exit::{Done, Exit};
 use super::paste::pasted;
 use super::text::{Paint, ago, colour, complain, painted, print, print_json, table};
-use super::{client, order};
+use super::{client, next_steps, order};
 
 pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
     match command {
@@ -35,15 +35,16 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
             let even_if = EvenIf { contradictory: even_if_contradictory, ..even_if.into() };
             let parameters = parameters.into_iter().collect();
             let run = OrderKind::Run { workflow, activate: to, deactivate: from, parameters, even_if };
-            order::give(common, why, run)
+            next_steps::after_run(common, &start(common, why, run)?);
+            Ok(())
         }
         WorkflowCommand::Drill { workflow, from, to, percent, whole, expires, why } => {
-            let expires = order::from_now(expires);
-            order::give(
-                common,
-                why,
-                OrderKind::Drill { workflow, activate: to, deactivate: from, percent, whole, expires },
-            )
+            let (lasts, expires) = (rounded_span(expires), order::from_now(expires));
+            let drill =
+                OrderKind::Drill { workflow, activate: to, deactivate: from, percent, whole, expires };
+            let reply = start(common, why, drill)?;
+            next_steps::after_drill(common, &reply, (!whole).then_some(percent), &lasts);
+            Ok(())
         }
         WorkflowCommand::Approve(guarded) => steer_guarded(common, guarded, Word::Approve),
         WorkflowCommand::Decline(steered) => steer(common, steered, Word::Decline),
@@ -60,6 +61,13 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
             steer(common, steered, word)
         }
     }
+}
+
+/// Starts an execution, and prints and returns the daemon's reply.
+fn start(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
+    let reply = order::ask(common, why, what)?;
+    print(&format!("{reply}\n"));
+    Ok(reply)
 }
 
 /// Checks workflow files one by one, with the code that also loads them.
@@ -327,7 +335,9 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
                 why.push_str(&format!(" · {key} {value}"));
             }
             let took = match (stage.began, stage.ended) {
-                (Some(began), Some(ended)) => ago(began, ended),
+                (Some(began), Some(ended)) => {
+                    rounded_span(ended.duration_since(began).try_into().unwrap_or_default())
+                }
                 (Some(began), None) if view.ended.is_none() => format!("{} so far", ago(began, now)),
                 _ => "-".to_owned(),
             };
@@ -366,6 +376,7 @@ fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> D
         }
     };
     order::give(common, why, OrderKind::Steer { of: of.clone(), word, even_if })?;
+    next_steps::after_decision(common, &of, word);
     if let (Subject::Execution(id), Word::Cancel) = (of, word)
         && let Ok(view) = client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[])
         && !view.decisions.is_empty()

@@ -21,5 +21,6 @@ mod reference;
 mod simulate;
 mod sizes;
 mod updates;
+mod version;
 mod views;
 mod workflow;

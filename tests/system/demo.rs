@@ -136,6 +136,11 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             "So there never were two writers at once.",
             "The database was promoted twice.",
             "Capacity was added once in us-east.",
+            "The failover took ",
+            "quorum loss detected      after ",
+            "petstore in us-east       after ",
+            "unanswered DNS queries    0 of ",
+            if real { "lost committed writes     0 of " } else { "lost committed writes     not measured" },
         ],
     );
     let mut generations: Vec<u32> = Vec::new();

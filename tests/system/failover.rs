@@ -377,7 +377,7 @@ fn promises(daemon: &Daemon) -> [Promise; 2] {
         };
         // The text output has the same bound.
         let line = text.out.lines().find(|line| line.contains("a broken eu-west is known within")).unwrap();
-        assert!(line.contains(&show_span(promise.detection)), "{line}");
+        assert!(line.contains(&pointsman_base::rounded_up_span(promise.detection)), "{line}");
         assert!(line.contains(&promise.check), "{line}");
         promise
     })
@@ -644,7 +644,7 @@ fn restart(world: &mut World, expected: [Region; 2]) {
     world.daemon.start();
     assert_eq!(world.answers(), expected.map(Some), "from persisted state");
     let log = world.daemon.log();
-    assert!(log.contains("DNS is served on the state that the process before this one left"), "{log}");
+    assert!(log.contains("DNS is served from the state of the previous process"), "{log}");
 }
 
 /// Waits until eu-west is `no_quorum`, or unknown with that as its last known health: a new process may not

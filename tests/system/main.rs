@@ -41,6 +41,7 @@ mod kubernetes;
 mod octodns;
 mod operations;
 mod orders;
+mod output;
 mod package;
 mod page;
 mod primaries;

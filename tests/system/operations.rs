@@ -770,7 +770,7 @@ fn the_committed_configuration_is_sound_and_says_what_it_guarantees() {
         "answers may be cached (TTL) for at most",
         "the last client has left within",
         "a region that was out stays out at least",
-        "then its workflow waits                               10s",
+        "then its workflow waits                              10 s",
         "without eu-west: 100 of 200 (50 %)",
         "an operator is asked before another is promoted",
     ] {

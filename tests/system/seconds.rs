@@ -51,7 +51,7 @@ fn a_web_server_that_is_gone_is_known_as_soon_as_check_promises() {
         until("all to be well", Duration::from_secs(20), || daemon.health(&format!("r{host}")) == "healthy");
     }
 
-    let said = daemon.cli(&["check"]).out;
+    let said = daemon.cli(&["check"]).out.replace(" s ", "s ");
     let promised = |host: usize, which: usize| {
         let line = said.lines().find(|line| line.contains(&format!("a broken r{host} is known within")));
         let spans = line.unwrap_or_else(|| panic!("{said}")).split_whitespace();

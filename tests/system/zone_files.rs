@@ -298,7 +298,7 @@ fn a_reload_takes_over_all_that_is_sound() {
     let again = |daemon: &Daemon, expected: &str| {
         let said = daemon.cli(&["reload"]);
         assert!(!said.succeeded() && said.err.contains(expected), "{said}");
-        assert!(said.err.contains("all else: taken over"), "{said}");
+        assert!(said.err.contains("everything else: applied"), "{said}");
     };
     // One zone file is broken, and the configuration has another answer for a service.
     daemon.write("a.zone", &zone("192.0.2.300", ""));

@@ -28,5 +28,7 @@ pub use place::{SourceSpan, SourceText};
 pub use prefix::{Prefix, PrefixError};
 pub use redact::{SECRET_STARTS, is_secret_key, masked};
 pub use secret::{Secret, SecretRef};
-pub use time::{Expiry, Mono, Now, Timestamp, parse_span, show_span};
+pub use time::{
+    Expiry, Mono, Now, Timestamp, is_span_unit, parse_span, rounded_span, rounded_up_span, show_span,
+};
 pub use token::Token;

@@ -1,4 +1,4 @@
-//! Time as an argument.
+//! Clock readings as values, and the parsing and formatting of durations.
 //!
 //! Code that decides never reads a clock: its callers pass a [`Now`], a reading of both clocks taken together.
 //! Durations are measured on the monotonic clock; the wall clock is for people and for the journal.
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub struct Mono(pub Duration);
 
 impl Mono {
-    /// How long ago `earlier` was; zero if it lies ahead.
+    /// The time since `earlier`; zero if `earlier` is in the future.
     pub fn since(self, earlier: Mono) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
@@ -36,7 +36,7 @@ impl Sub<Duration> for Mono {
     }
 }
 
-/// The present, as a decision sees it.
+/// The current time, as it is passed to code that decides.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Now {
     /// The monotonic clock, for measuring durations.
@@ -46,13 +46,13 @@ pub struct Now {
 }
 
 impl Now {
-    /// The present after this span, with both clocks moved by it. For virtual time.
+    /// This time with both clocks advanced by `span`.
     pub fn after(self, span: Duration) -> Now {
         Now { mono: self.mono + span, wall: self.wall.saturating_add(span).unwrap_or(Timestamp::MAX) }
     }
 }
 
-/// When something ends that an operator limited in time. It is stored as wall-clock time, which survives a restart.
+/// The end of a time-limited order. It is stored as wall-clock time, which survives a restart.
 /// While the process runs, the monotonic clock measures it: a wall clock that is set forward by a day must not end
 /// early what was meant to last two hours.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -64,7 +64,7 @@ pub struct Expiry {
 }
 
 impl Expiry {
-    /// Whether the end has come.
+    /// Whether the order has expired.
     pub fn is_over(&mut self, now: Now) -> bool {
         let left = || Duration::try_from(self.at.duration_since(now.wall)).unwrap_or_default();
         let ends = self.ends.unwrap_or_else(|| now.mono + left());
@@ -103,7 +103,7 @@ impl fmt::Display for Expiry {
 /// has 24 hours.
 ///
 /// # Errors
-/// A sentence that says what is wrong; a number without a unit is always wrong.
+/// A message for the user. A number without a unit is an error.
 pub fn parse_span(text: &str) -> Result<Duration, String> {
     static PARSER: SpanParser = SpanParser::new();
     let text = text.trim();
@@ -125,7 +125,8 @@ pub fn parse_span(text: &str) -> Result<Duration, String> {
     days.checked_add(rest).ok_or_else(none)
 }
 
-/// Writes a duration as people read it: `1m30s`, `250ms`, `0s`.
+/// Formats a duration in the syntax of [`parse_span`]: `1m30s`, `250ms`, `0s`. Use it for settings, limits and anything
+/// else that a user may type. For measured or computed times, use [`rounded_span`].
 pub fn show_span(span: Duration) -> String {
     static PRINTER: SpanPrinter = SpanPrinter::new().designator(Designator::Compact).spacing(Spacing::None);
     let rounded = match span.as_millis() {
@@ -133,6 +134,60 @@ pub fn show_span(span: Duration) -> String {
         millis => Duration::from_millis(millis as u64),
     };
     PRINTER.unsigned_duration_to_string(&rounded)
+}
+
+/// A unit of [`rounded_span`]: its symbol, and its length in microseconds.
+type Unit = (&'static str, u128);
+
+const MICROSECOND: Unit = ("µs", 1);
+const MILLISECOND: Unit = ("ms", 1000);
+const SECOND: Unit = ("s", 1000 * MILLISECOND.1);
+const MINUTE: Unit = ("min", 60 * SECOND.1);
+const HOUR: Unit = ("h", 60 * MINUTE.1);
+const DAY: Unit = ("d", 24 * HOUR.1);
+const TENTH_OF_SECOND: u128 = SECOND.1 / 10;
+
+/// Formats a measured or computed duration for people: `250 ms`, `14.6 s`, `3 min`, `2 h 5 min`.
+pub fn rounded_span(span: Duration) -> String {
+    format_rounded(span, |micros, precision| (micros + precision / 2) / precision)
+}
+
+/// Like [`rounded_span`], but rounds up, so that an upper bound stays true.
+pub fn rounded_up_span(span: Duration) -> String {
+    format_rounded(span, u128::div_ceil)
+}
+
+/// Whether a word is one of the units that [`rounded_span`] writes, apart from punctuation after it.
+pub fn is_span_unit(word: &str) -> bool {
+    let word = word.trim_end_matches(|char: char| char.is_ascii_punctuation());
+    [MICROSECOND, MILLISECOND, SECOND, MINUTE, HOUR, DAY].iter().any(|(symbol, _)| *symbol == word)
+}
+
+fn format_rounded(span: Duration, divide: fn(u128, u128) -> u128) -> String {
+    let precision = match span.as_micros() {
+        micros if micros < MILLISECOND.1 => MICROSECOND.1,
+        micros if micros < SECOND.1 => MILLISECOND.1,
+        micros if micros < MINUTE.1 => TENTH_OF_SECOND,
+        micros if micros < HOUR.1 => SECOND.1,
+        micros if micros < DAY.1 => MINUTE.1,
+        _ => HOUR.1,
+    };
+    // The units are chosen after rounding, which can carry: 59.96 s is 1 min.
+    let micros = divide(span.as_micros(), precision) * precision;
+    let two_units =
+        |(symbol, length): Unit, (minor_symbol, minor_length): Unit| match micros % length / minor_length {
+            0 => format!("{} {symbol}", micros / length),
+            minor => format!("{} {symbol} {minor} {minor_symbol}", micros / length),
+        };
+    match micros {
+        _ if micros >= DAY.1 => two_units(DAY, HOUR),
+        _ if micros >= HOUR.1 => two_units(HOUR, MINUTE),
+        _ if micros >= MINUTE.1 => two_units(MINUTE, SECOND),
+        _ if micros % SECOND.1 == 0 => format!("{} s", micros / SECOND.1),
+        _ if micros > SECOND.1 => format!("{}.{} s", micros / SECOND.1, micros % SECOND.1 / TENTH_OF_SECOND),
+        _ if micros >= MILLISECOND.1 => format!("{} ms", micros / MILLISECOND.1),
+        _ => format!("{micros} µs"),
+    }
 }
 
 #[cfg(test)]
@@ -154,7 +209,30 @@ mod tests {
     }
 
     #[test]
-    fn spans_read_well() {
+    fn measured_spans_are_rounded() {
+        for (micros, nearest, up) in [
+            (0, "0 s", "0 s"),
+            (420, "420 µs", "420 µs"),
+            (250_400, "250 ms", "251 ms"),
+            (999_600, "1 s", "1 s"),
+            (5_000_000, "5 s", "5 s"),
+            (14_540_000, "14.5 s", "14.6 s"),
+            (14_550_000, "14.6 s", "14.6 s"),
+            (59_960_000, "1 min", "1 min"),
+            (180_200_000, "3 min", "3 min 1 s"),
+            (3_599_700_000, "1 h", "1 h"),
+            (7_510_000_000, "2 h 5 min", "2 h 6 min"),
+            (90_061_000_000, "1 d 1 h", "1 d 2 h"),
+        ] {
+            let span = Duration::from_micros(micros);
+            assert_eq!([rounded_span(span), rounded_up_span(span)], [nearest, up]);
+            assert!(nearest.split(' ').skip(1).step_by(2).all(is_span_unit), "{nearest}");
+        }
+        assert!(rounded_up_span(Duration::MAX).contains(" d"));
+    }
+
+    #[test]
+    fn settings_are_shown_exactly() {
         assert_eq!(show_span(Duration::from_secs(90)), "1m30s");
         assert_eq!(show_span(Duration::from_millis(250)), "250ms");
         assert_eq!(show_span(Duration::from_millis(2500)), "2s500ms");

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use pointsman_agent::Agents;
-use pointsman_base::{Mono, show_span};
+use pointsman_base::{Mono, rounded_span};
 use pointsman_io::Clock;
 use pointsman_log::{error, info};
 use pointsman_workflow::{Act, Call, Outcome, Retry};
@@ -105,7 +105,7 @@ impl Calls {
         telemetry::call(workflow_of(&call), &call.stage, kind, took);
         info!(
             event = "workflow.outcome", execution = %call.execution, stage = %call.stage, attempt = call.attempt,
-            outcome = kind, "{}/{}: {kind} after {}: {description}", call.execution, call.stage, show_span(took)
+            outcome = kind, "{}/{}: {kind} after {}: {description}", call.execution, call.stage, rounded_span(took)
         );
         (call, outcome)
     }

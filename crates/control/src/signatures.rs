@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Timestamp, show_span};
+use pointsman_base::{Timestamp, rounded_span};
 use pointsman_decide::{INLINE_NAMES_MAX, Setup};
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
@@ -101,7 +101,7 @@ pub(super) fn sign_image(
     telemetry::signed(count, took, signed.renew_at());
     info!(
         event = "dnssec.signed", signatures = count, anew = newly_made, octets = signed.octets(), renewed = %signed.renew_at(),
-        "{count} signatures made in {}, {newly_made} of them new", show_span(Duration::from_millis(took.as_millis() as u64))
+        "{count} signatures made in {}, {newly_made} of them new", rounded_span(took)
     );
     Some(signed)
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Mono, show_span};
+use pointsman_base::{Mono, rounded_span};
 use pointsman_decide::Daemon;
 use pointsman_log::{info, warn};
 
@@ -71,5 +71,5 @@ impl Unmeasured {
 }
 
 fn coarse(span: Duration) -> String {
-    show_span(Duration::from_secs(span.as_secs()))
+    rounded_span(Duration::from_secs(span.as_secs()))
 }

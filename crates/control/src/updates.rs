@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{base64, show_span};
+use pointsman_base::{base64, rounded_span, show_span};
 use pointsman_decide::{Order, OrderKind, Setup};
 use pointsman_dns::{update_reply, update_zone};
 use pointsman_io::Clock;
@@ -224,7 +224,7 @@ fn bad_signature(error: TsigError, tsig: &Tsig, keys: &TsigKeys, now: u64) -> (C
             (Cause::Malformed, format!("its signature with the key {key} is truncated"))
         }
         (TsigError::BadTime, _) => {
-            let skew = show_span(Duration::from_secs(now.abs_diff(tsig.time)));
+            let skew = rounded_span(Duration::from_secs(now.abs_diff(tsig.time)));
             let side = if tsig.time > now { "ahead of" } else { "behind" };
             let why = format!(
                 "the client's clock is {skew} {side} this server's; {FUDGE} s is the usual limit (key {key})"

@@ -9,6 +9,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use pointsman_base::Mono;
+use pointsman_io::Clock;
 use pointsman_wire::{Message, Name, RecordType, ask};
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
@@ -40,6 +42,10 @@ pub struct Seen {
     pub taken: Vec<i64>,
     /// Number of writes that were refused.
     pub refused: u64,
+    /// Number of refused writes to the region in the DNS answer: those that a real client would see fail.
+    pub failed: u64,
+    /// For each service, when its answer first was us-east.
+    pub moved: BTreeMap<&'static str, Mono>,
 }
 
 impl ClientLog {
@@ -86,14 +92,18 @@ pub async fn run(timeline: Timeline, server: SocketAddr, database: Arc<Database>
             let sent_to = if address.starts_with("192.0.2.") { Region::EuWest } else { Region::UsEast };
             if last.insert(service, address.clone()).is_none_or(|was| was != address) {
                 let name = sent_to.name();
-                let words = format!("{service}.gtm.example.com is {address} ({name}), TTL {ttl}");
+                let words = format!("{service}.gtm.example.com is {address} ({name}), TTL {ttl} s");
                 timeline.line(Who::Client, "client", &words);
+                if sent_to == Region::UsEast {
+                    client_log.lock().moved.entry(service).or_insert_with(|| Clock.mono());
+                }
             }
             if service == "petstore" {
                 for region in [sent_to, sent_to.other()] {
                     number += 1;
                     let taken = database.write(region, number).await;
                     client_log.wrote(region, number, taken);
+                    client_log.lock().failed += u64::from(region == sent_to && !taken);
                 }
             }
         }

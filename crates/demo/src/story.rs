@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Health, show_span};
+use pointsman_base::{Health, Mono, rounded_span, show_span};
 use pointsman_control::{self as control, Handle, Options};
 use pointsman_decide::{Daemon, EvenIf, Order, OrderKind};
+use pointsman_io::Clock;
 use pointsman_serve::Sockets;
 use pointsman_sys::{self as sys, Systemd};
 use pointsman_workflow::State;
@@ -60,18 +61,17 @@ pub async fn run(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<()
     timeline.line(Who::Good, "daemon", &format!("serves gtm.example.com on {server}"));
     let client = tokio::spawn(client::run(timeline, server, Arc::clone(&world.database), client_log.clone()));
 
-    let mut result = served;
-    if result.is_ok() {
-        result = stop.unless(play(timeline, &handle, &mut world, &shared)).await;
-    }
+    let result = match served {
+        Ok(()) => stop.unless(play(timeline, &handle, &mut world, &shared)).await,
+        Err(why) => Err(why),
+    };
 
     client.abort();
     let _ = client.await;
     handle.stop().await;
     let _ = timeout(STEP_WAIT, daemon).await;
     listener.abort();
-    result?;
-    summarise(timeline, &world, &client_log.seen()).await
+    summarise(timeline, &world, &client_log.seen(), result?).await
 }
 
 fn introduce(timeline: Timeline, tools: Option<&Tools>, keep: bool, directory: &Directory) {
@@ -99,7 +99,19 @@ fn introduce(timeline: Timeline, tools: Option<&Tools>, keep: bool, directory: &
     timeline.say("");
 }
 
-async fn play(timeline: Timeline, handle: &Handle, world: &mut World, shared: &Shared) -> Result<(), String> {
+/// When the quorum was lost, and when the daemon detected that.
+#[derive(Clone, Copy)]
+struct Outage {
+    began: Mono,
+    detected: Mono,
+}
+
+async fn play(
+    timeline: Timeline,
+    handle: &Handle,
+    world: &mut World,
+    shared: &Shared,
+) -> Result<Outage, String> {
     let act = |text: &str| {
         timeline.act(text);
         shared.new_act();
@@ -115,9 +127,11 @@ async fn play(timeline: Timeline, handle: &Handle, world: &mut World, shared: &S
     sleep(Duration::from_secs(2)).await;
 
     act("two of three store members in eu-west are killed; its web server still answers");
+    let began = Clock.mono();
     world.stores[0].kill(0);
     world.stores[0].kill(1);
     until_printed("eu-west loses its quorum", || shared.has_become("eu-west", Health::NoQuorum)).await?;
+    let detected = Clock.mono();
     until(handle, "the workflow has succeeded", |daemon| over(daemon, 1)).await?;
     until_printed("petstore answers us-east", || shared.answers("petstore", "us-east")).await?;
     sleep(Duration::from_secs(3)).await;
@@ -148,12 +162,12 @@ async fn play(timeline: Timeline, handle: &Handle, world: &mut World, shared: &S
     until(handle, "the workflow has succeeded again", |daemon| over(daemon, 2)).await?;
     until_printed("petstore is back in eu-west", || shared.answers("petstore", "eu-west")).await?;
     sleep(Duration::from_secs(2)).await;
-    Ok(())
+    Ok(Outage { began, detected })
 }
 
 /// Whether at least `wanted` executions have succeeded.
 fn over(daemon: &Daemon, wanted: usize) -> bool {
-    let now = pointsman_io::Clock.now();
+    let now = Clock.now();
     let done = daemon.executions(now, 10).into_iter().filter(|view| view.state == State::Succeeded);
     done.count() >= wanted
 }
@@ -195,8 +209,33 @@ fn times(n: u64) -> String {
     }
 }
 
+/// Prints how long the failover took and what was lost. `held`: how many accepted writes the database still has.
+fn print_cost(timeline: Timeline, seen: &Seen, outage: Outage, held: Option<u64>) {
+    let after = |at: Mono| rounded_span(at.since(outage.began));
+    let row = |label: &str, value: &str| timeline.say(&format!("  {label:<26}{value}"));
+    timeline.say("");
+    if let Some(last) = seen.moved.values().max() {
+        timeline.say(&format!("The failover took {}, with the demo's short check intervals.", after(*last)));
+        row("quorum loss detected", &format!("after {}", after(outage.detected)));
+        let mut moved = Vec::from_iter(&seen.moved);
+        moved.sort_by_key(|(_, at)| **at);
+        for (service, at) in moved {
+            row(&format!("{service} in us-east"), &format!("after {}", after(*at)));
+        }
+    }
+    timeline.say("Lost in the failover and the failback:");
+    row("unanswered DNS queries", &format!("{} of {}", seen.unanswered, seen.queries));
+    row("failed writes", &format!("{} (refused by the region in the DNS answer)", seen.failed));
+    let taken = seen.taken.len() as u64;
+    let lost = match held {
+        Some(held) => format!("{} of {taken}", taken.saturating_sub(held)),
+        None => "not measured: the simulated database stores nothing (see `demo --real`)".to_owned(),
+    };
+    row("lost committed writes", &lost);
+}
+
 /// Prints a summary, and checks that the demo showed what it promises.
-async fn summarise(timeline: Timeline, world: &World, seen: &Seen) -> Result<(), String> {
+async fn summarise(timeline: Timeline, world: &World, seen: &Seen, outage: Outage) -> Result<(), String> {
     let database = &world.database;
     let promotions = database.promotions(Region::EuWest).await?;
     let held = database.holds(Region::EuWest, &seen.taken).await?;
@@ -225,6 +264,7 @@ async fn summarise(timeline: Timeline, world: &World, seen: &Seen) -> Result<(),
     }
     timeline.say(&format!("The database was promoted {}.", times(promotions)));
     timeline.say(&format!("Capacity was added {} in us-east.", times(scaled as u64)));
+    print_cost(timeline, seen, outage, held);
     let wrong: Vec<&str> = [
         (seen.unanswered > 0, "a query was not answered"),
         (!one_writer, "writes were not taken in eu-west, then us-east, then eu-west again"),

@@ -97,7 +97,7 @@ impl Timeline {
                 for answer in services {
                     let regions: Vec<_> = answer.regions.iter().map(|(region, _)| region.as_str()).collect();
                     let words = format!(
-                        "table {table} is live: {} answers {} ({}), TTL {}",
+                        "table {table} is live: {} answers {} ({}), TTL {} s",
                         answer.service,
                         regions.join("+"),
                         answer.rule,

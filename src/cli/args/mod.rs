@@ -5,6 +5,8 @@ mod examples;
 mod guard;
 mod keys;
 mod order;
+#[cfg(test)]
+mod reference;
 mod workflow;
 
 pub use agent::AgentCommand;
@@ -24,7 +26,7 @@ use pointsman_sys::Format;
 
 /// A health-sensing global traffic manager.
 #[derive(Parser, Debug)]
-#[command(name = "pointsman", version, max_term_width = 100, after_help = EXIT_CODES)]
+#[command(name = "pointsman", version, long_version = LONG_VERSION, max_term_width = 100, after_help = EXIT_CODES)]
 pub struct Arguments {
     #[command(flatten)]
     pub common: Common,
@@ -36,6 +38,9 @@ pub struct Arguments {
 pub fn command() -> clap::Command {
     examples::add_to(Arguments::command())
 }
+
+/// The version, and what `build.rs` knows about the build.
+const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("POINTSMAN_BUILD_ID"), ")");
 
 const EXIT_CODES: &str = "Exit codes: 0 success · 1 a file has errors, an order was refused, or a region is not \
 healthy · 2 usage error · 3 the daemon cannot be reached, or a file cannot be read";
@@ -106,6 +111,9 @@ pub enum Command {
         /// Also resolves the alias targets.
         #[arg(long)]
         resolve: bool,
+        /// Lists every service separately; by default services with the same guarantees are listed together.
+        #[arg(long)]
+        all_services: bool,
     },
     /// Converts the configuration of another DNS server, and lists what cannot be converted.
     #[command(subcommand)]
@@ -128,8 +136,18 @@ pub enum Command {
         #[arg(required = true, value_name = "CHECK")]
         names: Vec<String>,
     },
-    /// Shows regions, clusters, services and workflows as the daemon sees them.
-    Status,
+    /// Shows regions, clusters, services and workflows as the daemon sees them, problems first. Exits with 1 if any
+    /// region is
+    /// neither healthy nor degraded, whatever the filter.
+    Status {
+        /// Lists only the entries whose name contains one of these texts, ignoring case. A service also matches by
+        /// its DNS names. The summary of problems is always complete.
+        #[arg(value_name = "NAME")]
+        names: Vec<String>,
+        /// Lists only the entries that have a problem.
+        #[arg(long)]
+        problems: bool,
+    },
     /// Shows the status full-screen and refreshes it every 2 s.
     Top,
     /// Shows which regions are in the answer for a name, and why the others are not.

@@ -3,18 +3,14 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use pointsman_base::{Timestamp, show_span};
+use pointsman_base::{Timestamp, rounded_span};
 use pointsman_decide::Report;
 use pointsman_workflow::{ExecutionView, LOST_TRANSACTIONS};
 
 /// The key figures of an execution, as labels and values.
 pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
     let after = |then: Option<Timestamp>, from: Option<Timestamp>| {
-        let seconds = then?.duration_since(from?).as_secs_f64().max(0.0);
-        Some(match seconds < 60.0 {
-            true => format!("{seconds:.1} s"),
-            false => show_span(Duration::from_secs(seconds as u64)),
-        })
+        Some(rounded_span(Duration::try_from(then?.duration_since(from?)).unwrap_or_default()))
     };
     let execution = &report.execution;
     let since = |span: Option<String>| span.map_or_else(String::new, |span| format!(", {span} after that"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use pointsman_agent::{Agents, Guards};
-use pointsman_base::{Now, show_span};
+use pointsman_base::{Now, rounded_span, show_span};
 use pointsman_decide::{Daemon, StoreMode};
 use pointsman_dns::Counts;
 use pointsman_io::{Clock, Net};
@@ -148,7 +148,7 @@ impl Control {
 fn is_fresh(alive: Option<pointsman_base::Timestamp>, now: Now) -> bool {
     let age = alive.and_then(|alive| Duration::try_from(now.wall.duration_since(alive)).ok());
     if let Some(age) = age {
-        info!(target: LOG_TARGET, age = %show_span(age), "the previous process was last alive {} ago", show_span(age));
+        info!(target: LOG_TARGET, age = %show_span(age), "the previous process was last alive {} ago", rounded_span(age));
     }
     age.is_some_and(|age| age <= FRESH)
 }

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::show_span;
+use pointsman_base::rounded_span;
 use pointsman_io::Clock;
 use pointsman_log::{error, info};
 use pointsman_probe::Report;
@@ -185,7 +185,7 @@ impl Control {
         let failed = match taken {
             Ok((Ok(()), successor)) => {
                 let id = successor.id();
-                let took = show_span(Clock.mono().since(began));
+                let took = rounded_span(Clock.mono().since(began));
                 info!(target: LOG_TARGET, event = "daemon.succeeded", successor = id, "process {id} serves; this one ends");
                 self.systemd.succeeded_by(id);
                 let _ =

@@ -1,0 +1,67 @@
+//! Says what happens after an execution was started or steered, and how to follow it.
+//!
+//! The texts go to standard error, because scripts read the daemon's reply from standard output. They do not depend on
+//! the state of the execution: a site that is not the leader may not have seen the order's effect yet.
+
+use pointsman_workflow::{ExecutionView, Subject, Word};
+
+use super::args::{Common, Output};
+use super::client;
+use super::paste::pasted;
+use super::text::complain;
+
+/// After `workflow run`. `reply` begins with the ID of the new execution.
+pub(super) fn after_run(common: &Common, reply: &str) {
+    let id = execution_id(reply);
+    let next = match client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[]) {
+        Ok(view) => {
+            let stages: Vec<&str> = view.stages.iter().map(|stage| stage.name.as_str()).collect();
+            let (from, to) = (&view.deactivate, &view.activate);
+            format!("The move from {from} to {to} runs in the background. Stages: {}.", stages.join(", "))
+        }
+        Err(_) => "The move runs in the background.".to_owned(),
+    };
+    print(common, &next, &format!("show {id}"));
+}
+
+/// After `workflow drill`. `percent`: the share of the clients; `None` if everything moves.
+pub(super) fn after_drill(common: &Common, reply: &str, percent: Option<u32>, lasts: &str) {
+    let next = match percent {
+        Some(percent) => {
+            format!("The drill moves {percent} % of the clients, and moves them back after {lasts}.")
+        }
+        None => format!("The drill runs the whole workflow, and moves everything back after {lasts}."),
+    };
+    print(common, &next, &format!("show {}", execution_id(reply)));
+}
+
+/// After a decision on an execution, a stage or an obligation.
+pub(super) fn after_decision(common: &Common, subject: &Subject, decision: Word) {
+    let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = subject else {
+        return print(common, "A region stays quarantined while it has an open obligation.", "list");
+    };
+    let next = match decision {
+        Word::Approve => "The stage continues, and asks again if it finds a risk that you have not approved.",
+        Word::Decline => {
+            "The stage does not run, and the execution stays paused until you decide how to continue."
+        }
+        Word::Pause => "Running stages finish, and no other stage starts until you resume the execution.",
+        Word::Resume => "The execution continues with its remaining stages.",
+        Word::Cancel => "The execution ends at the next safe point.",
+        Word::Retry => "The stage is tried again. If it succeeds, the execution continues.",
+        Word::Skip => "The execution continues without this stage.",
+        Word::Applied => "The stage counts as applied, and the stages that need it can start.",
+        Word::NotApplied => "The stage counts as not applied, and runs again unless the execution is ending.",
+    };
+    print(common, next, &format!("show {id}"));
+}
+
+fn execution_id(reply: &str) -> &str {
+    reply.split_whitespace().next().unwrap_or_default()
+}
+
+fn print(common: &Common, next: &str, subcommand: &str) {
+    if common.output == Output::Text {
+        complain(&pasted(common, &format!("{next}\nFollow it with: pointsman workflow {subcommand}")));
+    }
+}

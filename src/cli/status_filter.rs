@@ -1,0 +1,145 @@
+//! Selects and orders the entries that `status` lists.
+
+use pointsman_base::Health;
+use pointsman_cluster::Standing;
+use pointsman_decide::view::{
+    CheckView, GroupView, RegionView, ServedZone, ServiceView, SiteView, Status, WorkflowView,
+};
+use pointsman_decide::{AliasState, AliasView};
+use pointsman_health::Verdict;
+use pointsman_region::Duty;
+use pointsman_sign::{ParentView, ZoneView};
+
+/// A row of one of the tables.
+pub(super) trait Entry {
+    /// Whether an operator should know about its state.
+    fn has_problem(&self) -> bool;
+}
+
+impl Entry for RegionView {
+    fn has_problem(&self) -> bool {
+        self.health != Health::Healthy || self.duty != Duty::Active
+    }
+}
+
+impl Entry for CheckView {
+    fn has_problem(&self) -> bool {
+        self.verdict != Verdict::Pass || self.unknown_for.is_some()
+    }
+}
+
+impl Entry for GroupView {
+    fn has_problem(&self) -> bool {
+        self.standing != Some(Standing::Quorum)
+    }
+}
+
+impl Entry for ServiceView {
+    fn has_problem(&self) -> bool {
+        let has_no_answer = self.answers.is_empty() && !self.regions.is_empty();
+        has_no_answer || self.places.iter().any(|place| place.health != Health::Healthy)
+    }
+}
+
+impl Entry for AliasView {
+    fn has_problem(&self) -> bool {
+        self.state != AliasState::Current
+    }
+}
+
+impl Entry for WorkflowView {
+    fn has_problem(&self) -> bool {
+        matches!(self.state.as_str(), "blocked" | "holding")
+    }
+}
+
+impl Entry for SiteView {
+    fn has_problem(&self) -> bool {
+        !self.connected || !self.serving || self.blind.is_some() || !self.differs.is_empty()
+    }
+}
+
+impl Entry for ServedZone {
+    fn has_problem(&self) -> bool {
+        self.refused.is_some() || self.withheld.is_some() || !self.update_problems.is_empty()
+    }
+}
+
+impl Entry for ZoneView {
+    fn has_problem(&self) -> bool {
+        self.trouble.is_some() || matches!(self.parent, ParentView::Differs { .. })
+    }
+}
+
+/// The entries with a problem, then the others, each in their original order.
+pub(super) fn problems_first<'a, T: Entry>(entries: impl IntoIterator<Item = &'a T>) -> Vec<&'a T> {
+    let mut entries = Vec::from_iter(entries);
+    entries.sort_by_key(|entry| !entry.has_problem());
+    entries
+}
+
+/// The checks of regions, the anchors, and the checks of services.
+pub(super) fn all_checks(status: &Status) -> impl Iterator<Item = &CheckView> {
+    let of_regions = status.regions.iter().flat_map(|region| &region.checks);
+    let places = status.services.iter().flat_map(|service| &service.places);
+    of_regions.chain(&status.anchors).chain(places.flat_map(|place| &place.checks))
+}
+
+/// The entries that the user has asked for.
+#[derive(Default)]
+pub(super) struct Filter {
+    /// Parts of names; empty for all entries.
+    pub names: Vec<String>,
+    /// Only entries with a problem.
+    pub problems: bool,
+}
+
+impl Filter {
+    pub(super) fn is_set(&self) -> bool {
+        self.problems || !self.names.is_empty()
+    }
+
+    /// The status with only the selected entries. A region or service stays if one of its checks is selected.
+    pub(super) fn apply(&self, status: &Status) -> Status {
+        let mut status = status.clone();
+        let selects_check = |check: &CheckView| self.selects(&check.name, check);
+        status.anchors.retain(selects_check);
+        status.regions.retain_mut(|region| {
+            region.checks.retain(selects_check);
+            self.selects(&region.name, region) || !region.checks.is_empty()
+        });
+        status.services.retain_mut(|service| {
+            let is_named =
+                std::iter::once(&service.name).chain(&service.names).any(|name| self.matches(name));
+            for place in &mut service.places {
+                place.checks.retain(|check| (is_named || self.matches(&check.name)) && self.admits(check));
+            }
+            (is_named && self.admits(service)) || service.places.iter().any(|place| !place.checks.is_empty())
+        });
+        status.groups.retain(|group| self.selects(&group.name, group));
+        status.aliases.retain(|alias| self.selects(&alias.target, alias));
+        status.workflows.retain(|workflow| self.selects(&workflow.name, workflow));
+        status.sites.retain(|site| self.selects(&site.name, site));
+        status.zones.retain(|zone| self.selects(&zone.name, zone));
+        status.signed_zones.retain(|zone| self.selects(&zone.zone.to_string(), zone));
+        status.geo = status.geo.filter(|geo| {
+            let is_named =
+                self.names.is_empty() || geo.databases.iter().any(|database| self.matches(&database.file));
+            is_named && (!self.problems || geo.trouble.is_some())
+        });
+        status
+    }
+
+    fn selects(&self, name: &str, entry: &impl Entry) -> bool {
+        self.matches(name) && self.admits(entry)
+    }
+
+    fn admits(&self, entry: &impl Entry) -> bool {
+        !self.problems || entry.has_problem()
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        let name = name.to_lowercase();
+        self.names.is_empty() || self.names.iter().any(|part| name.contains(&part.to_lowercase()))
+    }
+}

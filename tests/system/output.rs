@@ -1,0 +1,107 @@
+//! What the command line prints for an operator: problems first, summaries, and next steps.
+#![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use pointsman_decide::view::Status;
+
+use crate::common::daemon::{Daemon, complete};
+use crate::common::{ports, until};
+
+/// The regions `eu` and `us`, which check these ports, and the services `s0`, `s1` and so on. `s0` has a lower TTL.
+fn prepare(name: &str, [eu, us]: [u16; 2], services: usize) -> Daemon {
+    let daemon = Daemon::prepare(name);
+    let layers = |port: u16| format!("{{reach: [{{tcp: \"127.0.0.1:{port}\"}}]}}");
+    let mut config = format!(
+        "mode: act\nworkflows: [{{file: idle.yaml}}]\nregions: {{eu: {{layers: {}}}, us: {{layers: {}}}}}\nservices:\n",
+        layers(eu),
+        layers(us)
+    );
+    for nth in 0..services {
+        config.push_str(&format!(
+"  s{nth}: {{names: [name{nth}.gtm.example.com], policy: {{failover: [eu, us]}}, ttl: {{min: 1s, max: {}s}}, \
+         answers: {{eu: {{a: [192.0.2.1]}}, us: {{a: [192.0.2.2]}}}}}}\n",
+if nth == 0 { 2 } else { 5 }));
+    }
+    daemon.write("pointsman.yaml", &complete(&config));
+    daemon.write("idle.yaml", "version: 1\nstages:\n  rest: {agent: wait, spec: {for: 5m}}\n");
+    daemon
+}
+
+/// A target that accepts connections, and its port.
+fn target() -> (TcpListener, u16) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    (listener, port)
+}
+
+#[test]
+fn check_lists_alike_services_together() {
+    let daemon = prepare("output-check", [1, 2], 300);
+    let said = daemon.cli(&["check"]);
+    assert!(said.succeeded() && said.out.lines().count() < 25, "{said}");
+    assert!(said.out.contains("\n  s0 (") && said.out.contains("\n  299 services: s1, "), "{said}");
+    let ttls = said.out.lines().filter(|line| line.contains("(TTL)"));
+    assert!(ttls.zip([" 2 s ", " 5 s "]).filter(|(line, ttl)| line.contains(ttl)).count() == 2, "{said}");
+    assert_eq!(daemon.cli(&["check", "--all-services"]).out.matches("(TTL)").count(), 300);
+    assert_eq!(daemon.cli_json::<Vec<serde_json::Value>>(&["check"]).len(), 300);
+}
+
+#[test]
+fn status_puts_problems_first_and_takes_a_filter() {
+    let (_eu, port) = target();
+    let mut daemon = prepare("output-status", [port, ports::free()], 60);
+    daemon.start();
+    until("both regions to be measured", Duration::from_secs(30), || {
+        let regions = daemon.cli_json::<Status>(&["status"]).regions;
+        regions.iter().map(|region| region.health.to_string()).eq(["healthy", "unreachable"])
+    });
+    let said = daemon.cli(&["status"]);
+    assert!(said.out.lines().nth(1).unwrap().starts_with("us has been unreachable for "), "{said}");
+    for heading in ["REGION", "CHECK"] {
+        let first_row = said.out.lines().skip_while(|line| !line.starts_with(heading)).nth(1).unwrap();
+        assert!(first_row.starts_with("us"), "{said}");
+    }
+    assert!(said.out.contains("and 10 more without a problem"), "{said}");
+
+    let said = daemon.cli(&["status", "--problems"]);
+    assert!(
+        said.out.contains("\nus/reach") && !said.out.contains("\neu") && !said.out.contains("SERVICE"),
+        "{said}"
+    );
+    let said = daemon.cli(&["status", "NAME59.gtm"]);
+    assert!(
+        said.out.contains("\ns59 ") && !said.out.contains("\ns5 ") && !said.out.contains("REGION"),
+        "{said}"
+    );
+    assert!(said.code == Some(1) && said.out.contains("us has been unreachable"), "{said}");
+    assert!(daemon.cli(&["status", "nothing"]).out.contains("no entry matches nothing"));
+    assert_eq!(daemon.cli_json::<Status>(&["status", "s59"]).services.len(), 1);
+    assert_eq!(daemon.cli_json::<Status>(&["status"]).services.len(), 60);
+
+    let said = daemon.cli(&["explain", "s1"]);
+    assert!(said.out.starts_with("s1 answers eu with TTL "), "{said}");
+}
+
+#[test]
+fn starting_and_steering_say_what_happens_next() {
+    let (_target, port) = target();
+    let mut daemon = prepare("output-next", [port, port], 1);
+    daemon.start();
+    until("both regions to be healthy", Duration::from_secs(30), || daemon.cli(&["status"]).succeeded());
+    let run = daemon.cli(&["workflow", "run", "idle", "--from", "eu", "--to", "us", "--reason", "test"]);
+    let id = run.out.trim();
+    assert!(daemon.cli(&["workflow", "show", id]).succeeded(), "standard output has only the ID: {run}");
+    let follow = format!(" workflow show {id}\n");
+    assert!(
+        run.err.contains("from eu to us") && run.err.contains("Stages: rest") && run.err.ends_with(&follow),
+        "{run}"
+    );
+    for (command, next) in
+        [("pause", "no other stage starts"), ("resume", "continues"), ("cancel", "next safe point")]
+    {
+        let said = daemon.cli(&["workflow", command, "--reason", "test"]);
+        assert!(said.succeeded() && said.err.contains(next) && said.err.contains(&follow), "{said}");
+    }
+}
