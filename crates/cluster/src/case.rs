@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use pointsman_base::{Mono, show_span};
+use pointsman_base::{Mono, rounded_span};
 use pointsman_config::{Cluster, Endpoint, Group};
 
 use super::{Facts, Linearizable, NodeView, Round, Standing};
@@ -66,7 +66,7 @@ impl<'a> Case<'a> {
         match lasting <= self.cluster.time_to_truth {
             true => {
                 self.waits_for(self.now + (self.cluster.time_to_truth - lasting));
-                (Standing::Electing, format!("{words}, for {}", show_span(lasting)))
+                (Standing::Electing, format!("{words}, for {}", rounded_span(lasting)))
             }
             false => (then, words),
         }

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Mono, RegionId, show_span};
+use pointsman_base::{Mono, RegionId, rounded_span};
 use pointsman_config::{Cluster, Group, Lag, LagBound};
 use pointsman_health::Finding;
 
@@ -62,7 +62,7 @@ impl LagHistory {
                     *self = Self::default();
                     return standing;
                 }
-                let (lasting, needed) = (show_span(lasting), show_span(bound.lasting));
+                let (lasting, needed) = (rounded_span(lasting), rounded_span(bound.lasting));
                 Finding::Hold(format!("{lag} behind, within {} for {lasting} of {needed}", bound.max))
             }
         }

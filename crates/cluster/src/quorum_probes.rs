@@ -16,7 +16,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_base::{Mono, show_span};
+use pointsman_base::{Mono, rounded_span};
 
 use super::LinearizableResult;
 use super::case::Case;
@@ -95,6 +95,6 @@ impl QuorumProbes {
         if !lasted {
             case.waits_for(first + case.cluster.time_to_truth);
         }
-        lasted.then(|| show_span(case.now.since(first)))
+        lasted.then(|| rounded_span(case.now.since(first)))
     }
 }

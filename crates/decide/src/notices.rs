@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pointsman_base::{Mono, Now, Token, stable_hash};
+use pointsman_base::{Mono, Now, Token, is_span_unit, stable_hash};
 use pointsman_config::Channel;
 use pointsman_workflow::{
     Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Jitter, NotifyOp, Op, Outcome,
@@ -363,9 +363,11 @@ fn subject(decision: &Decision) -> String {
 
 /// The text with every word that contains a digit replaced by `#`.
 fn numberless(text: &str) -> String {
-    let numberless = text.split_whitespace().map(|word| match word.contains(|c: char| c.is_ascii_digit()) {
-        true => "#",
-        false => word,
+    let numberless = text.split_whitespace().filter(|word| !is_span_unit(word)).map(|word| {
+        match word.contains(|c: char| c.is_ascii_digit()) {
+            true => "#",
+            false => word,
+        }
     });
     numberless.collect::<Vec<_>>().join(" ")
 }
@@ -413,6 +415,7 @@ mod tests {
         };
         let asked = about("asking: 23s ago fra was 57480 bytes ahead. Promote?");
         assert_eq!(asked, about("asking: 1m4s ago fra was 0 bytes ahead. Promote?"));
+        assert_eq!(about("no answer after 950 ms: ask"), about("no answer after 1.2 s: ask"));
         assert_ne!(asked, about("asking: 23s ago ams was 57480 bytes ahead. Promote?"));
     }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pointsman_base::{Health, Timestamp, show_span};
+use pointsman_base::{Health, Timestamp, rounded_span};
 use pointsman_health::Verdict;
 use pointsman_workflow::{Act, Cause, ExecutionView, LOST_TRANSACTIONS, Moved, Order, Record, Subject, Then};
 use serde::{Deserialize, Serialize};
@@ -288,7 +288,7 @@ impl<'e> Story<'e> {
                 let (kind, words) = answer.outcome.words();
                 let then = match &answer.then {
                     Then::Done | Then::Ask => String::new(),
-                    Then::Again { after } => format!("; again in {}", show_span(*after)),
+                    Then::Again { after } => format!("; again in {}", rounded_span(*after)),
                     Then::Look { .. } => "; its target is looked at".to_owned(),
                     Then::Unresolved | Then::Fenced => "; an operator has to decide".to_owned(),
                     Then::Fail { .. } => "; it is not tried again".to_owned(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Diagnostics, Index as _, SecretRef, ServiceId, show_span};
+use pointsman_base::{Diagnostics, Index as _, SecretRef, ServiceId, rounded_up_span, show_span};
 use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
 use pointsman_geo::World;
 use pointsman_region::{Audience, Guarantee, Waits, guarantee};
@@ -282,12 +282,12 @@ impl Setup {
                             "`{}` promises an rto of {}, and a client may stay in a broken region for {}",
                             guarantee.service,
                             show_span(rto),
-                            show_span(guarantee.staleness_max)
+                            rounded_up_span(guarantee.staleness_max)
                         ),
                     )
                     .help(format!(
                         "{} to detect (slowest: {slowest}), {} hold-down, {} TTL: shorten one of them, or promise less",
-                        show_span(guarantee.detection_max),
+                        rounded_up_span(guarantee.detection_max),
                         show_span(guarantee.hold.unwrap_or_default()),
                         show_span(guarantee.ttl)
                     ));

@@ -16,7 +16,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Mono, Now, show_span};
+use pointsman_base::{Mono, Now, rounded_span, show_span};
 
 /// Smaller differences between the clocks are ignored.
 const STEP: Duration = Duration::from_secs(5 * 60);
@@ -59,8 +59,8 @@ impl Dates {
         let ago = Duration::from_secs(now.mono.since(step.at).as_secs());
         Some(format!(
             "our own clock was set {way} by {} {} ago, and failures that depend on the date do not count until it has run steadily for {}",
-            show_span(by),
-            show_span(ago),
+            rounded_span(by),
+            rounded_span(ago),
             show_span(STEADY)
         ))
     }

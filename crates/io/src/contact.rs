@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Mono, legible_lines, show_span};
+use pointsman_base::{Mono, legible_lines, rounded_span, show_span};
 use pointsman_config::HostPort;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
@@ -340,7 +340,7 @@ fn session_words(session: &ClientConnection) -> String {
 
 /// A duration for people: whole milliseconds, or microseconds below one millisecond.
 pub fn show(span: Duration) -> String {
-    show_span(if span < Duration::from_millis(1) {
+    rounded_span(if span < Duration::from_millis(1) {
         Duration::from_micros(u64::try_from(span.as_micros()).unwrap_or(u64::MAX))
     } else {
         Duration::from_millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))

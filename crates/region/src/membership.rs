@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Health, Mono, show_span};
+use pointsman_base::{Health, Mono, rounded_span, show_span};
 use pointsman_config::Failback;
 
 /// Whether a region is a member of a service, so that the service may send clients there.
@@ -148,7 +148,7 @@ impl Membership {
     pub fn words(&self, failback: Failback, held: bool, now: Mono) -> Option<String> {
         let Self::Out { fit_since, .. } = self else { return None };
         let Some(since) = fit_since else { return Some("out until it is fit again".to_owned()) };
-        let for_ = show_span(Duration::from_secs(now.since(*since).as_secs()));
+        let for_ = rounded_span(Duration::from_secs(now.since(*since).as_secs()));
         Some(match failback {
             _ if held => format!("held: fit for {for_}, and an operator holds it"),
             Failback::Auto { after } => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::show_span;
+use pointsman_base::rounded_span;
 
 use super::{Act, DatabaseRole, Jitter, Op, Outcome, Owed, Retry, RetryPolicy, Then};
 
@@ -145,7 +145,7 @@ fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
         let Some(database) = case.op.database() else {
             return again(case, reason, Duration::ZERO, rng);
         };
-        let tried = show_span(case.elapsed);
+        let tried = rounded_span(case.elapsed);
         let what = format!(
             "`{}` in {} must become a reader (not reached in {tried}: {reason})",
             database.cluster, database.region

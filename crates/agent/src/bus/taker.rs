@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Timestamp, show_span};
+use pointsman_base::{Timestamp, rounded_span};
 use pointsman_config::Bus;
 use pointsman_io::{Clock, Net};
 use pointsman_log::{debug, info, warn};
@@ -218,7 +218,7 @@ impl Taker {
             Turn::Leave(why) => debug!(%call, token = %order.token, "{call} is left alone: {why}"),
             Turn::Wait(until) => drop(tokio::spawn(Arc::clone(self).take_at(until, command.clone()))),
             Turn::Late => {
-                let late = show_span(now.duration_since(command.expires).unsigned_abs());
+                let late = rounded_span(now.duration_since(command.expires).unsigned_abs());
                 warn!(event = "agent.late", %call, "{call} is left alone: it comes {late} late by this clock");
             }
             Turn::Look => drop(tokio::spawn(Arc::clone(self).look(keys.clone(), command.clone(), seen))),

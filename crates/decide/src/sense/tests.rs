@@ -87,7 +87,7 @@ fn a_clock_that_was_set_withdraws_nobody() {
     assert_eq!(see(Finding::Pass("fine".to_owned()), false, 0).0, Verdict::Pass);
     let seen: Vec<_> = (0..4).map(|_| see(expired(), true, 60)).collect();
     assert!(seen.iter().all(|(verdict, _)| *verdict != Verdict::Fail), "{seen:?}");
-    assert!(seen[3].1.contains("certificate expired; our own clock was set ahead by 1440h"), "{seen:?}");
+    assert!(seen[3].1.contains("certificate expired; our own clock was set ahead by 60 d"), "{seen:?}");
     // Failures that have nothing to do with dates count as usual.
     see(Finding::Fail("status 500".to_owned()), false, 60);
     assert_eq!(see(Finding::Fail("status 500".to_owned()), false, 60).0, Verdict::Fail);

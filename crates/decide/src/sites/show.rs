@@ -1,6 +1,6 @@
 //! The state of the sites and their store, for operators.
 
-use pointsman_base::{Now, RegionId, listed, show_span};
+use pointsman_base::{Now, RegionId, listed, rounded_span};
 use pointsman_config::{Config, Mode};
 
 use super::election::trigger_name;
@@ -116,7 +116,7 @@ impl Sites {
         let skew = self.clocks.skew(site)?;
         let span = std::time::Duration::from_secs(skew.unsigned_abs().as_secs_f64().round() as u64);
         let direction = if skew.is_negative() { "behind" } else { "ahead of" };
-        Some(format!("its clock is {} {direction} that of {}", show_span(span), self.name))
+        Some(format!("its clock is {} {direction} that of {}", rounded_span(span), self.name))
     }
 
     /// The state of all sites. `own`: the present report of this one.
