@@ -38,7 +38,7 @@ fn checked_out_commit(root: &Path) -> Option<(String, Vec<PathBuf>)> {
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
     let id = git(&["log", "-1", "--no-show-signature", "--abbrev=8", "--format=%h %cs"])?;
-    // A branch has no file of its own once git has packed it. The reflog changes with every commit all the same.
+    // A branch has no file of its own once git has packed it. The reflog still changes with every commit.
     let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
     let names = ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref());
     let files = names.filter_map(|name| git(&["rev-parse", "--git-path", name])).map(|file| root.join(file));

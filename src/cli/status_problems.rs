@@ -1,8 +1,9 @@
 //! The summary of problems at the top of `status`.
 
 use pointsman_base::{Health, listed};
-use pointsman_decide::in_place_of_refused;
+use pointsman_config::Mode;
 use pointsman_decide::view::Status;
+use pointsman_decide::{StoreUsage, in_place_of_refused};
 use pointsman_region::Duty;
 
 use super::status_filter::{Entry, all_checks};
@@ -15,6 +16,10 @@ pub(super) fn summary(status: &Status) -> String {
 
 fn line(text: &str, colour: Paint) -> String {
     format!("{}\n", paint(text, colour, text::colour(false)))
+}
+
+fn is_nearly_full(usage: StoreUsage) -> bool {
+    usage.bytes as f64 >= 0.75 * usage.quota_or_default() as f64
 }
 
 fn regions(status: &Status) -> String {
@@ -35,51 +40,60 @@ fn regions(status: &Status) -> String {
             };
             out.push_str(&line(&text, colour));
         }
-        if region.duty != Duty::Active {
-            out.push_str(&line(&format!("{name} is {}", region.duty.word()), Paint::Warn));
-        }
+    }
+    for region in status.regions.iter().filter(|region| region.duty != Duty::Active) {
+        out.push_str(&line(&format!("{} is {}", region.name, region.duty.word()), Paint::Warn));
     }
     out
 }
 
 /// Problems of the site as a whole, of databases and of workflows.
 fn alerts(status: &Status) -> String {
-    let (mut out, colour) = (String::new(), text::colour(false));
+    let mut out = String::new();
+    if !status.serving && status.mode != Mode::Observe {
+        out.push_str(&line("this site does not serve DNS yet", Paint::Warn));
+    }
+    if status.store_behind.is_some() {
+        out.push_str(&line("etcd has lost shared state", Paint::Bad));
+    }
+    if status.store_usage.is_some_and(is_nearly_full) {
+        out.push_str(&line("etcd is close to its quota: compact and defragment it", Paint::Bad));
+    }
     if let Some(why) = &status.blind {
         let why = format!(
             "this site is blind (it assumes that its own network has failed): {why}; answers are held, and no workflow starts"
         );
-        out.push_str(&format!("{}\n", paint(&why, Paint::Bad, colour)));
+        out.push_str(&line(&why, Paint::Bad));
     }
     if let Some(since) = status.state_new_since {
         let since = ago(since, status.at);
         let why = format!(
             "the state directory was created {since} ago: earlier dials, overrides and executions are unknown"
         );
-        out.push_str(&format!("{}\n", paint(&why, Paint::Warn, colour)));
+        out.push_str(&line(&why, Paint::Warn));
     }
     for reload in &status.refused_reloads {
         let what =
             reload.zone.as_ref().map_or("the configuration".to_owned(), |zone| format!("the zone {zone}"));
         let since = ago(reload.since, status.at);
         let why = format!("{what} on disk was not applied {since} ago: {}", reload.why);
-        out.push_str(&format!("{}\n", paint(&why, Paint::Bad, colour)));
+        out.push_str(&line(&why, Paint::Bad));
     }
     if let Some(why) = &status.disarmed {
-        out.push_str(&format!("{}\n", paint(why, Paint::Bad, colour)));
+        out.push_str(&line(why, Paint::Bad));
     }
     if !status.automation.enabled {
         let why = format!("automation is held: {}", status.automation.because.join("; "));
-        out.push_str(&format!("{}\n", paint(&why, Paint::Warn, colour)));
+        out.push_str(&line(&why, Paint::Warn));
     }
     for alert in &status.database_alerts {
-        out.push_str(&format!("{}\n", paint(&alert.what, Paint::Bad, colour)));
+        out.push_str(&line(&alert.what, Paint::Bad));
         out.extend(alert.command.iter().map(|command| format!("  {command}\n")));
     }
     for stall in &status.stalls {
         let (workflow, region, why) = (&stall.workflow, &stall.region, &stall.why);
         let text = format!("{region} is lost, and {workflow} has not failed over: {why}. To override:");
-        out.push_str(&format!("{}\n  {}\n", paint(&text, Paint::Bad, colour), stall.command));
+        out.push_str(&format!("{}  {}\n", line(&text, Paint::Bad), stall.command));
     }
     out.push_str(&super::ready::lines(&status.readiness));
     out

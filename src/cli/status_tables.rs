@@ -11,7 +11,7 @@ use pointsman_region::Duty;
 
 use super::status_filter::{Entry, all_checks, problems_first};
 use super::text;
-use super::text::{Cell, Paint, ago, paint, painted, table};
+use super::text::{Cell, Paint, ago, painted, table};
 
 /// Most rows of a table that can be long, unless a filter is set. Rows with a problem are never left out.
 const ROWS_MAX: usize = 50;
@@ -83,18 +83,11 @@ pub(super) fn shared_store(status: &Status) -> String {
         let kind = if usage.quota.is_some() { "its quota" } else { "the default quota" };
         let history = if usage.compacted { "" } else { "; its history has never been compacted" };
         let mebibytes = f64::from(1 << 20);
-        let line = format!(
-            "etcd uses {:.1} MiB, {:.0} % of {kind}{history}",
+        out = format!(
+            "etcd uses {:.1} MiB, {:.0} % of {kind}{history}\n",
             used / mebibytes,
             100.0 * used / quota
         );
-        out = match used < 0.75 * quota {
-            true => format!("{line}\n"),
-            false => format!(
-                "{}\n",
-                paint(&format!("{line}: compact and defragment it"), Paint::Bad, text::colour(false))
-            ),
-        };
     }
     if let Some(store) = &status.store_behind {
         let sites = status

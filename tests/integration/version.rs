@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 #[path = "../../build.rs"]
-#[allow(dead_code, reason = "only Cargo calls `main`")]
+#[allow(dead_code, clippy::print_stdout, reason = "only Cargo calls `main`")]
 mod build_script;
 
 use std::fs;

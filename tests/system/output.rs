@@ -14,7 +14,7 @@ fn prepare(name: &str, [eu, us]: [u16; 2], services: usize) -> Daemon {
     let daemon = Daemon::prepare(name);
     let layers = |port: u16| format!("{{reach: [{{tcp: \"127.0.0.1:{port}\"}}]}}");
     let mut config = format!(
-        "mode: act\nworkflows: [{{file: idle.yaml}}]\nregions: {{eu: {{layers: {}}}, us: {{layers: {}}}}}\nservices:\n",
+        "mode: act\nworkflows: [{{file: idle.yaml}}, {{file: move.yaml}}]\nregions: {{eu: {{layers: {}}}, us: {{layers: {}}}}}\nservices:\n",
         layers(eu),
         layers(us)
     );
@@ -26,6 +26,7 @@ if nth == 0 { 2 } else { 5 }));
     }
     daemon.write("pointsman.yaml", &complete(&config));
     daemon.write("idle.yaml", "version: 1\nstages:\n  rest: {agent: wait, spec: {for: 5m}}\n");
+    daemon.write("move.yaml", "version: 1\nstages:\n  dial: {agent: dial, spec: {service: s0}}\n");
     daemon
 }
 
@@ -104,4 +105,6 @@ fn starting_and_steering_say_what_happens_next() {
         let said = daemon.cli(&["workflow", command, "--reason", "test"]);
         assert!(said.succeeded() && said.err.contains(next) && said.err.contains(&follow), "{said}");
     }
+    let drill = daemon.cli(&["workflow", "drill", "move", "--from", "eu", "--to", "us", "--reason", "test"]);
+    assert!(drill.err.contains("moves 1 % of the clients, and moves them back after 15 min"), "{drill}");
 }

@@ -183,7 +183,7 @@ fn format_rounded(span: Duration, divide: fn(u128, u128) -> u128) -> String {
         _ if micros >= DAY.1 => two_units(DAY, HOUR),
         _ if micros >= HOUR.1 => two_units(HOUR, MINUTE),
         _ if micros >= MINUTE.1 => two_units(MINUTE, SECOND),
-        _ if micros % SECOND.1 == 0 => format!("{} s", micros / SECOND.1),
+        _ if micros.is_multiple_of(SECOND.1) => format!("{} s", micros / SECOND.1),
         _ if micros > SECOND.1 => format!("{}.{} s", micros / SECOND.1, micros % SECOND.1 / TENTH_OF_SECOND),
         _ if micros >= MILLISECOND.1 => format!("{} ms", micros / MILLISECOND.1),
         _ => format!("{micros} µs"),

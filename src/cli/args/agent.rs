@@ -29,7 +29,7 @@ pub enum AgentCommand {
         /// PEM file with the certificate's private key.
         #[arg(long, value_name = "FILE", requires = "certificate")]
         key: Option<PathBuf>,
-        /// The log format. `auto` is journald under systemd, text on a terminal, and JSON otherwise.
+        /// The log format.
         #[arg(long, default_value = "auto")]
         log: Format,
     },

@@ -35,7 +35,7 @@ pub struct GuardArguments {
     /// the server may start as the writer, even if etcd has lost data or no site is running.
     #[arg(long)]
     pub forget: bool,
-    /// The log format. `auto` is journald under systemd, text on a terminal, and JSON otherwise.
+    /// The log format.
     #[arg(long, default_value = "auto")]
     pub log: Format,
 }

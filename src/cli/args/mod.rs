@@ -96,7 +96,7 @@ pub enum Output {
 pub enum Command {
     /// Runs the daemon.
     Serve {
-        /// The log format. `auto` is journald under systemd, text on a terminal, and JSON otherwise.
+        /// The log format.
         #[arg(long, default_value = "auto")]
         log: Format,
     },

@@ -36,7 +36,9 @@ fn page() -> String {
 }
 
 fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
-    command.get_subcommands().filter(|inner| !inner.is_hide_set())
+    let mut shown = Vec::from_iter(command.get_subcommands().filter(|inner| !inner.is_hide_set()));
+    shown.sort_by_key(|inner| inner.get_display_order());
+    shown.into_iter()
 }
 
 /// Clap removes the full stop at the end of a description.
