@@ -1,12 +1,12 @@
-//! `completions` and `manual`: what a shell and `man` know of the command line.
+//! `completions` and `manual`: generate shell completions and man pages.
 
 use std::path::Path;
 
 use clap_complete::Shell;
 
 use super::args;
+use super::exit::{Done, Exit};
 use super::text::print;
-use super::{Done, Exit};
 
 /// Prints the completions for a shell.
 pub(super) fn completions(shell: Shell) -> Done {

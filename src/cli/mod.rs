@@ -6,11 +6,13 @@ mod args;
 mod check;
 mod client;
 mod convert;
+mod exit;
+mod explain;
 mod geo;
 mod guard;
 mod keys;
-mod leave;
 mod manual;
+mod next_steps;
 mod order;
 mod paste;
 mod plan;
@@ -18,9 +20,13 @@ mod probe;
 mod promotion;
 mod query;
 mod ready;
+mod region;
 mod report;
 mod serve;
-mod show;
+mod status;
+mod status_filter;
+mod status_problems;
+mod status_tables;
 mod store;
 mod text;
 mod upgrade;
@@ -31,31 +37,9 @@ use std::process::ExitCode;
 
 use args::{Arguments, Command};
 use clap::FromArgMatches as _;
-use pointsman_base::Diagnostics;
+use exit::Exit;
 use pointsman_demo as demo;
 use pointsman_sys as sys;
-
-/// Why a command fails.
-#[derive(Debug)]
-enum Exit {
-    /// The answer is no: exit code 1. The text goes to standard error; it is empty if everything was already
-    /// printed.
-    No(String),
-    /// Something that the command needs is missing: exit code 3.
-    Missing(String),
-}
-
-type Done = Result<(), Exit>;
-
-impl Exit {
-    /// The exit for a file that has mistakes or cannot be read. `words`: the message to print.
-    fn unusable(diagnostics: &Diagnostics, words: String) -> Self {
-        match diagnostics.is_unreadable() {
-            true => Self::Missing(words),
-            false => Self::No(words),
-        }
-    }
-}
 
 /// Runs the program.
 pub fn run() -> ExitCode {
@@ -66,17 +50,19 @@ pub fn run() -> ExitCode {
     }
     let done = match command {
         Command::Serve { log } => serve::run(&common, log),
-        Command::Check { file, secrets, resolve } => {
-            check::run(&common, file.as_ref().unwrap_or(&common.config), secrets, resolve)
+        Command::Check { file, secrets, resolve, all_services } => {
+            check::run(&common, file.as_ref().unwrap_or(&common.config), secrets, resolve, all_services)
         }
         Command::Convert(command) => convert::run(&common, &command),
         Command::Query(query) => query::run(&common, &query),
         Command::Geo { addresses } => geo::run(&common, &addresses),
         Command::Probe { names } => probe::run(&common, &names),
-        Command::Status => show::status(&common),
-        Command::Top => show::top(&common),
-        Command::Explain { name, client } => show::explain(&common, &name, client),
-        Command::Region(region) => order::region(&common, region),
+        Command::Status { names, problems } => {
+            status::run(&common, &status_filter::Filter { names, problems })
+        }
+        Command::Top => status::top(&common),
+        Command::Explain { name, client } => explain::run(&common, &name, client),
+        Command::Region(region) => region::run(&common, region),
         Command::Dial { service, release: true, why, .. } => order::release_dial(&common, service, why),
         Command::Dial { service, shares, expires, even_if, why, .. } => {
             order::dial(&common, service, shares, expires, even_if, why)
@@ -93,18 +79,18 @@ pub fn run() -> ExitCode {
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&directory),
         Command::Demo { real, keep } => demo::run(demo::Options { real, keep }).map_err(|why| match why {
-            demo::Failed::Missing(words) => Exit::Missing(words),
-            demo::Failed::Wrong(words) => Exit::No(words),
+            demo::Failed::Missing(message) => Exit::Missing(message),
+            demo::Failed::Wrong(message) => Exit::No(message),
         }),
     };
     match done.map_err(|exit| exit.pasted(&common)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Exit::No(words)) => {
-            text::complain(&words);
+        Err(Exit::No(message)) => {
+            text::complain(&message);
             ExitCode::from(1)
         }
-        Err(Exit::Missing(words)) => {
-            text::complain(&words);
+        Err(Exit::Missing(message)) => {
+            text::complain(&message);
             ExitCode::from(3)
         }
     }

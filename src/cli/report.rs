@@ -1,4 +1,4 @@
-//! `workflow report`: the story of an execution, as text, as JSON, or as one HTML file.
+//! `workflow report`: the incident report of an execution, as text, as JSON, or as one HTML file.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -11,8 +11,9 @@ use pointsman_sys as sys;
 use pointsman_workflow::ExecutionView;
 
 use super::args::{Common, Output};
+use super::client;
+use super::exit::{Done, Exit};
 use super::text::{complain, print, print_json, table};
-use super::{Done, Exit, client};
 
 pub(super) fn run(common: &Common, execution: Option<&str>, html: Option<&Path>) -> Done {
     let report = match read(common, execution) {

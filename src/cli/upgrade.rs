@@ -6,14 +6,15 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use pointsman_base::{Mono, show_span};
+use pointsman_base::{Mono, rounded_span};
 use pointsman_control::{RunningStage, UpgradeObstacle};
 use pointsman_io::Clock;
 use pointsman_workflow::ExecutionView;
 use serde::Deserialize;
 
 use super::args::Common;
-use super::{Done, Exit, client, text};
+use super::exit::{Done, Exit};
+use super::{client, text};
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How often the progress is repeated while it does not change.
@@ -109,7 +110,7 @@ impl Progress {
             return;
         }
         let left = Duration::from_secs(self.limit.saturating_sub(now.since(self.began)).as_secs());
-        text::complain(&format!("waiting for {obstacle} ({} left)", show_span(left)));
+        text::complain(&format!("waiting for {obstacle} ({} left)", rounded_span(left)));
         self.shown = Some((obstacle.clone(), now));
     }
 }

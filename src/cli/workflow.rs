@@ -1,7 +1,7 @@
 //! `workflow`: checks, lists, shows, runs and steers workflows.
 
 use pointsman_admin::SETTLED_MAX;
-use pointsman_base::{SourceText, Timestamp};
+use pointsman_base::{SourceText, Timestamp, rounded_span};
 use pointsman_config::WorkflowUse;
 use pointsman_control as control;
 use pointsman_decide::view::Status;
@@ -13,10 +13,11 @@ use pointsman_workflow::{
     parse,
 };
 
-use super::args::{Common, Guarded, Output, Resolution, Steered, WorkflowCommand};
+use super::args::{Common, Guarded, Output, Resolution, Steered, Why, WorkflowCommand};
+use super::exit::{Done, Exit};
 use super::paste::pasted;
 use super::text::{Paint, ago, colour, complain, painted, print, print_json, table};
-use super::{Done, Exit, client, order};
+use super::{client, next_steps, order};
 
 pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
     match command {
@@ -34,15 +35,16 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
             let even_if = EvenIf { contradictory: even_if_contradictory, ..even_if.into() };
             let parameters = parameters.into_iter().collect();
             let run = OrderKind::Run { workflow, activate: to, deactivate: from, parameters, even_if };
-            order::give(common, why, run)
+            next_steps::after_run(common, &start(common, why, run)?);
+            Ok(())
         }
         WorkflowCommand::Drill { workflow, from, to, percent, whole, expires, why } => {
-            let expires = order::from_now(expires);
-            order::give(
-                common,
-                why,
-                OrderKind::Drill { workflow, activate: to, deactivate: from, percent, whole, expires },
-            )
+            let (lasts, expires) = (rounded_span(expires), order::from_now(expires));
+            let drill =
+                OrderKind::Drill { workflow, activate: to, deactivate: from, percent, whole, expires };
+            let reply = start(common, why, drill)?;
+            next_steps::after_drill(common, &reply, (!whole).then_some(percent), &lasts);
+            Ok(())
         }
         WorkflowCommand::Approve(guarded) => steer_guarded(common, guarded, Word::Approve),
         WorkflowCommand::Decline(steered) => steer(common, steered, Word::Decline),
@@ -61,11 +63,18 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
     }
 }
 
+/// Starts an execution, and prints and returns the daemon's reply.
+fn start(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
+    let reply = order::ask(common, why, what)?;
+    print(&format!("{reply}\n"));
+    Ok(reply)
+}
+
 /// Checks workflow files one by one, with the code that also loads them.
 fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
     let (config, _) = sys::load_config(&common.config).map_err(|diagnostics| {
         let config = common.config.display();
-        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has mistakes" };
+        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
         let shown = diagnostics.render(colour(true));
         Exit::unusable(&diagnostics, format!("{shown}workflows are checked against {config}, which {what}"))
     })?;
@@ -100,7 +109,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
         match parse(&SourceText::from_octets(name.clone(), octets), use_, &config) {
             Ok((workflow, warnings)) => {
                 complain(&warnings.render(colour(true)));
-                print(&format!("{name} is sound: {}\n", describe(&workflow)));
+                print(&format!("{name} is valid: {}\n", describe(&workflow)));
             }
             Err(diagnostics) => {
                 complain(&diagnostics.render(colour(true)));
@@ -110,7 +119,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
     }
     match bad {
         0 => Ok(()),
-        n => Err(Exit::No(format!("{n} of {} workflow files have mistakes", uses.len()))),
+        n => Err(Exit::No(format!("{n} of {} workflow files have errors", uses.len()))),
     }
 }
 
@@ -154,13 +163,13 @@ fn list(common: &Common) -> Done {
         .map(|workflow| {
             vec![
                 workflow.name.as_str().into(),
-                workflow.trigger.as_deref().unwrap_or("a person").into(),
+                workflow.trigger.as_deref().unwrap_or("an operator starts it").into(),
                 workflow.state.as_str().into(),
                 workflow.words.as_str().into(),
             ]
         })
         .collect();
-    let mut out = what_is_so(&executions);
+    let mut out = current_headlines(&executions);
     if !out.is_empty() {
         out.push('\n');
     }
@@ -191,14 +200,14 @@ fn list(common: &Common) -> Done {
             })
             .collect();
         out.push('\n');
-        out.push_str(&table(&["OBLIGATION", "REGION", "SINCE", "TRIED", "WHAT", "LAST HEARD"], &rows));
+        out.push_str(&table(&["OBLIGATION", "REGION", "OPEN FOR", "ATTEMPTS", "WHAT", "LAST RESULT"], &rows));
     }
     print(&pasted(common, &out));
     Ok(())
 }
 
 /// Headlines of all executions that are not over, and of the newest one that is.
-pub(super) fn what_is_so(executions: &[ExecutionView]) -> String {
+pub(super) fn current_headlines(executions: &[ExecutionView]) -> String {
     let (over, live): (Vec<_>, Vec<_>) = executions.iter().partition(|view| view.state.is_over());
     headlines(live.into_iter().chain(over.into_iter().next_back()))
 }
@@ -236,18 +245,18 @@ fn decisions(view: &ExecutionView) -> String {
 /// Why an execution is in its state, unless its open decisions say so already.
 fn why(view: &ExecutionView) -> Option<&str> {
     let why = view.why.as_deref()?;
-    let tells = |decision: &Decision| {
+    let explains = |decision: &Decision| {
         let said = decision.what.split_once(": ").map_or(decision.what.as_str(), |(_, said)| said);
         decision.what.contains(why) || why.ends_with(said)
     };
-    (!view.decisions.iter().any(tells)).then_some(why)
+    (!view.decisions.iter().any(explains)).then_some(why)
 }
 
 fn execution_row(view: &ExecutionView, now: Timestamp) -> Vec<super::text::Cell> {
     vec![
         view.id.to_string().into(),
         painted(view.state.words(), state_paint(view.state)),
-        ago(view.started, now).into(),
+        format!("{} ago", ago(view.started, now)).into(),
         view.deactivate.as_str().into(),
         view.activate.as_str().into(),
         why(view).map_or_else(|| view.cause.to_string(), str::to_owned).into(),
@@ -287,7 +296,7 @@ fn from_journal(common: &Common, execution: Option<&str>) -> Option<ExecutionVie
 }
 
 fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
-    let mut out = what_is_so(std::slice::from_ref(view));
+    let mut out = current_headlines(std::slice::from_ref(view));
     out.push_str(&format!(
         "{}  {}  from {} to {}, started {} ago\n  because  {}\n",
         view.id,
@@ -326,7 +335,9 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
                 why.push_str(&format!(" · {key} {value}"));
             }
             let took = match (stage.began, stage.ended) {
-                (Some(began), Some(ended)) => ago(began, ended),
+                (Some(began), Some(ended)) => {
+                    rounded_span(ended.duration_since(began).try_into().unwrap_or_default())
+                }
                 (Some(began), None) if view.ended.is_none() => format!("{} so far", ago(began, now)),
                 _ => "-".to_owned(),
             };
@@ -340,7 +351,7 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
             ]
         })
         .collect();
-    out.push_str(&table(&["STAGE", "AGENT", "STATE", "TRIED", "TOOK", "LAST HEARD"], &rows));
+    out.push_str(&table(&["STAGE", "AGENT", "STATE", "ATTEMPTS", "TOOK", "LAST RESULT"], &rows));
     out
 }
 
@@ -356,7 +367,7 @@ fn steer(common: &Common, steered: Steered, word: Word) -> Done {
 fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> Done {
     let Steered { execution, stage, why } = steered;
     let of = match (execution.as_ref().map(|execution| (execution, execution.parse::<u64>())), stage) {
-        (None, _) => Subject::Execution(the_only_one(common, word)?),
+        (None, _) => Subject::Execution(only_candidate(common, word)?),
         (Some((_, Ok(number))), None) => Subject::Obligation(ObligationId(number)),
         (Some((execution, _)), stage) => {
             // The id may be abbreviated; the daemon returns the full one.
@@ -365,6 +376,7 @@ fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> D
         }
     };
     order::give(common, why, OrderKind::Steer { of: of.clone(), word, even_if })?;
+    next_steps::after_decision(common, &of, word);
     if let (Subject::Execution(id), Word::Cancel) = (of, word)
         && let Ok(view) = client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[])
         && !view.decisions.is_empty()
@@ -377,7 +389,7 @@ fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> D
 }
 
 /// The execution to steer if the command names none: the only one for which `word` makes sense.
-fn the_only_one(common: &Common, word: Word) -> Result<ExecutionId, Exit> {
+fn only_candidate(common: &Common, word: Word) -> Result<ExecutionId, Exit> {
     let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
     let takes = |view: &&ExecutionView| match word {
         Word::Pause | Word::Cancel => true,
@@ -390,7 +402,7 @@ fn the_only_one(common: &Common, word: Word) -> Result<ExecutionId, Exit> {
         several => {
             let ids = several.iter().map(|view| format!("\n  {}", view.id));
             Err(Exit::No(format!(
-                "more than one execution can be told to {word}, name it:{}",
+                "`{word}` applies to more than one execution; name one of them:{}",
                 ids.collect::<String>()
             )))
         }

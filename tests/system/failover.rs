@@ -377,7 +377,7 @@ fn promises(daemon: &Daemon) -> [Promise; 2] {
         };
         // The text output has the same bound.
         let line = text.out.lines().find(|line| line.contains("a broken eu-west is known within")).unwrap();
-        assert!(line.contains(&show_span(promise.detection)), "{line}");
+        assert!(line.contains(&pointsman_base::rounded_up_span(promise.detection)), "{line}");
         assert!(line.contains(&promise.check), "{line}");
         promise
     })
@@ -483,10 +483,10 @@ async fn quorum_is_lost(how: How) {
 fn the_report_tells_it_all(daemon: &Daemon) {
     let said = daemon.cli(&["workflow", "report"]);
     for words in [
-        "it broke",
-        "it was known",
+        "failure began",
+        "failure detected",
         "clients were moved",
-        "nobody could write",
+        "time without a writer",
         "sessions/eu-west",
         "promote",
         "clients are sent to us-east 100 %",
@@ -644,7 +644,7 @@ fn restart(world: &mut World, expected: [Region; 2]) {
     world.daemon.start();
     assert_eq!(world.answers(), expected.map(Some), "from persisted state");
     let log = world.daemon.log();
-    assert!(log.contains("DNS is served on the state that the process before this one left"), "{log}");
+    assert!(log.contains("DNS is served from the state of the previous process"), "{log}");
 }
 
 /// Waits until eu-west is `no_quorum`, or unknown with that as its last known health: a new process may not
@@ -736,10 +736,10 @@ async fn a_broken_configuration_changes_nothing() {
     let said = world.daemon.cli(&["reload"]);
     assert_eq!(said.code, Some(1), "{said}");
     assert!(said.err.contains(&place), "no {place} in: {}", said.err);
-    assert!(said.err.contains("the configuration that runs goes on"), "{}", said.err);
+    assert!(said.err.contains("the running configuration is unchanged"), "{}", said.err);
     assert_eq!(reloaded(), Some(0.0));
     assert_eq!(world.answers(), [Some(EuWest), Some(EuWest)]);
-    let told = || world.daemon.cli(&["status"]).out.contains("the configuration on disk was not taken over");
+    let told = || world.daemon.cli(&["status"]).out.contains("the configuration on disk was not applied");
     assert!(told());
     let failures = || world.daemon.log().matches("daemon.reload_failed").count();
     assert_eq!(failures(), 1);

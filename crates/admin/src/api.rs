@@ -2,7 +2,6 @@
 //! Alertmanager can send reports.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use axum::Json;
 use axum::Router;
@@ -11,49 +10,41 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use pointsman_base::Prefix;
-use pointsman_control::{self as control, DaemonStopped, Handle, telemetry};
+use pointsman_control::{self as control, Handle, telemetry};
 use pointsman_io::Clock;
 use serde::Deserialize;
-use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 use super::inbound;
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
 use super::page;
+use super::problem::{Problem, problem, within};
+use super::shared::Shared;
 use super::start;
 
 /// Most concurrent connections on the read-only port.
 const CONNECTIONS_MAX: usize = 256;
-/// How long to wait for the control loop, which normally answers much faster. After that it counts as stuck.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// Most finished executions in a list.
 pub const SETTLED_MAX: usize = 100;
 
 const INDEX: &str = "pointsman\n\
-    /                         in a browser: a page that shows all of this\n\
-    /healthz                  200 while the daemon's loop moves\n\
+    /                         in a browser: the status page\n\
+    /healthz                  200 while the control loop responds\n\
     /readyz                   200 while DNS is served\n\
     /metrics                  for Prometheus\n\
     /v1/status                everything, as JSON\n\
     /v1/explain?name=NAME&client=ADDRESS   why a name is answered the way it is, to this client\n\
-    /v1/executions            workflows that run, and those that are over\n\
-    /v1/executions/ID         one of them\n\
-    /v1/executions/ID/report  what happened in and around it, and why\n\
-    /v1/obligations           what regions still owe\n\
+    /v1/executions            running and finished executions\n\
+    /v1/executions/ID         one execution\n\
+    /v1/executions/ID/report  its incident report\n\
+    /v1/obligations           open obligations, such as an old writer to fence\n\
     /v1/leave/REGION          what stays in a region when it is drained, and the orders that move it\n\
-    /v1/alone                 200 while this site cannot reach the sites' etcd, and so promotes nobody\n\
-    POST /v1/push/NAME        a target's report of itself, with its token\n\
+    /v1/alone                 200 while this site cannot reach the sites' etcd, and so promotes no server\n\
+    POST /v1/push/NAME        a target reports its own state, with its token\n\
     POST /v1/alertmanager/NAME             Alertmanager's webhook, with its token\n\
     POST /v1/workflows/NAME/run            starts a workflow, with its token\n";
-
-#[derive(Clone)]
-pub(super) struct Shared {
-    pub(super) handle: Handle,
-    metrics: Metrics,
-}
 
 /// Serves the read-only API until the daemon ends.
 pub async fn serve(listener: TcpListener, handle: Handle, metrics: Metrics) {
@@ -83,53 +74,6 @@ pub(super) fn routes(handle: Handle, metrics: Metrics) -> Router {
         .route("/v1/workflows/{name}/obstacles", get(obstacles))
         .route("/v1/workflows/{name}/run", post(start::run))
         .with_state(Shared { handle, metrics })
-}
-
-/// Why a request could not be answered.
-pub(super) enum Problem {
-    /// The daemon is stopping.
-    Gone,
-    /// The daemon's control loop does not answer.
-    Stuck,
-    /// There is nothing with that name.
-    NotFound(String),
-    /// The request is invalid.
-    Bad(String),
-    /// Something that is needed to answer does not work.
-    Broken(String),
-}
-
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let (status, detail) = match self {
-            Self::Gone => (StatusCode::SERVICE_UNAVAILABLE, "the daemon is stopping".to_owned()),
-            Self::Stuck => {
-                (StatusCode::SERVICE_UNAVAILABLE, "the daemon's control loop does not respond".to_owned())
-            }
-            Self::NotFound(detail) => (StatusCode::NOT_FOUND, detail),
-            Self::Bad(detail) => (StatusCode::BAD_REQUEST, detail),
-            Self::Broken(detail) => (StatusCode::INTERNAL_SERVER_ERROR, detail),
-        };
-        problem(status, &detail)
-    }
-}
-
-/// An error response (RFC 9457).
-pub(super) fn problem(status: StatusCode, detail: &str) -> Response {
-    let body = json!({
-        "title": status.canonical_reason().unwrap_or("error"),
-        "status": status.as_u16(),
-        "detail": detail,
-    });
-    (status, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
-}
-
-pub(super) async fn within<T>(asked: impl Future<Output = Result<T, DaemonStopped>>) -> Result<T, Problem> {
-    match timeout(ANSWER_WAIT, asked).await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(DaemonStopped)) => Err(Problem::Gone),
-        Err(_) => Err(Problem::Stuck),
-    }
 }
 
 async fn index(headers: HeaderMap) -> Response {
@@ -207,10 +151,10 @@ async fn report(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let asked = id.clone();
-    let look = shared
+    let query = shared
         .handle
         .look(move |daemon, running| (daemon.execution(&asked, running.now), running.journal.clone()));
-    let (view, journal) = within(look).await?;
+    let (view, journal) = within(query).await?;
     let view = view.ok_or_else(|| Problem::NotFound(format!("there is no execution `{id}`")))?;
     let read = spawn_blocking(move || control::report_on(view, journal.as_ref())).await;
     let report = read.map_err(|why| why.to_string()).flatten();

@@ -1,7 +1,7 @@
 //! The control socket: everything that can be read over HTTP, and orders.
 //!
 //! A user who can open the socket may give orders; its mode and its directory decide that. The uid of the
-//! client is recorded beside the owner that the order names.
+//! client is recorded together with the owner that the order names.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -17,30 +17,21 @@ use axum::{Json, Router};
 use pointsman_control::{Handle, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide as decide;
 use pointsman_decide::Order;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::net::{UnixListener, UnixStream};
 
-use super::api::{Problem, problem, routes, within};
+use super::api::routes;
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
+use super::order::{OrderAnswer, carry_out};
+use super::problem::{Problem, problem, within};
 
 /// Most concurrent connections on the control socket.
 const CONNECTIONS_MAX: usize = 64;
 /// Mode of the socket: only the daemon's user and group may open it.
 const MODE: u32 = 0o660;
-/// How long to wait until an order is written to the store. If the store hangs, the operator's command must
-/// not.
-const ORDER_WAIT: Duration = Duration::from_secs(30);
-
 /// How long to wait for a readiness test. It continues after that.
 const TEST_WAIT: Duration = Duration::from_secs(30);
-
-/// Result of an order, a reload or an upgrade.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct OrderAnswer {
-    /// Description of the result for the operator.
-    pub said: String,
-}
 
 /// The user at the other end of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +49,7 @@ fn open(path: &Path) -> io::Result<UnixListener> {
     }
     if let Ok(there) = std::fs::symlink_metadata(path) {
         if !there.file_type().is_socket() {
-            let why = "there is a file of another kind: name another path as `listen: control:`";
+            let why = "the file exists and is not a socket: name another path as `listen: control:`";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
         // A socket that nobody listens on was left behind by a process that was killed.
@@ -75,10 +66,10 @@ fn open(path: &Path) -> io::Result<UnixListener> {
 
 /// Replaces the socket of a running daemon in one step, so that every client reaches one of the two daemons.
 fn replace(path: &Path) -> io::Result<UnixListener> {
-    let beside = path.with_extension("next");
-    let _ = std::fs::remove_file(&beside);
-    let listener = open(&beside)?;
-    std::fs::rename(&beside, path)?;
+    let temporary = path.with_extension("next");
+    let _ = std::fs::remove_file(&temporary);
+    let listener = open(&temporary)?;
+    std::fs::rename(&temporary, path)?;
     Ok(listener)
 }
 
@@ -119,7 +110,7 @@ struct AskedZone {
     name: String,
 }
 
-/// All records of a zone. They are not for everybody who may read the status: who may fetch a zone is configured.
+/// All records of a zone. The HTTP port does not offer them, because the configuration restricts who may fetch a zone.
 async fn zone(
     State(handle): State<Handle>,
     Query(AskedZone { name }): Query<AskedZone>,
@@ -166,19 +157,6 @@ async fn order(
     carry_out(&handle, order).await
 }
 
-/// Gives an order, and waits until it is written.
-pub(super) async fn carry_out(handle: &Handle, order: Order) -> Response {
-    match tokio::time::timeout(ORDER_WAIT, handle.order(order)).await {
-        Ok(Ok(Ok(said))) => Json(OrderAnswer { said }).into_response(),
-        Ok(Ok(Err(why))) => problem(StatusCode::CONFLICT, &why),
-        Ok(Err(gone)) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
-        Err(_) => problem(
-            StatusCode::GATEWAY_TIMEOUT,
-            "the order was taken and is not written yet: the store hangs; `pointsman status` shows whether it holds",
-        ),
-    }
-}
-
 #[derive(Deserialize)]
 struct Upgrade {
     /// How long to wait for running stages, in seconds.
@@ -219,7 +197,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_socket_that_nobody_listens_on_gives_way() {
+    async fn only_a_stale_socket_is_replaced() {
         let directory = std::env::temp_dir().join(format!("pointsman-control-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let (file, socket) = (directory.join("pointsman.yaml"), directory.join("control.sock"));

@@ -1,19 +1,42 @@
-//! `region drain --move`: moves out of a region what only workflows move, one workflow after the other.
+//! `region`: overrides on regions. `drain --move` first runs, one after the other, the workflows that move writers
+//! and their services out of the region.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pointsman_decide::{OrderKind, WayOut};
+use pointsman_region::OverrideKind;
 use pointsman_workflow::{ExecutionView, State};
 
-use super::args::{Common, Why};
+use super::args::{Common, Region, RegionOverride, Why};
+use super::exit::{Done, Exit};
 use super::text::complain;
-use super::{Done, Exit, client, order};
+use super::{client, order};
 
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+const POLL_EVERY: Duration = Duration::from_millis(300);
+
+pub(super) fn run(common: &Common, region: Region) -> Done {
+    let (kind, target) = match region {
+        Region::Drain { target, moves } => {
+            if moves {
+                move_out(common, &target.region, &target.why)?;
+            }
+            (OverrideKind::Drain, target)
+        }
+        Region::Force(target) => (OverrideKind::Force, target),
+        Region::Hold(target) => (OverrideKind::Hold, target),
+        Region::Release { region, why } => return order::give(common, why, OrderKind::Release { region }),
+    };
+    let RegionOverride { region, expires, even_if_empty, why } = target;
+    order::give(
+        common,
+        why,
+        OrderKind::Override { region, kind, expires: order::from_now(expires), even_if_empty },
+    )
+}
 
 /// Returns once nothing is left to move. Reports its progress on standard error.
-pub(super) fn region(common: &Common, region: &str, why: &Why) -> Done {
+fn move_out(common: &Common, region: &str, why: &Why) -> Done {
     let ways: Vec<WayOut> = client::get(common, &format!("/v1/leave/{region}"), &[])?;
     if let Some(stuck) = ways.iter().find(|way| way.order.is_none()) {
         let what = stuck.what.join(" and ");
@@ -34,24 +57,24 @@ pub(super) fn region(common: &Common, region: &str, why: &Why) -> Done {
 
 /// Waits until an execution is over, and reports each stage that ends.
 fn follow(common: &Common, region: &str, execution: &str) -> Done {
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         let view: ExecutionView = client::get(common, &format!("/v1/executions/{execution}"), &[])?;
         for stage in view.stages.iter().filter(|stage| stage.ended.is_some()) {
-            if told.insert(stage.name.clone()) {
+            if reported.insert(stage.name.clone()) {
                 complain(&format!("  {}: {}: {}", stage.name, stage.state, stage.why));
             }
         }
         match view.state {
             State::Succeeded | State::SucceededWithExceptions => return Ok(()),
-            State::Running => std::thread::sleep(LOOK_EVERY),
+            State::Running => std::thread::sleep(POLL_EVERY),
             _ => {
                 let why = view.why.unwrap_or_default();
                 return Err(Exit::No(format!(
                     "{region} is not drained: {execution} is not done: {why}\n{}",
                     order::paste(
                         common,
-                        &format!("`pointsman workflow show {execution}` tells what it waits for")
+                        &format!("`pointsman workflow show {execution}` shows what it waits for")
                     )
                 )));
             }

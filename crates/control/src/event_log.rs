@@ -1,0 +1,194 @@
+//! Writes events to the log, with their fields.
+
+use pointsman_decide::Event;
+use pointsman_decide::oversight::DatabaseEvent;
+use pointsman_log::{error, info, warn};
+
+/// Operators filter by this target, so it does not follow the name of the module.
+const LOG_TARGET: &str = "pointsman::control::tell";
+/// Most services named in the log for one table; the journal has all of them.
+const NAMED_MAX: usize = 10;
+
+/// Writes one event to the log.
+pub(super) fn log(event: &Event) {
+    let kind = event.kind();
+    match event {
+        Event::Started { version, epoch: Some(epoch) } => {
+            info!(target: LOG_TARGET, event = kind, %version, epoch, "pointsman starts");
+        }
+        Event::Started { version, epoch: None } => {
+            warn!(target: LOG_TARGET, event = kind, %version, "pointsman starts without a store: workflows are paused");
+        }
+        Event::Relocated { words } => {
+            info!(target: LOG_TARGET, event = kind, "new geo databases loaded: {words}")
+        }
+        Event::Reloaded { words } => {
+            info!(target: LOG_TARGET, event = kind, "configuration applied: {words}")
+        }
+        Event::Verdict { check, from, to, reason } => {
+            info!(target: LOG_TARGET, event = kind, %check, from = from.word(), to = to.word(), "{check}: {}: {reason}", to.word());
+        }
+        Event::Standing { group, to, reason, evidence, .. } => {
+            info!(target: LOG_TARGET, event = kind, %group, to = to.word(), margin = evidence.margin, "{group}: {}: {reason}", to.word());
+        }
+        Event::Flip { region, from, to, generation, why } => {
+            let words = format!("{region}: {from} -> {to}: {why}");
+            match to.is_bad() {
+                true => warn!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{words}"),
+                false => info!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{words}"),
+            }
+        }
+        Event::Blind { blind: true, words } => {
+            error!(
+                target: LOG_TARGET, event = kind,
+                "this site is blind (it assumes that its own network has failed): {words}; it holds its answers and starts no workflow"
+            );
+        }
+        Event::Blind { blind: false, words } => {
+            info!(target: LOG_TARGET, event = kind, "this site is no longer blind: {words}")
+        }
+        Event::Place { service, region, from, to, why } => {
+            let words = format!("{service} in {region}: {from} -> {to}: {why}");
+            match to.is_bad() {
+                true => warn!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{words}"),
+                false => info!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{words}"),
+            }
+        }
+        Event::Duty { region, from, to } => {
+            info!(target: LOG_TARGET, event = kind, %region, from = from.word(), to = to.word(), "{region} is {}", to.word());
+        }
+        Event::Answers { table, services } => {
+            for answer in services.iter().take(NAMED_MAX) {
+                let regions: Vec<_> = answer.regions.iter().map(|(region, _)| region.as_str()).collect();
+                let (service, regions) = (&answer.service, regions.join("+"));
+                info!(target: LOG_TARGET, event = kind, table = table.0, %service, %regions, ttl = answer.ttl, "{service} answers {regions} with TTL {} s: {}", answer.ttl, answer.rule);
+            }
+            if services.len() > NAMED_MAX {
+                info!(
+                    target: LOG_TARGET, event = kind,
+                    table = table.0,
+                    services = services.len(),
+                    "and {} more services",
+                    services.len() - NAMED_MAX
+                );
+            }
+        }
+        Event::Alias { target, state, addresses, reason, .. } => {
+            let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+            let (state, addresses) = (state.word(), addresses.join(" "));
+            match state {
+                "current" => {
+                    info!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{target} has {addresses}")
+                }
+                _ => {
+                    warn!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{}", describe_alias(target, state, &addresses, reason))
+                }
+            }
+        }
+        Event::Zone { zone, serial, problem: Some(problem), .. } => {
+            warn!(target: LOG_TARGET, event = kind, %zone, serial, "{zone} has changed, and {problem}");
+        }
+        Event::Zone { zone, from, serial, records, problem: None, .. } => {
+            let change = match (from, records) {
+                (None, _) => String::new(),
+                (Some(from), None) => format!(", it was {from}"),
+                (Some(from), Some((gone, come))) => {
+                    format!(", it was {from}: {gone} records removed, {come} added")
+                }
+            };
+            info!(target: LOG_TARGET, event = kind, %zone, serial, "{zone} is version {serial}{change}");
+        }
+        Event::UpdateConflicts { conflicts } => {
+            conflicts.iter().for_each(|line| error!(target: LOG_TARGET, event = kind, "{line}"))
+        }
+        Event::WildcardHidden { name, parent, wildcard } => warn!(
+            target: LOG_TARGET, event = kind, %name,
+            "{parent} has no address while {name} exists, because {wildcard} matches only names that do not exist; \
+             add {parent} to the `names` of that service"
+        ),
+        Event::ZoneUpdated { zone, by, serial, sets } if sets.is_empty() => {
+            info!(target: LOG_TARGET, event = kind, %zone, %by, serial, "{zone} has records of its file again: {by}");
+        }
+        Event::ZoneUpdated { zone, by, serial, sets } => {
+            let shown: Vec<_> = sets.iter().take(NAMED_MAX).map(String::as_str).collect();
+            let more = sets.len() - shown.len();
+            info!(target: LOG_TARGET, event = kind, %zone, %by, serial, more, "{by} has updated {}", shown.join(", "));
+        }
+        Event::Dialled { service, shares, by, reason } => {
+            let shares: Vec<_> = shares.iter().map(|(region, share)| format!("{region}={share}")).collect();
+            info!(target: LOG_TARGET, event = kind, %service, shares = %shares.join(","), %by, "{service} dialled to {}: {reason}", shares.join(", "));
+        }
+        Event::DialReleased { service, by, reason } => {
+            let by = by.as_deref().unwrap_or("time");
+            info!(target: LOG_TARGET, event = kind, %service, %by, "the policy of {service} decides again: {reason}");
+        }
+        Event::Overridden { region, word, owner, reason, expires } => {
+            warn!(target: LOG_TARGET, event = kind, %region, %word, %owner, %expires, "{region}: {word} by {owner} until {expires}: {reason}");
+        }
+        Event::Released { region, word, owner, reason } => {
+            let owner = owner.as_deref().unwrap_or("time");
+            let word = word.as_deref().unwrap_or("held places");
+            info!(target: LOG_TARGET, event = kind, %region, %owner, "{region}: {word} released by {owner}: {reason}");
+        }
+        Event::Automation { enabled, owner, reason } => {
+            let owner = owner.as_deref().unwrap_or("time");
+            let state = if *enabled { "on" } else { "off" };
+            warn!(target: LOG_TARGET, event = kind, enabled, %owner, "automation switched {state} by {owner}: {reason}");
+        }
+        Event::Adopted { epoch, owner, reason, words } => {
+            warn!(target: LOG_TARGET, event = kind, epoch, %owner, %reason, "state is adopted by order of {owner}: {words}");
+        }
+        Event::Database { cluster, what, words } => {
+            let words = words.replace('\n', " ");
+            match what {
+                DatabaseEvent::Alert(alert) => {
+                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.word(), "{words}")
+                }
+                DatabaseEvent::Resolved(alert) => {
+                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.word(), "{words}")
+                }
+                DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
+                    warn!(target: LOG_TARGET, event = kind, %cluster, "{words}");
+                }
+            }
+        }
+        Event::Trigger { workflow, state, words } => match state.as_str() {
+            "blocked" => {
+                warn!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow} must not start: {words}")
+            }
+            _ => info!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow}: {state}: {words}"),
+        },
+        Event::Leader { leads: true, site, epoch, .. } => {
+            info!(target: LOG_TARGET, event = kind, %site, epoch, "{site} leads: it runs the workflows of all sites");
+        }
+        Event::Leader { leads: false, site, epoch, reason } => {
+            warn!(target: LOG_TARGET, event = kind, %site, epoch, %reason, "{site} is no longer the leader site: {reason}");
+        }
+        Event::OrderDropped { reason } => {
+            warn!(target: LOG_TARGET, event = kind, %reason, "an order is dropped: {reason}");
+        }
+        Event::Sites { words, .. } => warn!(target: LOG_TARGET, event = kind, "{}", words.replace('\n', " ")),
+        Event::Store { healthy: true, .. } => {
+            info!(target: LOG_TARGET, event = kind, "the store accepts writes again")
+        }
+        Event::Store { healthy: false, reason } => {
+            error!(target: LOG_TARGET, event = kind, %reason, "the store accepts no writes; workflows are paused, DNS is still served: {reason}");
+        }
+    }
+}
+
+/// What it means that an alias target is unresolved, stale or gone.
+fn describe_alias(target: &str, state: &str, addresses: &str, reason: &str) -> String {
+    match (state, addresses) {
+        ("stale", _) => {
+            format!(
+                "{target} cannot be resolved, so its last known addresses are answered: {addresses}: {reason}"
+            )
+        }
+        ("gone", "") => format!("{target} has no address: {reason}"),
+        ("gone", _) => format!(
+            "{target} has no address any more; {addresses} is answered only where nothing else is left: {reason}"
+        ),
+        _ => format!("{target} is {state}: {reason}"),
+    }
+}

@@ -1,0 +1,380 @@
+//! The tables of `status`.
+
+use pointsman_base::{Health, Timestamp, listed, rounded_span};
+use pointsman_cluster::{Evidence, MemberReport, Standing};
+use pointsman_config::SwitchedBy;
+use pointsman_decide::view::{GeoView, ProofView, Status};
+use pointsman_decide::{AliasState, AliasView};
+use pointsman_geo::Database;
+use pointsman_health::Verdict;
+use pointsman_region::Duty;
+
+use super::status_filter::{Entry, all_checks, problems_first};
+use super::text;
+use super::text::{Cell, Paint, ago, painted, table};
+
+/// Most rows of a table that can be long, unless a filter is set. Rows with a problem are never left out.
+const ROWS_MAX: usize = 50;
+
+/// All tables that have rows, each after an empty line. `in_full`: leaves no row out.
+pub(super) fn tables(status: &Status, in_full: bool) -> String {
+    let tables = [
+        (!status.regions.is_empty()).then(|| regions(status)),
+        (!status.sites.is_empty()).then(|| sites(status)),
+        all_checks(status).next().map(|_| checks(status, in_full)),
+        (!status.groups.is_empty()).then(|| groups(status)),
+        (!status.services.is_empty()).then(|| services(status, in_full)),
+        (!status.aliases.is_empty()).then(|| aliases(&status.aliases, status.at, in_full)),
+        (!status.workflows.is_empty()).then(|| workflows(status)),
+        (!status.zones.is_empty()).then(|| zones(status)),
+        (!status.signed_zones.is_empty())
+            .then(|| super::keys::show_zones(&status.signed_zones, status.at, true)),
+        status.geo.as_ref().map(|geo| databases(geo, status.at)),
+    ];
+    tables.into_iter().flatten().flat_map(|table| ["\n".to_owned(), table]).collect()
+}
+
+/// The entries to list, problems first, and a line about those that are left out.
+fn shortened<'a, T: Entry>(entries: impl IntoIterator<Item = &'a T>, in_full: bool) -> (Vec<&'a T>, String) {
+    let mut entries = problems_first(entries);
+    let shown = ROWS_MAX.max(entries.partition_point(|entry| entry.has_problem()));
+    if in_full || entries.len() <= shown {
+        return (entries, String::new());
+    }
+    let more = entries.split_off(shown).len();
+    (entries, format!("… and {more} more without a problem; `status NAME` or `--output json` lists them\n"))
+}
+
+/// The sites that share a store: which one leads, which are away, and how they differ from this site.
+fn sites(status: &Status) -> String {
+    let rows: Vec<_> = problems_first(&status.sites)
+        .iter()
+        .map(|site| {
+            let (state, colour) = match (site.connected, site.serving) {
+                (false, _) if site.here => ("alone", Paint::Bad),
+                (false, _) if site.away_since.is_none() => ("unknown", Paint::Warn),
+                (false, _) => ("away", Paint::Bad),
+                (true, false) => ("not serving", Paint::Warn),
+                (true, true) if site.leads => ("leads", Paint::Good),
+                (true, true) => ("serves", Paint::Good),
+            };
+            let since = site.away_since.map(|since| format!("no contact for {}", ago(since, status.at)));
+            let blind = site.blind.as_ref().map(|why| format!("blind: {why}"));
+            let lies = site.region.as_ref().map(|region| format!("in region {region}"));
+            let words: Vec<String> =
+                since.into_iter().chain(blind).chain(site.differs.iter().cloned()).chain(lies).collect();
+            vec![
+                site.name.as_str().into(),
+                painted(state, colour),
+                site.table.map_or("-".to_owned(), |table| table.to_string()).into(),
+                site.config.as_deref().unwrap_or("-").into(),
+                words.join(" · ").into(),
+            ]
+        })
+        .collect();
+    table(&["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"], &rows)
+}
+
+/// The size of etcd, and the copies that an operator can choose from if it has lost shared state.
+pub(super) fn shared_store(status: &Status) -> String {
+    let mut out = String::new();
+    if let Some(usage) = status.store_usage {
+        let (used, quota) = (usage.bytes as f64, usage.quota_or_default() as f64);
+        let kind = if usage.quota.is_some() { "its quota" } else { "the default quota" };
+        let history = if usage.compacted { "" } else { "; its history has never been compacted" };
+        let mebibytes = f64::from(1 << 20);
+        out = format!(
+            "etcd uses {:.1} MiB, {:.0} % of {kind}{history}\n",
+            used / mebibytes,
+            100.0 * used / quota
+        );
+    }
+    if let Some(store) = &status.store_behind {
+        let sites = status
+            .sites
+            .iter()
+            .map(|site| (site.name.as_str(), site.copy.as_deref().unwrap_or("not reported")));
+        let rows: Vec<_> =
+            sites.chain([("(etcd)", store.as_str())]).map(|(of, has)| vec![of.into(), has.into()]).collect();
+        out.push_str(&format!("\n{}", table(&["COPY", "CONTENT"], &rows)));
+    }
+    out
+}
+
+fn databases(geo: &GeoView, now: Timestamp) -> String {
+    let row = |database: &Database| {
+        vec![
+            database.file.as_str().into(),
+            database.kind.as_str().into(),
+            database.built.map_or("-".to_owned(), |built| built.strftime("%Y-%m-%d").to_string()).into(),
+            database.built.map_or("-".to_owned(), |built| ago(built, now)).into(),
+            database.networks.to_string().into(),
+        ]
+    };
+    let rows: Vec<_> = geo.databases.iter().map(row).collect();
+    table(&["GEO", "KIND", "BUILT", "AGE", "NETWORKS"], &rows)
+}
+
+fn zones(status: &Status) -> String {
+    let rows: Vec<Vec<_>> = problems_first(&status.zones)
+        .iter()
+        .map(|zone| {
+            let transfers = match (&zone.withheld, zone.transfers) {
+                (Some(why), _) => format!("withheld: {why}"),
+                (None, true) => format!("allowed, {} older versions known", zone.steps),
+                (None, false) => "not allowed".to_owned(),
+            };
+            [text::both_ways(&zone.name), zone.serial.to_string(), zone.records.to_string(), transfers]
+                .map(|words| words.as_str().into())
+                .into()
+        })
+        .collect();
+    let mut out = table(&["ZONE", "SERIAL", "RECORDS", "TRANSFERS"], &rows);
+    for zone in status.zones.iter().filter(|zone| zone.updated > 0) {
+        let (name, sets) = (&zone.name, zone.updated);
+        out.push_str(&format!(
+            "{name} has {sets} record sets from dynamic updates; `pointsman zone export {name}` shows them\n"
+        ));
+    }
+    out
+}
+
+fn regions(status: &Status) -> String {
+    let rows: Vec<_> = problems_first(&status.regions)
+        .iter()
+        .map(|region| {
+            let health = match region.last_known {
+                Some(known) => format!("{} (was {known})", region.health),
+                None => region.health.to_string(),
+            };
+            let mut why = region.why.clone();
+            if !region.measured && region.since.is_some() {
+                why.push_str(" (from before the daemon's start, not measured since)");
+            }
+            let agrees = |together: &&String| together.starts_with(&format!("{}:", region.health));
+            if let Some(together) = region.together.as_ref().filter(|together| !agrees(together)) {
+                why.push_str(&format!(" · the sites together: {together}"));
+            }
+            if let Some(duty) = &region.duty_why {
+                why.push_str(&format!(" · {duty}"));
+            }
+            vec![
+                region.name.as_str().into(),
+                painted(health, health_paint(region.health)),
+                region.since.map_or("-".to_owned(), |since| ago(since, status.at)).into(),
+                painted(
+                    region.duty.word(),
+                    if region.duty == Duty::Active { Paint::Plain } else { Paint::Warn },
+                ),
+                why.into(),
+            ]
+        })
+        .collect();
+    table(&["REGION", "HEALTH", "FOR", "DUTY", "WHY"], &rows)
+}
+
+fn checks(status: &Status, in_full: bool) -> String {
+    let (checks, left_out) = shortened(all_checks(status), in_full);
+    let rows: Vec<_> = checks
+        .iter()
+        .map(|check| {
+            let verdict = match check.verdict {
+                Verdict::Pass => painted("pass", Paint::Good),
+                Verdict::Unknown => painted("unknown", Paint::Warn),
+                Verdict::Fail => painted("fail", Paint::Bad),
+            };
+            let mut words = check.reason.clone();
+            if let Some(newest) = &check.newest {
+                words.push_str(&format!(" · newest: {newest}"));
+            }
+            if let Some(seconds) = check.unknown_for {
+                let span = std::time::Duration::from_secs(seconds as u64);
+                words.push_str(&format!(" · not measurable for {}", rounded_span(span)));
+            }
+            if check.monitoring_only {
+                words.push_str(" · monitors only");
+            }
+            vec![check.name.as_str().into(), verdict, words.into()]
+        })
+        .collect();
+    table(&["CHECK", "VERDICT", "WHY"], &rows) + &left_out
+}
+
+fn groups(status: &Status) -> String {
+    let mut rows = Vec::new();
+    for group in problems_first(&status.groups) {
+        let standing = match group.standing {
+            Some(standing) => painted(standing.word(), standing_paint(standing)),
+            None => painted("-", Paint::Dim),
+        };
+        let (voters, margin) = match &group.evidence {
+            Some(evidence) => {
+                let measured = group.standing.is_some_and(Standing::is_measured);
+                let margin = if measured { evidence.margin.to_string() } else { "-".to_owned() };
+                (format!("{}/{}", evidence.reached, evidence.voters), margin)
+            }
+            None => ("-".to_owned(), "-".to_owned()),
+        };
+        rows.push(vec![
+            group.name.as_str().into(),
+            group.kind.as_str().into(),
+            standing,
+            voters.into(),
+            margin.into(),
+            proof(group.proof.as_ref()),
+            parts(group.evidence.as_ref()).into(),
+            group.reason.as_str().into(),
+        ]);
+        // Each voter's report matters when something is wrong. While all is well it is only in the JSON
+        // output.
+        let reports = group.evidence.iter().flat_map(|evidence| &evidence.told);
+        let reports = reports.filter(|_| group.standing != Some(Standing::Quorum));
+        rows.extend(reports.map(|report| {
+            part_of_group(&report.voter, report.says.as_str().into(), describe_report(report))
+        }));
+        if let Some(proof) = group.proof.as_ref().filter(|proof| !proof.reason.is_empty()) {
+            rows.push(part_of_group("", "".into(), format!("proof: {}", proof.reason)));
+        }
+        rows.extend(group.regions.iter().map(|(region, standing, reason)| {
+            part_of_group(region, painted(standing.word(), standing_paint(*standing)), reason.clone())
+        }));
+    }
+    table(&["CLUSTER", "KIND", "STANDING", "VOTERS", "MARGIN", "PROOF", "PARTS LOST", "WHY"], &rows)
+}
+
+/// A row below that of a group, for one of its voters or regions.
+fn part_of_group(name: &str, says: Cell, words: String) -> Vec<Cell> {
+    let nothing = || Cell::from("");
+    let name = format!("  {name}").into();
+    vec![name, nothing(), says, nothing(), nothing(), nothing(), nothing(), words.into()]
+}
+
+/// Result of the last request that needed a quorum.
+fn proof(proof: Option<&ProofView>) -> Cell {
+    match proof {
+        None => "-".into(),
+        Some(proof) => {
+            painted(&proof.result, if proof.result == "passed" { Paint::Plain } else { Paint::Warn })
+        }
+    }
+}
+
+/// A voter's report, and its age if it is not current.
+fn describe_report(report: &MemberReport) -> String {
+    let span = |seconds: u64| rounded_span(std::time::Duration::from_secs(seconds));
+    match report.answered_ago {
+        Some(0) => report.words.clone(),
+        Some(seconds) => format!("{} · answered {} ago", report.words, span(seconds)),
+        None => format!("{} · has not answered yet", report.words),
+    }
+}
+
+/// For a sharded system: how many parts cannot take writes, out of how many.
+fn parts(evidence: Option<&Evidence>) -> String {
+    match evidence.and_then(|evidence| Some((evidence.parts_lost?, evidence.parts_total?))) {
+        Some((lost, total)) => format!("{lost}/{total}"),
+        None => "-".to_owned(),
+    }
+}
+
+fn services(status: &Status, in_full: bool) -> String {
+    let (services, left_out) = shortened(&status.services, in_full);
+    let rows: Vec<_> = services
+        .iter()
+        .map(|service| {
+            vec![
+                service.name.as_str().into(),
+                describe_answers(&service.answers).into(),
+                format!("{} s", service.ttl).into(),
+                switched_by_name(service.switched_by).into(),
+                service.rule.as_str().into(),
+            ]
+        })
+        .collect();
+    table(&["SERVICE", "ANSWERS", "TTL", "SWITCHED BY", "WHY"], &rows) + &left_out
+}
+
+/// Alias targets: those with a problem first.
+pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> String {
+    let (views, left_out) = shortened(views, in_full);
+    let rows: Vec<_> = views
+        .iter()
+        .map(|view| {
+            let paint = match view.state {
+                AliasState::Current => Paint::Good,
+                AliasState::Stale => Paint::Warn,
+                AliasState::Unresolved | AliasState::Gone => Paint::Bad,
+            };
+            let addresses: Vec<_> = view.addresses.iter().map(ToString::to_string).collect();
+            let mut words = listed(&view.answers);
+            if !view.why.is_empty() {
+                words.push_str(&format!(" · {}", view.why));
+            }
+            vec![
+                text::both_ways(&view.target).into(),
+                painted(view.state.word(), paint),
+                view.since.map_or("-".to_owned(), |since| ago(since, now)).into(),
+                if addresses.is_empty() { "-".to_owned() } else { addresses.join(" ") }.into(),
+                words.into(),
+            ]
+        })
+        .collect();
+    table(&["ALIAS TARGET", "STATE", "FOR", "ADDRESSES", "ANSWERED FOR"], &rows) + &left_out
+}
+
+fn workflows(status: &Status) -> String {
+    let rows: Vec<_> = problems_first(&status.workflows)
+        .iter()
+        .map(|workflow| {
+            let paint = match workflow.state.as_str() {
+                "blocked" => Paint::Bad,
+                "holding" => Paint::Warn,
+                _ => Paint::Plain,
+            };
+            vec![
+                workflow.name.as_str().into(),
+                workflow.trigger.as_deref().unwrap_or("an operator starts it").into(),
+                painted(workflow.state.as_str(), paint),
+                workflow.words.as_str().into(),
+            ]
+        })
+        .collect();
+    table(&["WORKFLOW", "STARTED WHEN", "STATE", "WHY"], &rows)
+}
+
+pub(super) fn describe_answers(answers: &[(String, Option<u32>)]) -> String {
+    let words: Vec<_> = answers
+        .iter()
+        .map(|(region, share)| match share {
+            Some(share) if answers.len() > 1 => format!("{region} {share}"),
+            _ => region.clone(),
+        })
+        .collect();
+    match words.is_empty() {
+        true => "nothing".to_owned(),
+        false => words.join(" + "),
+    }
+}
+
+pub(super) fn switched_by_name(switched_by: SwitchedBy) -> &'static str {
+    match switched_by {
+        SwitchedBy::Health => "health",
+        SwitchedBy::Workflow => "workflow",
+    }
+}
+
+fn health_paint(health: Health) -> Paint {
+    match health {
+        Health::Healthy => Paint::Good,
+        Health::Degraded | Health::Unknown => Paint::Warn,
+        Health::NoQuorum | Health::Unreachable => Paint::Bad,
+    }
+}
+
+fn standing_paint(standing: Standing) -> Paint {
+    match standing {
+        Standing::Quorum => Paint::Good,
+        Standing::NoQuorum | Standing::SplitBrain | Standing::ReadOnly => Paint::Bad,
+        _ => Paint::Warn,
+    }
+}
