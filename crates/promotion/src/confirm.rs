@@ -4,8 +4,8 @@ use pointsman_workflow::Retry;
 
 use super::demote::{self, is_target};
 use super::history::{Surplus, surplus};
-use super::request::{Case, Seen};
-use super::snapshot::{Role, ServerId, State};
+use super::request::Case;
+use super::snapshot::{Role, Seen, ServerId, State};
 use super::verdict::{Awaited, How, Plan, Verdict};
 
 pub(super) fn writer(case: Case<'_>) -> Result<Verdict, Verdict> {

@@ -5,10 +5,10 @@ use std::cmp::Ordering;
 
 use pointsman_workflow::{Hazard, OwedFence, TookOver};
 
+use super::describe;
 use super::history::{by_history, by_promotion, newest, surplus};
-use super::question;
-use super::request::{Case, Seen, none_of};
-use super::snapshot::{Concern, Role, ServerId, State};
+use super::request::{Case, none_of};
+use super::snapshot::{Concern, Role, Seen, ServerId, State};
 use super::verdict::{Plan, Step, Verdict};
 
 pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
@@ -46,7 +46,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
             none_of(case.defects(target, &concerns[..if was_writer { 3 } else { 2 }]))?;
             if let Some((other, rival)) = rival.filter(|_| is_stage) {
                 hazards.push(Hazard::Ahead { server: case.address(id), by: None });
-                reasons.push(question::more(case, target, surplus(state, rival), &case.name(other)));
+                reasons.push(describe::more(case, target, surplus(state, rival), &case.name(other)));
             }
         }
         plan.steps.push(Step::Fence {

@@ -3,8 +3,7 @@
 use std::cmp::Ordering;
 
 use super::record::Stage;
-use super::request::{Case, Seen};
-use super::snapshot::{Log, Role, ServerId, Snapshot, State};
+use super::snapshot::{Log, Role, Seen, Snapshot, State};
 
 /// The commits that one server has and another lacks. The variants are ordered by how much that may be.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -125,60 +124,4 @@ fn ends_at_shared_fence(server: &State, other: &State) -> bool {
         && server.late_commits == 0
         && fence(server).is_some()
         && fence(server) == fence(other)
-}
-
-impl Case<'_> {
-    /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none is known.
-    pub fn detachment(self, standby: Seen<'_>, primary: ServerId) -> Option<(ServerId, String)> {
-        let mut chain = self.snapshot.chain(standby);
-        if let Some(stalled) = chain.find_map(|(id, state)| Some((id, state.stalled.clone()?))) {
-            return Some(stalled);
-        }
-        let (id, last) = self.snapshot.chain(standby).last()?;
-        let is_circle = self.snapshot.upstream(last).is_some();
-        (is_circle || (last.is_primary() && id != primary))
-            .then(|| (standby.0, format!("it gets its log from {}", self.name(id))))
-    }
-
-    /// Whether this execution has fenced a primary while it was the current writer.
-    pub fn has_fenced_writer(self, state: &State) -> bool {
-        let fence = state.record.as_ref().filter(|record| record.is_fence() && self.wrote(record));
-        state.is_primary() && fence.is_some_and(|fence| fence.notes.was_writer != Some(false))
-    }
-
-    /// Whether the newest record of a server is the fence of a move whose end this execution cannot know.
-    pub fn has_foreign_fence(self, state: &State) -> bool {
-        let fence = state.record.as_ref().filter(|record| record.is_fence());
-        fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
-    }
-
-    /// Whether a server accepts writes while the daemon knows of another writer, and no promotion decides between them.
-    pub fn is_usurper(self, (id, state): Seen<'_>) -> bool {
-        let is_recorded = state.record.as_ref().is_some_and(|record| {
-            !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
-        });
-        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| match is_recorded {
-            // The server that its promotion has replaced is no reason for doubt, but one that has written since is.
-            true => log.has_rival() && log.was_rewound(),
-            false => {
-                {
-                    // An operation reorders servers only within their region.
-                    let node = log.server().and_then(|server| self.op().nodes.get(server));
-                    log.has_rival()
-                        || log.timeline != state.timeline()
-                        || log.is_of_other_than(&state.names)
-                        || node.is_some_and(|node| node.region != self.region(id))
-                }
-            }
-        });
-        state.role == Role::Writer && knows_another
-    }
-
-    /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
-    /// answer are its standbys.
-    pub fn is_current_writer(self, (id, state): Seen<'_>) -> bool {
-        let undisputed = self.all_answer()
-            || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
-        undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))
-    }
 }

@@ -18,9 +18,11 @@ mod demote;
 mod give_back;
 mod history;
 mod loss;
+mod estimate;
 mod members;
 mod promote;
 mod question;
+mod describe;
 mod ready;
 mod record;
 mod request;
@@ -32,12 +34,12 @@ mod unseen;
 mod verdict;
 
 pub use give_back::{give_back, shut_out};
-pub use loss::{Counted, Loss, amount};
+pub use loss::{Counted, Loss, amount, lsn};
 pub use members::{Members, is_true_in_python};
 pub use ready::readiness;
 pub use record::{Notes, Record, Stage, execution_of};
 pub use request::Request;
-pub use snapshot::{Absence, Concern, Defect, Log, Role, Server, ServerId, Snapshot, State, Stream, lsn};
+pub use snapshot::{Absence, Concern, Defect, Log, Role, Server, ServerId, Snapshot, State, Stream};
 pub use verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
 
 use pointsman_workflow::{Act, DatabaseRole, Retry};

@@ -10,13 +10,14 @@ use pointsman_cluster::WriterLog;
 use pointsman_config::LagUnit;
 use pointsman_workflow::{DatabaseOp, Hazard, Retry};
 
+use super::estimate::{Estimate, estimate};
 use super::history::{Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus};
-use super::loss::{Estimate, estimate};
-use super::request::{Case, Request, Seen, none_of};
-use super::snapshot::{Concern, Log, Role, ServerId, State};
+use super::question::{self, Prospect};
+use super::request::{Case, Request, none_of};
+use super::snapshot::{Concern, Log, Role, Seen, ServerId, State};
 use super::unseen::Unseen;
 use super::verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
-use super::{amount, confirm, demote, question};
+use super::{amount, confirm, demote, describe};
 
 /// The reachable servers, as they relate to the candidate.
 struct Lineup<'a> {
@@ -80,7 +81,9 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
         hazards.sort();
         hazards.dedup();
         return Err(Verdict::Ask {
-            question: question::promotion(case, candidate, &unseen, &lineup.ahead),
+            question: question::promotion(case, candidate, &unseen, &lineup.ahead, |other| {
+                prospect(case, other)
+            }),
             hazards,
         });
     }
@@ -88,18 +91,8 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
     lineup.plan(&unseen)
 }
 
-/// What a move to another server would meet among the servers that answer.
-pub(super) enum Prospect {
-    /// It keeps all of their commits.
-    Complete,
-    /// It loses commits of the servers with these names.
-    Loses(String),
-    /// It is refused or has to wait, for this reason.
-    Blocked(String),
-}
-
 /// Applies the rules to a new execution that would promote `other`.
-pub(super) fn prospect(case: Case<'_>, other: Seen<'_>) -> Prospect {
+fn prospect(case: Case<'_>, other: Seen<'_>) -> Prospect {
     let op = DatabaseOp { region: case.region(other.0).to_owned(), ..case.op().clone() };
     let request = Request { op: &op, key: "", done: &[], ..case.request.clone() };
     let case = Case { snapshot: case.snapshot, request: &request };
@@ -484,7 +477,7 @@ impl<'a> Lineup<'a> {
         }
         let new = case.name(id);
         let accepted =
-            self.ahead.iter().map(|(server, surplus)| question::more(case, *server, *surplus, &new));
+            self.ahead.iter().map(|(server, surplus)| describe::more(case, *server, *surplus, &new));
         plan.remarks.extend(accepted.map(|what| format!("approved: {what}")));
         if unseen.estimate.is_some_and(|estimate| estimate.doubt.is_some()) {
             plan.remarks.push("approved: an unknown number of commits are lost".to_owned());

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use pointsman_base::show_span;
 
+use super::describe::{more, stream};
+use super::estimate::{Doubt, Estimate};
 use super::history::Surplus;
-use super::loss::{Doubt, Estimate, amount, whole_seconds};
-use super::promote::{self, Prospect};
-use super::request::{Case, Seen};
-use super::snapshot::{Log, Role, ServerId, State, Stream, lsn};
+use super::loss::{amount, lsn, whole_seconds};
+use super::request::Case;
+use super::snapshot::{Log, Role, Seen, ServerId, State};
 use super::unseen::Unseen;
 
 /// The question before a promotion. `ahead`: the reachable servers with commits that the candidate lacks.
@@ -17,6 +18,7 @@ pub(super) fn promotion(
     (id, candidate): Seen<'_>,
     unseen: &Unseen<'_>,
     ahead: &[(Seen<'_>, Surplus)],
+    prospect: impl Fn(Seen<'_>) -> Prospect,
 ) -> String {
     let new = case.name(id);
     let mut text = suspects(case, &new, unseen);
@@ -31,7 +33,7 @@ pub(super) fn promotion(
         state.role == Role::Standby && matches!(surplus, Surplus::Known(_)) && !case.is_own(*other)
     };
     let best = ahead.iter().filter(is_better).max_by_key(|(_, surplus)| *surplus);
-    text.extend(best.map(|(other, _)| alternative(case, *other)));
+    text.extend(best.map(|(other, _)| alternative(case, other.0, prospect(*other))));
     text.push(standing(case, &new, candidate));
     text.push(format!("Make {new} the writer of `{}`?", case.op().cluster));
     text.join(" ")
@@ -39,10 +41,10 @@ pub(super) fn promotion(
 
 /// What a move to a standby with more commits would do instead. It is recommended only if it is possible, and loses
 /// nothing that another reachable server has.
-fn alternative(case: Case<'_>, standby @ (id, _): Seen<'_>) -> String {
+fn alternative(case: Case<'_>, id: ServerId, prospect: Prospect) -> String {
     let (name, region) = (case.name(id), case.region(id));
     let command = format!("cancel this execution and run the workflow with `--to {region}`");
-    match promote::prospect(case, standby) {
+    match prospect {
         Prospect::Complete => format!("To keep the commits of {name}, {command}."),
         Prospect::Loses(others) => format!(
             "A move to {name} would lose the commits that only {others} has, so either choice loses commits. To \
@@ -72,30 +74,6 @@ fn suspects(case: Case<'_>, new: &str, unseen: &Unseen<'_>) -> Vec<String> {
         );
     }
     text
-}
-
-/// What a standby hears from a server that this site cannot reach.
-pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
-    let connected = format!("{} is still connected to the old writer", case.name(id));
-    let last = match stream.silent_for {
-        Some(silent) => format!("{} ago", show_span(whole_seconds(silent))),
-        None => "at a time that only a member of pg_monitor can see".to_owned(),
-    };
-    let (setting, timeout) = (stream.setting, show_span(stream.timeout));
-    match stream.closes_in() {
-        _ if stream.is_alive() => format!(
-            "{connected} and receives messages, the last one {last}: the old writer is alive, and only this site \
-             cannot reach it."
-        ),
-        Some(left) => format!(
-            "{connected} and received its last message {last}; it gives up in {} ({setting} is {timeout}).",
-            show_span(whole_seconds(left) + Duration::from_secs(1))
-        ),
-        None => format!(
-            "{connected} and received its last message {last}; {setting} is 0 there, so the connection stays open \
-             even if the writer is dead."
-        ),
-    }
 }
 
 fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
@@ -138,36 +116,6 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
     text
 }
 
-/// What a reachable server has that `new` lacks.
-pub(super) fn more(case: Case<'_>, (id, state): Seen<'_>, surplus: Surplus, new: &str) -> String {
-    let name = case.name(id);
-    let has = match (surplus, &state.log) {
-        (Surplus::None, _) => format!("{name} does not replicate to {new}"),
-        (Surplus::Known(more), Log::Wal { .. }) => format!("{name} has {more} bytes of log that {new} lacks"),
-        (Surplus::Known(more), _) => {
-            format!("{name} has {} that {new} lacks", amount(more, case.op().unit()))
-        }
-        (Surplus::Unknown, log) => format!(
-            "{name} (timeline {}, position {}) has diverged from {new} at an unknown point",
-            state.timeline(),
-            lsn(log.position())
-        ),
-    };
-    match state.role {
-        Role::Writer if state.has_unfinished_fence() => format!(
-            "{has}: the commits in that part are lost. Its fence was interrupted, so sessions that are still open can \
-             commit more"
-        ),
-        Role::Writer => format!("{has}, and accepts writes: all that it commits until it is fenced is lost"),
-        _ if case.snapshot.gains_commits((id, state)) => {
-            format!(
-                "{has}: the commits in that part are lost, as are all that it still receives from its writer"
-            )
-        }
-        Role::Fenced | Role::Standby => format!("{has}: the commits in that part are lost"),
-    }
-}
-
 /// How far the candidate is.
 fn standing(case: Case<'_>, new: &str, candidate: &State) -> String {
     let (waiting, position) = match &candidate.log {
@@ -192,4 +140,14 @@ fn standing(case: Case<'_>, new: &str, candidate: &State) -> String {
         .map(|age| format!("; its last commit is {} old", show_span(whole_seconds(age))));
     let stalled = candidate.stalled.as_ref().map(|why| format!("; {why}"));
     format!("{new} {state} ({position}){}{}.", commit.unwrap_or_default(), stalled.unwrap_or_default())
+}
+
+/// What a move to another server would meet among the servers that answer.
+pub(super) enum Prospect {
+    /// It keeps all of their commits.
+    Complete,
+    /// It loses commits of the servers with these names.
+    Loses(String),
+    /// It is refused or has to wait, for this reason.
+    Blocked(String),
 }

@@ -7,8 +7,8 @@ use pointsman_config::{Lag, LagUnit};
 use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, Finding};
 
 use super::history::newest_primary;
-use super::request::{Case, Request, Seen};
-use super::snapshot::{Concern, Defect, Log, Role, ServerId, Snapshot, Stream};
+use super::request::{Case, Request};
+use super::snapshot::{Concern, Defect, Log, Role, Seen, ServerId, Snapshot, Stream};
 use super::verdict::{Refusal, Verdict};
 use super::{amount, assess};
 

@@ -6,7 +6,7 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, Retry, Statement};
 
 use super::record::Record;
-use super::snapshot::{Absence, Concern, Defect, Role, ServerId, Snapshot, State};
+use super::snapshot::{Absence, Concern, Defect, Role, Seen, ServerId, Snapshot, State};
 use super::verdict::{Refusal, Step, Verdict};
 
 /// One attempt of a stage or an obligation.
@@ -36,9 +36,6 @@ pub(super) struct Case<'a> {
     pub snapshot: &'a Snapshot,
     pub request: &'a Request<'a>,
 }
-
-/// A server that answers.
-pub(super) type Seen<'a> = (ServerId, &'a State);
 
 impl<'a> Case<'a> {
     pub fn op(self) -> &'a DatabaseOp {
@@ -155,4 +152,60 @@ impl<'a> Case<'a> {
 /// Refuses if there is any reason to.
 pub(super) fn none_of(refusals: Vec<Refusal>) -> Result<(), Verdict> {
     if refusals.is_empty() { Ok(()) } else { Err(Verdict::Refuse(refusals)) }
+}
+
+impl Case<'_> {
+    /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none is known.
+    pub fn detachment(self, standby: Seen<'_>, primary: ServerId) -> Option<(ServerId, String)> {
+        let mut chain = self.snapshot.chain(standby);
+        if let Some(stalled) = chain.find_map(|(id, state)| Some((id, state.stalled.clone()?))) {
+            return Some(stalled);
+        }
+        let (id, last) = self.snapshot.chain(standby).last()?;
+        let is_circle = self.snapshot.upstream(last).is_some();
+        (is_circle || (last.is_primary() && id != primary))
+            .then(|| (standby.0, format!("it gets its log from {}", self.name(id))))
+    }
+
+    /// Whether this execution has fenced a primary while it was the current writer.
+    pub fn has_fenced_writer(self, state: &State) -> bool {
+        let fence = state.record.as_ref().filter(|record| record.is_fence() && self.wrote(record));
+        state.is_primary() && fence.is_some_and(|fence| fence.notes.was_writer != Some(false))
+    }
+
+    /// Whether the newest record of a server is the fence of a move whose end this execution cannot know.
+    pub fn has_foreign_fence(self, state: &State) -> bool {
+        let fence = state.record.as_ref().filter(|record| record.is_fence());
+        fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
+    }
+
+    /// Whether a server accepts writes while the daemon knows of another writer, and no promotion decides between them.
+    pub fn is_usurper(self, (id, state): Seen<'_>) -> bool {
+        let is_recorded = state.record.as_ref().is_some_and(|record| {
+            !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
+        });
+        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| match is_recorded {
+            // The server that its promotion has replaced is no reason for doubt, but one that has written since is.
+            true => log.has_rival() && log.was_rewound(),
+            false => {
+                {
+                    // An operation reorders servers only within their region.
+                    let node = log.server().and_then(|server| self.op().nodes.get(server));
+                    log.has_rival()
+                        || log.timeline != state.timeline()
+                        || log.is_of_other_than(&state.names)
+                        || node.is_some_and(|node| node.region != self.region(id))
+                }
+            }
+        });
+        state.role == Role::Writer && knows_another
+    }
+
+    /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
+    /// answer are its standbys.
+    pub fn is_current_writer(self, (id, state): Seen<'_>) -> bool {
+        let undisputed = self.all_answer()
+            || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
+        undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))
+    }
 }

@@ -231,7 +231,7 @@ impl Snapshot {
     }
 
     /// Whether a server accepts writes, or replicates from one that does.
-    pub fn gains_commits(&self, server: (ServerId, &State)) -> bool {
+    pub(crate) fn gains_commits(&self, server: (ServerId, &State)) -> bool {
         self.chain(server).any(|(_, state)| state.role == Role::Writer)
     }
 
@@ -268,7 +268,7 @@ impl State {
 
     /// Whether a fence has taken logins and was interrupted before its proof. The server counts as a writer, because
     /// sessions may be left.
-    pub fn has_unfinished_fence(&self) -> bool {
+    pub(crate) fn has_unfinished_fence(&self) -> bool {
         self.role == Role::Writer
             && !self.shut_out.is_empty()
             && self.record.as_ref().is_some_and(|record| record.stage == Stage::Fencing)
@@ -297,7 +297,7 @@ impl State {
     }
 
     /// Whether its history certainly lacks the promotion with this token.
-    pub fn predates(&self, promotion: Token) -> bool {
+    pub(crate) fn predates(&self, promotion: Token) -> bool {
         match (self.promotion(), &self.record) {
             (Some(own), _) => own < promotion,
             // The last promotion came before the fence.
@@ -322,7 +322,5 @@ impl Log {
     }
 }
 
-/// A position in the write-ahead log, as PostgreSQL displays it.
-pub fn lsn(position: u64) -> String {
-    format!("{:X}/{:X}", position >> 32, position & u64::from(u32::MAX))
-}
+/// A server that answers.
+pub(super) type Seen<'a> = (ServerId, &'a State);

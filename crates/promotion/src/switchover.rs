@@ -9,8 +9,8 @@ use pointsman_workflow::{Act, DatabaseRole, Retry};
 use super::confirm;
 use super::loss::Loss;
 use super::members::{Member, Next};
-use super::request::{Case, Seen, none_of};
-use super::snapshot::{Concern, Log, Role};
+use super::request::{Case, none_of};
+use super::snapshot::{Concern, Log, Role, Seen};
 use super::verdict::{Admission, Awaited, How, Plan, Step, Verdict};
 
 pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {

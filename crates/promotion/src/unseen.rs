@@ -12,10 +12,10 @@ use std::time::Duration;
 use pointsman_config::UnreachableWriter;
 use pointsman_workflow::{Hazard, Retry};
 
-use super::loss::{Doubt, Estimate, estimate};
-use super::question;
-use super::request::{Case, Seen};
-use super::snapshot::{Log, Role, ServerId, Stream};
+use super::describe;
+use super::estimate::{Doubt, Estimate, estimate};
+use super::request::Case;
+use super::snapshot::{Log, Role, Seen, ServerId, Stream};
 use super::verdict::{Awaited, Step, Verdict};
 
 /// How long the reply of a writer that is alive may take.
@@ -139,7 +139,7 @@ impl<'a> Unseen<'a> {
 
     fn wait(&self, case: Case<'_>, awaited: Awaited) -> Verdict {
         let each: Vec<_> =
-            self.connected.iter().map(|(id, stream)| question::stream(case, *id, stream)).collect();
+            self.connected.iter().map(|(id, stream)| describe::stream(case, *id, stream)).collect();
         let why =
             format!("nobody is promoted while a standby is connected to the old writer: {}", each.join(" "));
         Verdict::Wait { awaited, why }

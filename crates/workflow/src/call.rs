@@ -7,7 +7,8 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Approval, Hazard, Op, OwedFence, Shut};
+use super::{Approval, ApprovalOp, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, OwedFence};
+
 pub use pointsman_base::Token;
 
 /// Id of one execution: the workflow's name, the journal index of the execution's first record, and
@@ -233,5 +234,73 @@ impl Owed {
     pub(super) fn is_met_by(&self, other: &Self) -> bool {
         let server = |owed: &'_ Self| owed.fence().and_then(|fence| fence.server.clone());
         self.region == other.region && server(other).is_none_or(|other| server(self) == Some(other))
+    }
+}
+
+/// Applications that an attempt has shut out of their database.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Shut {
+    /// They have been shut out since this time at the latest.
+    pub since: Timestamp,
+    /// Region of the database node, if the agent reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// SQL statements that let them in again, if the agent reported them.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub way_back: String,
+    /// The agent has seen that they can write again. An answer that merely names no fence does not prove that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lifted: bool,
+}
+
+impl DatabaseOp {
+    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers the whole region,
+    /// because any of its servers may become the leader.
+    ///
+    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of that region. So a
+    /// server in the new writer's region is given a region of its own, named after the server.
+    pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
+        let name = if self.patroni.is_some() { node.region.clone() } else { self.name_of(node) };
+        let mut op = Self { role: DatabaseRole::Reader, writer_log: None, ..self.clone() };
+        fence.server = self.patroni.is_none().then(|| node.target.address.clone());
+        fence.within = (node.region == self.region).then(|| node.region.clone());
+        op.region = if fence.within.is_some() { name.clone() } else { node.region.clone() };
+        for own in op.nodes.iter_mut().filter(|own| *own == node) {
+            own.region.clone_from(&op.region);
+        }
+        op.owed = Some(Box::new(fence));
+        let what =
+            format!("fence the old writer of `{}` in {name}, which {} has replaced", op.cluster, self.region);
+        Owed { region: op.region.clone(), what, op: Op::Database(op) }
+    }
+}
+
+impl ApprovalOp {
+    /// What the stage does: it asks until it is approved.
+    pub fn outcome(&self, approved: bool) -> Outcome {
+        let more =
+            if self.persons > 1 { format!(" {} persons must approve", self.persons) } else { String::new() };
+        match approved {
+            true => Outcome::Applied {
+                detail: "it was approved".to_owned(),
+                outputs: BTreeMap::new(),
+                owed: None,
+                also_owed: Vec::new(),
+            },
+            false => {
+                Outcome::Ask { question: format!("{}{more}", self.question), hazards: Vec::new(), shut: None }
+            }
+        }
+    }
+}
+
+/// Number of an obligation: the index of the record that opened it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ObligationId(pub u64);
+
+impl fmt::Display for ObligationId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }

@@ -21,8 +21,8 @@ use std::time::Duration;
 use pointsman_base::{Mono, Timestamp};
 
 use super::call::CLOSE_MAX;
-use super::reason::Relief;
-use super::record::{By, Cause, Expired, Intent, Order, Owes, Record, Stamp, Started, Subject, Then, Word};
+use super::cause::{By, Cause, Word};
+use super::record::{Expired, Intent, Order, Owes, Record, Stamp, Started, Subject, Then};
 use super::stage::{Illegal, Phase, Settled, Stage};
 use super::{Act, Answer, Call, ExecutionId, OnFailure, Outcome, Plan, Retry, Token};
 
@@ -482,4 +482,15 @@ impl std::fmt::Display for Hold {
             Self::Timeout => f.write_str("its time was up"),
         }
     }
+}
+
+/// What the observations allow without an operator's order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Relief {
+    /// No decision is needed any more: the execution ends. Holds the reason.
+    Ends(String),
+    /// The stage checks again whether it must ask. Holds its position and the reason.
+    AsksAnew(usize, String),
+    /// A stage's unknown outcome is clear now: it was not done. Holds its position and the reason.
+    NotDone(usize, String),
 }

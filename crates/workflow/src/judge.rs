@@ -9,7 +9,7 @@ use super::{Act, DatabaseRole, Jitter, Op, Outcome, Owed, Retry, RetryPolicy, Th
 /// How long an unreachable database node that shall become a reader is tried. Then the rest goes
 /// on, and its demotion is owed. Its region is most likely the one that died: a failover that
 /// waited for it would wait for the end of the disaster.
-pub const DEFER_AFTER: Duration = Duration::from_secs(10);
+pub(super) const DEFER_AFTER: Duration = Duration::from_secs(10);
 /// This many checks in a row may fail to tell, even when the stage's time is up, before an operator
 /// is asked.
 pub(super) const LOOKS_MIN: u32 = 5;

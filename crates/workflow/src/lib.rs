@@ -15,6 +15,8 @@ mod fence;
 mod file;
 mod hazard;
 mod headline;
+mod moves;
+mod outputs;
 mod judge;
 mod loss;
 mod model;
@@ -23,19 +25,25 @@ mod op;
 mod orders;
 mod part;
 mod plan;
+mod planner;
+mod ends;
 mod ready;
-mod promoted;
+mod progress;
 mod prompt;
 mod reason;
 mod record;
+mod cause;
 mod seen;
 mod stage;
 mod trace;
 mod view;
+mod show;
 
-pub use call::{Act, Call, ExecutionId, Outcome, Owed, Retry, Token};
+pub use call::{Act, Call, ExecutionId, ObligationId, Outcome, Owed, Retry, Shut, Token};
+pub use cause::{By, Cause, Word};
 pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;
+pub use ends::{Ends, Wish};
 pub use engine::{
     Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, Entry, Gate, Heard, Holder, Implausible, Mark, Receipt,
     Refusal, SETTLED_MAX, Step, WaitId,
@@ -43,27 +51,26 @@ pub use engine::{
 pub use fence::{Fence, Memory};
 pub use file::parse;
 pub use hazard::{Approval, Hazard, text::with_phrases};
-pub use headline::{
-    LOST_AT_LEAST, LOST_TRANSACTIONS, Move, Moved, PROMOTION, STOPPED_BY_GUARD, Shut, headline,
-};
-pub use judge::{DEFER_AFTER, Recovery, recovery};
+pub use headline::headline;
+pub use judge::{Recovery, recovery};
 pub use loss::CountedLoss;
 pub use model::{
     Form, Jitter, OnFailure, RetryPolicy, Shares, Side, Spec, Stage, StagePolicy, Target, Workflow,
 };
+pub use moves::{Move, Moved, Promotion};
 pub use op::{
     ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityOp, Collector,
     DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve, HttpOp,
     Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver, RemoteOp, Text,
     TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
 };
-pub use plan::{Drill, Ends, Plan, PlannedStage, Undo, Unplannable, Wish, databases};
-pub use promoted::Promotion;
+pub use outputs::{LOST_AT_LEAST, LOST_TRANSACTIONS, PROMOTION, STOPPED_BY_GUARD};
+pub use plan::{Drill, Plan, PlannedStage, Undo};
+pub use planner::{Unplannable, databases};
 pub use prompt::{quoted, with_options};
 pub use ready::{Finding, Readiness, Statement, script};
 pub use record::{
-    Answer, By, Cause, Expired, Intent, ObligationId, Order, Owes, Record, Replayed, Stamp, Started, Subject,
-    Then, Thread, Word,
+    Answer, Expired, Intent, Order, Owes, Record, Replayed, Stamp, Started, Subject, Then, Thread,
 };
 pub use seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService};
 pub use trace::{spans, traceparent};

@@ -125,7 +125,7 @@ pub struct Stage {
 
 impl Stage {
     /// The name of the stage that undoes it.
-    pub fn undone_by(&self) -> String {
+    pub(crate) fn undone_by(&self) -> String {
         format!("{}.rollback", self.name)
     }
 }

@@ -13,10 +13,12 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
 
+use super::call::ObligationId;
+use super::cause::Word;
 use super::execution::{Around, Next};
 use super::in_flight::InFlight;
 use super::judge::{judge_owed, words};
-use super::record::{Answer, Intent, ObligationId, Order, Record, Stamp, Subject, Then, Word};
+use super::record::{Answer, Intent, Order, Record, Stamp, Subject, Then};
 use super::stage::Illegal;
 use super::{Act, Call, ExecutionId, Op, Outcome, Owed, Token};
 

@@ -2,9 +2,10 @@
 
 use pointsman_base::{Mono, Timestamp};
 
+use super::cause::{By, Word};
 use super::execution::{Ending, Execution, Hold};
 use super::prompt::command;
-use super::record::{By, Order, Subject, Word};
+use super::record::{Order, Subject};
 use super::stage::{Illegal, Phase, Settled, Stage};
 use super::{DatabaseOp, DatabaseRole, Op, Owed};
 

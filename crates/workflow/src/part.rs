@@ -13,19 +13,8 @@ use pointsman_base::Timestamp;
 
 use super::condition::End;
 use super::execution::{Ending, Execution};
-use super::stage::{Phase, Settled, Stage};
+use super::stage::{Part, Phase, Settled, Stage};
 use super::{Plan, PlannedStage};
-
-/// The part of an execution that a stage belongs to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Part {
-    /// What the workflow is for.
-    Main,
-    /// Undoes the stage at this position.
-    Undoes(usize),
-    /// Comes last, however the others went.
-    Finally,
-}
 
 impl Plan {
     /// All stages of an execution that was admitted at this time.

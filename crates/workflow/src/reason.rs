@@ -12,12 +12,13 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Health, Mono, Timestamp};
+use pointsman_base::{Health, Mono};
 
-use super::execution::Execution;
+use super::cause::{By, Cause, Word};
+use super::execution::{Execution, Relief};
 use super::prompt::command;
-use super::record::{By, Cause, Order, Record, Subject, Word};
-use super::seen::{NodeRole, Seen, SeenNode};
+use super::record::{Order, Record, Subject};
+use super::seen::{NodeRole, Seen, SeenNode, moment};
 use super::stage::{Phase, Settled, Stage};
 use super::{DatabaseOp, DatabaseRole, Op};
 
@@ -25,17 +26,6 @@ use super::{DatabaseOp, DatabaseRole, Op};
 const LASTING: Duration = Duration::from_secs(10);
 /// The same while its region still counts as lost: long enough for the region's health to be measured anew.
 const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
-
-/// What the observations allow without an operator's order.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Relief {
-    /// No decision is needed any more: the execution ends. Holds the reason.
-    Ends(String),
-    /// The stage checks again whether it must ask. Holds its position and the reason.
-    AsksAnew(usize, String),
-    /// A stage's unknown outcome is clear now: it was not done. Holds its position and the reason.
-    NotDone(usize, String),
-}
 
 impl Execution {
     /// Compares the execution with what the daemon observes.
@@ -239,9 +229,4 @@ pub(super) fn still_writes(seen: &Seen, cluster: &str, to: Option<&str>, now: Mo
         && to.is_none_or(|to| to != region && follows(to))
         && now.since(writer.seen) >= LASTING;
     as_before.then(|| region.to_owned())
-}
-
-/// Formats a time for people.
-pub(super) fn moment(at: Timestamp) -> String {
-    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }

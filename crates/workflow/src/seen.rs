@@ -112,3 +112,8 @@ pub struct SeenService {
     /// Who dialled it last: an execution and its stage, or a person.
     pub dialled_by: Option<String>,
 }
+
+/// Formats a time for people.
+pub(super) fn moment(at: Timestamp) -> String {
+    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}

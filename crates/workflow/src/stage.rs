@@ -26,11 +26,12 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
 
-use super::headline::{Shut, has_fenced};
+use super::call::Shut;
+use super::cause::{By, Word};
 use super::in_flight::InFlight;
 use super::judge::{self, Case, DEFER_AFTER, deferrable};
-use super::part::Part;
-use super::record::{Answer, By, Order, Record, Subject, Then, Word};
+use super::outputs::has_fenced;
+use super::record::{Answer, Order, Record, Subject, Then};
 use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, StageState, Token};
 
 /// The state of a stage.
@@ -510,4 +511,15 @@ impl Stage {
     fn illegal(&self, what: &str) -> Illegal {
         Illegal(format!("stage `{}` is {}: {what}", self.plan.name, self.state()))
     }
+}
+
+/// The part of an execution that a stage belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Part {
+    /// What the workflow is for.
+    Main,
+    /// Undoes the stage at this position.
+    Undoes(usize),
+    /// Comes last, however the others went.
+    Finally,
 }

@@ -3,18 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Now, Timestamp};
+use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::execution::{Ending, Execution, Hold};
-use super::headline::{Move, headline};
-use super::obligation::Obligation;
-use super::part::Part;
-use super::prompt::command;
-use super::reason::moment;
-use super::record::{Cause, ObligationId, Word};
-use super::seen::Seen;
-use super::stage::{Phase, Stage};
+use super::call::ObligationId;
+use super::cause::{Cause, Word};
+use super::moves::Move;
+use super::seen::moment;
 use super::{CountedLoss, Drill, ExecutionId, Hazard};
 
 /// The state of an execution.
@@ -254,183 +249,6 @@ pub struct ObligationView {
     /// Whether an operator must decide about it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_operator: bool,
-}
-
-impl Execution {
-    /// The execution as shown. `present` is the time and, if new work is not allowed, the reason;
-    /// it is `None` for the final view, which the journal keeps.
-    pub fn view(&self, present: Option<(Now, Option<&str>)>) -> ExecutionView {
-        let (state, why) = self.state(present.and_then(|(_, held)| held));
-        let mut view = ExecutionView {
-            id: self.id.clone(),
-            workflow: self.plan.workflow.clone(),
-            hash: self.plan.hash.clone(),
-            owner: None,
-            cause: self.cause.clone(),
-            activate: self.plan.activate.clone(),
-            deactivate: self.plan.deactivate.clone(),
-            state,
-            headline: String::new(),
-            why,
-            stays_because: self.stays_because.clone().filter(|_| !state.is_over()),
-            decisions: if state.is_over() { Vec::new() } else { self.decisions() },
-            started: self.started,
-            ended: None,
-            stages: self
-                .stages
-                .iter()
-                .filter(|stage| self.shows(stage))
-                .map(|stage| self.stage_view(stage, present.map(|(now, _)| now)))
-                .collect(),
-            moves: self.moves(),
-            drill: self.plan.drill.clone(),
-            losses: Vec::new(),
-        };
-        view.headline = headline(&view, &Seen::default());
-        view
-    }
-
-    fn state(&self, held: Option<&str>) -> (State, Option<String>) {
-        let exceptions: Vec<String> = self.exceptions().map(exception).collect();
-        match (&self.ending, self.is_over()) {
-            (Some(Ending::Failed { stage, why, .. }), over) => {
-                let state = if over { State::Failed } else { State::Failing };
-                (state, Some(format!("stage `{stage}` failed: {why}{}", self.undone_words())))
-            }
-            (Some(Ending::Cancelled(by)), true) => (State::Cancelled, Some(by.to_string())),
-            (Some(Ending::Cancelled(by)), false) => (State::Cancelling, Some(by.to_string())),
-            (None, true) if exceptions.is_empty() => (State::Succeeded, None),
-            (None, true) => (State::SucceededWithExceptions, Some(exceptions.join(", "))),
-            (None, false) => match (held, &self.hold) {
-                (Some(held), _) => (State::Paused, Some(held.to_owned())),
-                (None, Some(Hold::Operator(by))) => (State::Paused, Some(by.to_string())),
-                (None, Some(Hold::Timeout)) => {
-                    let time = pointsman_base::show_span(self.plan.timeout);
-                    (State::Paused, Some(format!("its time of {time} was up")))
-                }
-                (None, None) => match self.stages.iter().find(|stage| stage.waits_for_operator()) {
-                    Some(stage) => {
-                        let why =
-                            format!("stage `{}` is {}: {}", stage.plan.name, stage.state(), stage.words);
-                        (State::Paused, Some(why))
-                    }
-                    None => (State::Running, None),
-                },
-            },
-        }
-    }
-
-    /// What was undone after a failure, and what was not.
-    fn undone_words(&self) -> String {
-        let names = |done: bool| {
-            let each = self.stages.iter().enumerate();
-            let each = each.filter(|(at, _)| {
-                self.stages
-                    .iter()
-                    .any(|stage| stage.part == Part::Undoes(*at) && self.shows(stage) && stage.is_settled())
-            });
-            let names = each.filter(|(at, _)| self.was_undone(*at) == done);
-            names.map(|(_, stage)| format!("`{}`", stage.plan.name)).collect::<Vec<_>>().join(", ")
-        };
-        let (undone, left) = (names(true), names(false));
-        let undone = if undone.is_empty() { undone } else { format!("; undone: {undone}") };
-        let left = if left.is_empty() { left } else { format!("; not undone: {left}") };
-        undone + &left
-    }
-
-    fn decisions(&self) -> Vec<Decision> {
-        let whole = self.hold.as_ref().map(|hold| {
-            let choices = vec![Word::Resume, Word::Cancel];
-            let commands = choices.iter().map(|word| command(*word, &self.id.0, None)).collect();
-            Decision { stage: None, what: format!("paused ({hold})"), choices, commands, hazards: Vec::new() }
-        });
-        let ending = self.ending.is_some() || self.main_is_over();
-        // Of the stages that are left behind, only one whose outcome is unknown still needs an order.
-        let stages = self.stages.iter().filter(|stage| stage.waits_for_operator() && self.concerns(stage));
-        let stages = stages.map(|stage| {
-            let mut choices: Vec<Word> = stage.choices().to_vec();
-            choices.retain(|word| *word != Word::Skip || !stage.takes_several());
-            let mut what = format!("{}: {}", stage.state(), stage.words);
-            if let Some(why) = &stage.settled_itself {
-                // There is nothing left to approve: the first choice is to check again.
-                choices.retain(|word| *word != Word::Approve);
-                choices.insert(0, Word::Retry);
-                what.push_str(&format!(" (Since then: {why})"));
-            }
-            if !ending {
-                choices.push(Word::Cancel);
-            }
-            let commands = choices.iter().map(|word| self.command(*word, stage)).collect();
-            let hazards = stage.hazards.clone().filter(|_| matches!(stage.phase, Phase::Asking { .. }));
-            Decision {
-                stage: Some(stage.plan.name.clone()),
-                what,
-                choices,
-                commands,
-                hazards: hazards.unwrap_or_default(),
-            }
-        });
-        whole.into_iter().chain(stages).collect()
-    }
-
-    /// The command that gives this order to a stage. It names the stage only where that is necessary.
-    pub fn command(&self, word: Word, stage: &Stage) -> String {
-        let plain = word == Word::Cancel || self.meant(word).is_ok_and(|of| of == self.subject(stage));
-        command(word, &self.id.0, (!plain).then_some(&stage.plan.name))
-    }
-
-    fn stage_view(&self, stage: &Stage, now: Option<Now>) -> StageView {
-        let until = match &stage.phase {
-            Phase::Backoff { until } | Phase::Uncertain { until, .. } => Some(*until),
-            _ => None,
-        };
-        let next = now.zip(until).map(|(now, until)| now.after(until.since(now.mono)).wall);
-        let waits_for = match stage.phase {
-            Phase::Waiting => {
-                let needs = stage.plan.needs.iter().map(|need| &self.stages[*need]);
-                needs.filter(|need| !need.is_settled()).map(|need| need.plan.name.clone()).collect()
-            }
-            _ => Vec::new(),
-        };
-        StageView {
-            name: stage.plan.name.clone(),
-            agent: stage.plan.op.agent().to_owned(),
-            state: stage.state(),
-            attempts: stage.attempts,
-            why: stage.words.clone(),
-            waits_for,
-            began: stage.began,
-            ended: stage.ended,
-            next,
-            outputs: stage.outputs.clone(),
-        }
-    }
-}
-
-/// Describes a stage that ended without being done.
-fn exception(stage: &Stage) -> String {
-    let later = if stage.doubtful { ", and may still take effect" } else { "" };
-    format!("`{}` {}{later}", stage.plan.name, stage.state())
-}
-
-impl Obligation {
-    /// The obligation as shown.
-    pub fn view(&self, now: Now) -> ObligationView {
-        let next = self.next_try().map(|until| now.after(until.since(now.mono)).wall);
-        ObligationView {
-            id: self.id,
-            region: self.owed.region.clone(),
-            within: self.owed.within().map(str::to_owned),
-            what: self.owed.what.clone(),
-            execution: self.execution.clone(),
-            stage: self.stage.clone(),
-            since: self.since,
-            attempts: self.attempts,
-            why: self.words.clone(),
-            next,
-            waits_for_operator: self.waits_for_operator(),
-        }
-    }
 }
 
 impl ObligationView {

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 
-use super::look::Due;
+use super::observe::Due;
 use super::terms::entry;
 use super::{Claim, Done, Engine, Gate, Implausible, Receipt, Step, StoreHealth, whole};
+use crate::cause::{By, Word};
 use crate::execution::{Around, Next};
 use crate::obligation::Obligation;
-use crate::record::{By, Order, Owes, Record, Stamp, Subject, Word};
+use crate::record::{Order, Owes, Record, Stamp, Subject};
 use crate::{ExecutionId, Jitter, Op, RetryPolicy, Token};
 
 /// Most records in one batch: enough to share a sync among thousands, few enough that the first of

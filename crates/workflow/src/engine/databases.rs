@@ -1,6 +1,6 @@
 //! What the engine knows about each database, and the fences that the daemon asks it to restore.
 
-use super::look::Due;
+use super::observe::Due;
 use super::{Claim, Claimed, Engine};
 use crate::execution::Execution;
 use crate::record::{Owes, Subject};

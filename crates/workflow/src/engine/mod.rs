@@ -16,25 +16,27 @@ mod advance;
 mod databases;
 mod disarm;
 mod fold;
-mod look;
-mod see;
+mod observe;
+mod queries;
 mod terms;
 mod waits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use pointsman_base::{Mono, Timestamp};
+use terms::clipped;
 
 use self::advance::BATCH_MAX;
+use super::call::ObligationId;
+use super::cause::{By, Cause, Word};
 use super::execution::Execution;
 use super::obligation::Obligation;
-use super::record::{By, Cause, ObligationId, Order, Owes, Record, Replayed, Started, Subject, Word};
+use super::record::{Order, Owes, Record, Replayed, Started, Subject};
 use super::seen::Seen;
 use super::view::ExecutionView;
 use super::{Call, ExecutionId, Outcome, Plan, Promotion, Token};
 
 pub use databases::Holder;
-use terms::clipped;
 pub use terms::{Claimed, Done, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal, Step};
 pub use waits::{DialStep, WaitId};
 

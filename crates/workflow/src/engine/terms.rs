@@ -6,7 +6,9 @@ use pointsman_base::Timestamp;
 use pointsman_config::Mode;
 
 use super::EXECUTIONS_MAX;
-use crate::record::{By, Cause, ObligationId, Record, Started, Thread};
+use crate::call::ObligationId;
+use crate::cause::{By, Cause};
+use crate::record::{Record, Started, Thread};
 use crate::{Call, ExecutionId, Outcome};
 
 /// Longest text of an agent that is kept, in bytes: all of it goes to the journal.

@@ -1,7 +1,7 @@
 //! Encodes the value that a parameter is given at a start for the place where it is substituted, so that a value cannot
 //! change the structure of a URL, a document or a query.
 
-use pointsman_config::yaml::Node;
+use pointsman_config::yaml::{Node, Value};
 
 /// A part of a workflow file, as far as it decides how a value is written there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,7 +72,7 @@ impl Place {
 
     /// The format of a body, by its `content-type` header or else by what it looks like.
     fn of_body(spec: &Node, body: &Node) -> Self {
-        let text = |node: &Node| super::parameters::text(&node.value).to_ascii_lowercase();
+        let text = |node: &Node| text(&node.value).to_ascii_lowercase();
         let kind = spec.get("headers").and_then(|headers| {
             let key = headers.keys().find(|key| key.text.eq_ignore_ascii_case("content-type"))?;
             headers.get(&key.text).map(text)
@@ -203,6 +203,17 @@ fn open_quote(text: &str, quotes: &[char]) -> Option<char> {
         }
     }
     open
+}
+
+/// The value as a text contains it.
+pub(super) fn text(value: &Value) -> String {
+    match value {
+        Value::Int(value) => value.to_string(),
+        Value::Float(value) => value.to_string(),
+        Value::Bool(value) => value.to_string(),
+        Value::Text(value) => value.clone(),
+        _ => String::new(),
+    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,9 @@ use pointsman_base::{Diagnostics, RegionId, SECRET_STARTS, is_secret_key, show_s
 use pointsman_config::yaml::{Key, Node, Value};
 use pointsman_config::{Config, Failback, SwitchedBy, Trigger, WorkflowUse};
 
-use super::super::plan::{Ends, Plan, Wish, other};
 use super::Written;
+use crate::ends::{Ends, Wish, other};
+use crate::plan::Plan;
 use crate::{Contradiction, DatabaseRole, OnFailure, Op, Shares, Side, Spec, Stage, Target, Workflow};
 
 /// From this many keys on, lexicographic order is taken for the work of a formatter.

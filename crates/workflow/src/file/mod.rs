@@ -29,7 +29,7 @@ use self::parameters::{Given, Parameters};
 use self::policy::Limits;
 use self::shape::Agent;
 use self::spec::Reader;
-use super::plan::other;
+use super::ends::other;
 use super::{Condition, Form, OnFailure, Shares, Side, Spec, Stage, StagePolicy, Target, Workflow};
 
 /// A file with more stages than this should be several workflows.

@@ -9,7 +9,7 @@ use pointsman_config::read::{Placed, read as read_as};
 use pointsman_config::yaml::{Node, Value};
 use regex::Regex;
 
-use super::encode::{Place, Trust};
+use super::encode::{Place, Trust, text};
 use super::template;
 
 /// Each parameter by its name.
@@ -165,17 +165,6 @@ fn like(default: &Value, text: &str) -> Result<Value, &'static str> {
         },
         Value::Bool(_) => text.parse().map(Value::Bool).map_err(|_| "`true` or `false`"),
         _ => Ok(Value::Text(text.to_owned())),
-    }
-}
-
-/// The value as a text contains it.
-pub(super) fn text(value: &Value) -> String {
-    match value {
-        Value::Int(value) => value.to_string(),
-        Value::Float(value) => value.to_string(),
-        Value::Bool(value) => value.to_string(),
-        Value::Text(value) => value.clone(),
-        _ => String::new(),
     }
 }
 

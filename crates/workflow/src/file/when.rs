@@ -3,7 +3,8 @@
 use pointsman_base::{Health, SourceSpan, nearest};
 use pointsman_config::yaml::{Node, Value};
 
-use super::parameters::{Parameters, text};
+use super::encode::text;
+use super::parameters::Parameters;
 use super::shape;
 use super::spec::Reader;
 use crate::{Condition, Only};

@@ -9,9 +9,6 @@ use pointsman_config::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::Op;
-use crate::Owed;
-
 /// Gives the writer role to one region's node, or takes it from one.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct DatabaseOp {
@@ -97,26 +94,6 @@ pub struct TookOver {
 }
 
 impl DatabaseOp {
-    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers the whole region,
-    /// because any of its servers may become the leader.
-    ///
-    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of that region. So a
-    /// server in the new writer's region is given a region of its own, named after the server.
-    pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
-        let name = if self.patroni.is_some() { node.region.clone() } else { self.name_of(node) };
-        let mut op = Self { role: DatabaseRole::Reader, writer_log: None, ..self.clone() };
-        fence.server = self.patroni.is_none().then(|| node.target.address.clone());
-        fence.within = (node.region == self.region).then(|| node.region.clone());
-        op.region = if fence.within.is_some() { name.clone() } else { node.region.clone() };
-        for own in op.nodes.iter_mut().filter(|own| *own == node) {
-            own.region.clone_from(&op.region);
-        }
-        op.owed = Some(Box::new(fence));
-        let what =
-            format!("fence the old writer of `{}` in {name}, which {} has replaced", op.cluster, self.region);
-        Owed { region: op.region.clone(), what, op: Op::Database(op) }
-    }
-
     /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves could promote two.
     pub fn candidate(&self) -> Option<&DatabaseNode> {
         self.nodes.iter().find(|node| node.region == self.region)

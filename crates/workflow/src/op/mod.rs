@@ -7,11 +7,13 @@ mod bootstrap;
 mod database;
 mod remote;
 mod update;
-mod words;
+mod describe;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pointsman_base::{SecretRef, Timestamp};
+use pointsman_config::{Hook, HostPort, MailTls};
 use serde::{Deserialize, Serialize};
 
 pub use self::bootstrap::BootstrapOp;
@@ -20,9 +22,6 @@ pub use self::database::{
 };
 pub use self::remote::RemoteOp;
 pub use self::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights, ZoneHost};
-use super::Outcome;
-use pointsman_base::{SecretRef, Timestamp};
-use pointsman_config::{Hook, HostPort, MailTls};
 
 /// What a stage does, by agent.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -378,25 +377,6 @@ pub struct ApprovalOp {
     pub question: String,
     /// How many persons have to approve.
     pub persons: u32,
-}
-
-impl ApprovalOp {
-    /// What the stage does: it asks until it is approved.
-    pub fn outcome(&self, approved: bool) -> Outcome {
-        let more =
-            if self.persons > 1 { format!(" {} persons must approve", self.persons) } else { String::new() };
-        match approved {
-            true => Outcome::Applied {
-                detail: "it was approved".to_owned(),
-                outputs: BTreeMap::new(),
-                owed: None,
-                also_owed: Vec::new(),
-            },
-            false => {
-                Outcome::Ask { question: format!("{}{more}", self.question), hazards: Vec::new(), shut: None }
-            }
-        }
-    }
 }
 
 /// Waits for a time, or until a condition holds.

@@ -25,7 +25,7 @@ pub struct UpdateOp {
 
 impl UpdateOp {
     /// Whether it says what the zone has for the region that is moved to.
-    pub fn knows_region(&self) -> bool {
+    pub(crate) fn knows_region(&self) -> bool {
         let has_weights =
             matches!(&self.host, ZoneHost::Route53 { route53 } if route53.weights.contains_key(&self.region));
         has_weights || self.records.contains_key(&self.region)

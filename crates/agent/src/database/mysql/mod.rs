@@ -22,7 +22,7 @@ mod lock;
 mod node;
 mod proof;
 mod record;
-mod rights;
+mod privileges;
 mod settings;
 mod writers;
 
@@ -85,7 +85,9 @@ impl Node {
 
 impl Server for Node {
     async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer> {
-        Ok(Self::connect(task, spec, budget).await?)
+        let mut node = Self::connect(task, spec, budget).await?;
+        node.record = record::read(&mut node, task).await?;
+        Ok(node)
     }
 
     async fn record(&mut self, task: Task<'_>) -> Result<Option<Record>, NoAnswer> {

@@ -11,7 +11,6 @@ use pointsman_io::{Contact, Failure, Phases, TrustFiles};
 use pointsman_promotion::Record;
 use pointsman_workflow::DatabaseNode;
 
-use super::record;
 use crate::Step;
 use crate::database::task::{Task, stopped};
 
@@ -65,10 +64,7 @@ impl Node {
             session.query(&contact, &channel).await?;
         }
         let phases = contact.phases;
-        let mut node =
-            Self { spec: spec.clone(), state, record: None, fenced_at: None, nudged: false, session, phases };
-        node.record = record::read(&mut node, task).await?;
-        Ok(node)
+        Ok(Self { spec: spec.clone(), state, record: None, fenced_at: None, nudged: false, session, phases })
     }
 
     /// The region it lies in.

@@ -8,8 +8,8 @@ use pointsman_io::mysql::{MysqlFailure, Product};
 use pointsman_promotion::{Concern, Defect};
 
 use super::node::Node;
+use super::privileges::SUPER_IS_LESS_SINCE;
 use super::proof;
-use super::rights::SUPER_IS_LESS_SINCE;
 use super::settings::Settings;
 use crate::database::server::Depth;
 use crate::database::task::Task;

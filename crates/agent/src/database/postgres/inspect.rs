@@ -7,8 +7,8 @@ use pointsman_io::postgres::{Session, SqlFailure};
 use pointsman_promotion::{Concern, Defect, Role, State};
 
 use super::node::Node;
+use super::privileges::ADMIN_OPTION_SINCE;
 use super::record;
-use super::rights::ADMIN_OPTION_SINCE;
 use super::{fence, notes, proof, writers, written};
 use crate::database::server::Depth;
 use crate::database::task::Task;

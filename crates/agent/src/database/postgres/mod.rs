@@ -9,7 +9,7 @@ mod node;
 mod notes;
 mod proof;
 mod record;
-mod rights;
+mod privileges;
 mod sessions;
 mod synchronous;
 mod takeover;

@@ -1,0 +1,64 @@
+//! Describes the replication state of a server, for questions and outcomes.
+
+use std::time::Duration;
+
+use pointsman_base::show_span;
+
+use super::history::Surplus;
+use super::loss::{amount, lsn, whole_seconds};
+use super::request::Case;
+use super::snapshot::{Log, Role, Seen, ServerId, Stream};
+
+/// What a standby hears from a server that this site cannot reach.
+pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
+    let connected = format!("{} is still connected to the old writer", case.name(id));
+    let last = match stream.silent_for {
+        Some(silent) => format!("{} ago", show_span(whole_seconds(silent))),
+        None => "at a time that only a member of pg_monitor can see".to_owned(),
+    };
+    let (setting, timeout) = (stream.setting, show_span(stream.timeout));
+    match stream.closes_in() {
+        _ if stream.is_alive() => format!(
+            "{connected} and receives messages, the last one {last}: the old writer is alive, and only this site \
+             cannot reach it."
+        ),
+        Some(left) => format!(
+            "{connected} and received its last message {last}; it gives up in {} ({setting} is {timeout}).",
+            show_span(whole_seconds(left) + Duration::from_secs(1))
+        ),
+        None => format!(
+            "{connected} and received its last message {last}; {setting} is 0 there, so the connection stays open \
+             even if the writer is dead."
+        ),
+    }
+}
+
+/// What a reachable server has that `new` lacks.
+pub(super) fn more(case: Case<'_>, (id, state): Seen<'_>, surplus: Surplus, new: &str) -> String {
+    let name = case.name(id);
+    let has = match (surplus, &state.log) {
+        (Surplus::None, _) => format!("{name} does not replicate to {new}"),
+        (Surplus::Known(more), Log::Wal { .. }) => format!("{name} has {more} bytes of log that {new} lacks"),
+        (Surplus::Known(more), _) => {
+            format!("{name} has {} that {new} lacks", amount(more, case.op().unit()))
+        }
+        (Surplus::Unknown, log) => format!(
+            "{name} (timeline {}, position {}) has diverged from {new} at an unknown point",
+            state.timeline(),
+            lsn(log.position())
+        ),
+    };
+    match state.role {
+        Role::Writer if state.has_unfinished_fence() => format!(
+            "{has}: the commits in that part are lost. Its fence was interrupted, so sessions that are still open can \
+             commit more"
+        ),
+        Role::Writer => format!("{has}, and accepts writes: all that it commits until it is fenced is lost"),
+        _ if case.snapshot.gains_commits((id, state)) => {
+            format!(
+                "{has}: the commits in that part are lost, as are all that it still receives from its writer"
+            )
+        }
+        Role::Fenced | Role::Standby => format!("{has}: the commits in that part are lost"),
+    }
+}

@@ -1,0 +1,91 @@
+//! Estimates what a promotion loses while the old writer is unreachable.
+
+use std::time::Duration;
+
+use pointsman_cluster::{LogMark, WriterLog};
+
+use super::loss::Loss;
+use super::request::Case;
+use super::snapshot::{Log, State};
+
+/// What is known of a loss.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Estimate {
+    /// The lower bound.
+    pub at_least: Option<Loss>,
+    /// Why far more than that may be lost.
+    pub doubt: Option<Doubt>,
+}
+
+/// Why the evidence does not bound a loss.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Doubt {
+    /// Another server was the writer later, and the candidate never followed it.
+    NeverFollowed,
+    /// An earlier move fenced the writer, and may have promoted a server that does not answer.
+    UnfinishedMove,
+    /// Two servers have accepted writes, and the candidate has the history of only one.
+    Usurped,
+    /// No position of the last writer is known.
+    NoPosition,
+    /// The writer's log went backwards, and the standbys have not followed it since.
+    Rewound,
+    /// Nothing observed the writer for this long before it was found to be lost.
+    Unobserved(Duration),
+}
+
+/// Estimates what is lost if `candidate` becomes the writer. `position`: how much of the log is not lost.
+pub(super) fn estimate(case: Case<'_>, candidate: &State, timeline: u32, position: u64) -> Estimate {
+    let system = match candidate.log {
+        Log::Wal { system, .. } => system,
+        Log::Gtids { .. } => 0,
+    };
+    let recorded = case.op().writer_log.as_deref().filter(|log| log.system == system);
+    if case.is_outdated(candidate) {
+        let newer = recorded.filter(|log| log.timeline > timeline);
+        return Estimate {
+            at_least: newer.map(|log| Loss::since(log, position)),
+            doubt: Some(Doubt::NeverFollowed),
+        };
+    }
+    let recorded = recorded.filter(|log| log.timeline == timeline);
+    let now = case.snapshot.at;
+    let before = |age: Duration| now.saturating_sub(age).unwrap_or(now);
+    let standbys = case.snapshot.reachable().map(|(_, state)| state);
+    let standbys = standbys.filter(|state| !state.is_primary() && state.timeline() == timeline);
+    let standbys = standbys.filter(|state| super::history::by_promotion(state, candidate).is_eq());
+    // What one standby hears from another says nothing about the writer.
+    let streams = standbys.clone().filter(|state| case.snapshot.upstream(state).is_none());
+    let heard: Vec<LogMark> = streams
+        .filter_map(|state| {
+            let stream = state.stream.as_ref()?;
+            Some(LogMark { position: stream.position?, at: before(stream.silent_for?) })
+        })
+        .collect();
+    let first = || heard.first().map(|mark| WriterLog::new(system, timeline, *mark));
+    let Some(mut log) = recorded.cloned().or_else(first) else {
+        return Estimate { at_least: None, doubt: Some(Doubt::NoPosition) };
+    };
+    heard.iter().for_each(|mark| log.note(*mark));
+    // The writer has got at least as far as any standby, at an unknown time.
+    for standby in standbys.clone() {
+        log.note(LogMark { position: standby.log.position(), at: log.last().at });
+    }
+
+    // With several servers away, the sender of a stream may be a standby.
+    let from_writer = heard.iter().map(|mark| mark.at).filter(|_| case.snapshot.absent().count() == 1);
+    let newest = standbys.filter_map(|state| state.last_commit).map(before).chain(from_writer).max();
+    let by_stream =
+        newest.map(|at| Duration::try_from(case.request.began.duration_since(at)).unwrap_or_default());
+    let unobserved = recorded
+        .map(|log| log.unobserved(case.request.began))
+        .into_iter()
+        .chain(by_stream)
+        .min()
+        .unwrap_or(Duration::MAX);
+    let doubt = match log.was_rewound() {
+        true => Some(Doubt::Rewound),
+        false => (unobserved > case.op().maximum_lag.time).then_some(Doubt::Unobserved(unobserved)),
+    };
+    Estimate { at_least: Some(Loss::since(&log, position)), doubt }
+}

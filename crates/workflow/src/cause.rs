@@ -1,0 +1,137 @@
+//! Why an execution was started, which orders can steer it, and who gave them.
+
+use std::fmt;
+
+use pointsman_base::Health;
+use serde::{Deserialize, Serialize};
+
+/// Why an execution was started.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// A region flipped.
+    Flip {
+        /// The region.
+        region: String,
+        /// The region's health after the flip.
+        health: Health,
+        /// The region's count of flips. Each flip starts at most one execution of a workflow.
+        generation: u64,
+        /// What was found, for operators.
+        why: String,
+    },
+    /// An operator asked for it.
+    Person(By),
+}
+
+/// Who gave an order, and why.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct By {
+    /// Name of the operator, or `pointsman` for the daemon itself.
+    pub who: String,
+    /// The reason that was given.
+    pub why: String,
+}
+
+impl By {
+    /// The daemon itself gives the order, because of what it observes.
+    pub fn itself(why: &str) -> Self {
+        Self { who: "pointsman".to_owned(), why: why.to_owned() }
+    }
+
+    /// What tells this person from others. Users can give any name, so that their number counts, which the system tells;
+    /// root gives orders for others, as with sudo, and is believed.
+    pub fn person(&self) -> &str {
+        match self.who.rfind(" (uid ") {
+            Some(number) if !self.who.ends_with(" (uid 0)") => &self.who[number..],
+            _ => &self.who,
+        }
+    }
+}
+
+impl fmt::Display for By {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.who, self.why)
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flip { region, health, generation, why } => {
+                write!(f, "{region} turned {health} (generation {generation}): {why}")
+            }
+            Self::Person(by) => by.fmt(f),
+        }
+    }
+}
+
+/// The orders that an operator may give.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Word {
+    /// To a stage that asks: go on.
+    Approve,
+    /// To a stage that asks: do not go on.
+    Decline,
+    /// To an execution: start nothing new.
+    Pause,
+    /// To a paused execution: go on.
+    Resume,
+    /// To an execution: end, as soon as nothing is under way.
+    Cancel,
+    /// To a stage that failed: try again. To one whose outcome is unknown: check again. To one that
+    /// asks: check again whether it must.
+    Retry,
+    /// To a stage: go on without it.
+    Skip,
+    /// To a stage whose outcome is unknown: it was done. To an obligation: it is settled.
+    Applied,
+    /// To a stage whose outcome is unknown: it was not done, and can no longer happen.
+    NotApplied,
+}
+
+impl Word {
+    /// Whether the order is for a stage, and not for an execution as a whole.
+    pub fn is_for_a_stage(self) -> bool {
+        !matches!(self, Self::Pause | Self::Resume | Self::Cancel)
+    }
+
+    /// The order as written on the command line.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Approve => "approve",
+            Self::Decline => "decline",
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::Cancel => "cancel",
+            Self::Retry => "retry",
+            Self::Skip => "skip",
+            Self::Applied => "resolve applied",
+            Self::NotApplied => "resolve not-applied",
+        }
+    }
+}
+
+impl fmt::Display for Word {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.word())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_with_two_names_is_one_person() {
+        let same = |one: &str, other: &str| {
+            let [one, other] = [one, other].map(|who| By { who: who.to_owned(), why: String::new() });
+            one.person() == other.person()
+        };
+        assert!(same("alice (uid 1000)", "bob (uid 1000)"));
+        assert!(!same("alice (uid 1000)", "alice (uid 1001)"));
+        assert!(!same("alice (uid 0)", "bob (uid 0)"), "both by sudo");
+        assert!(same("alice (uid 0)", "alice (uid 0)"));
+    }
+}

@@ -1,0 +1,40 @@
+//! The source and the target region of a move.
+
+use pointsman_base::RegionId;
+use pointsman_config::{Config, Trigger};
+
+/// The two ends of a move.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Ends {
+    /// The region that is moved to.
+    pub activate: RegionId,
+    /// The region that is left.
+    pub deactivate: RegionId,
+}
+
+/// The ends of a move, as far as a trigger or an operator has named them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Wish {
+    /// The region to move to.
+    pub activate: Option<RegionId>,
+    /// The region to leave.
+    pub deactivate: Option<RegionId>,
+}
+
+impl Wish {
+    /// The move that a trigger starts, as far as the configuration tells: away from the region that is lost, or to the
+    /// one that has come back.
+    pub fn of(trigger: &Trigger) -> Self {
+        let leaves = trigger.leaves();
+        Self {
+            activate: trigger.activate.or((!leaves).then_some(trigger.region)),
+            deactivate: trigger.deactivate.or(leaves.then_some(trigger.region)),
+        }
+    }
+}
+
+/// The other region, if there are exactly two.
+pub(super) fn other(config: &Config, region: RegionId) -> Option<RegionId> {
+    let mut others = config.regions.ids().filter(|id| *id != region);
+    others.next().filter(|_| others.next().is_none())
+}

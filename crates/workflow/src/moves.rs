@@ -1,0 +1,70 @@
+//! What an execution has moved, as the journal and the API record it.
+
+use pointsman_base::Timestamp;
+use pointsman_config::HostPort;
+use serde::{Deserialize, Serialize};
+
+use super::call::Shut;
+use super::{ExecutionId, Token};
+
+/// What an execution moves, and what all its attempts have achieved so far.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Move {
+    /// The database or service that is moved.
+    pub what: Moved,
+    /// The regions that it moves to.
+    pub to: Vec<String>,
+    /// When the move was done; `None` if it was not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub done: Option<Timestamp>,
+    /// Applications that an attempt has shut out of a database and that were not let in again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shut: Option<Shut>,
+    /// The region whose old writer could not be fenced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfenced: Option<String>,
+    /// For how many seconds nobody could write, as the agent reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gap: Option<String>,
+    /// The last promotion that was completed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Promotion>,
+}
+
+/// What is moved.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Moved {
+    /// The writer role of a database.
+    Database(String),
+    /// The traffic of a service.
+    Service(String),
+}
+
+/// A completed promotion. Of one that release 0.1 has made, only the execution and the region are known.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Promotion {
+    /// The execution that made it.
+    pub execution: ExecutionId,
+    /// Name of the stage.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stage: String,
+    /// The region of the new writer.
+    pub region: String,
+    /// The server that was promoted; `None` under Patroni, which chooses it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<HostPort>,
+    /// The token under which the database records it; `None` if no agent has reported one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<Token>,
+}
+
+impl Promotion {
+    /// Whether this is a later promotion of the same cluster. Executions hold a cluster one after the other.
+    pub fn follows(&self, other: &Self) -> bool {
+        match self.execution == other.execution {
+            true => self.stage != other.stage,
+            false => self.execution.number() > other.execution.number(),
+        }
+    }
+}
