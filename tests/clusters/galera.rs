@@ -89,10 +89,10 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
         }
         !question.is_empty()
     });
-    assert!(question.contains("anew at r0") && question.contains("Not running: r1"), "{question}");
+    assert!(question.contains("Bootstrap it at r0") && question.contains("Not running: r1"), "{question}");
     let done = founding(&scene, &question);
     let Outcome::Applied { detail, .. } = done else { panic!("{done:?}") };
-    assert!(detail.contains("founded anew by r0"), "{detail}");
+    assert!(detail.contains("bootstrapped from r0"), "{detail}");
     scene.start_member(1);
     scene.start_member(2);
     scene.until("quorum");

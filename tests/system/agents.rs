@@ -311,8 +311,8 @@ async fn http_observes_without_changing() {
     };
     is_applied(&observe(with("/there")).await, "it has happened");
     is_not_applied(&observe(with("/gone")).await, Retry::Backoff, "it has not happened");
-    is_unknown(&observe(with("/odd")).await, "tells neither");
-    is_unknown(&observe(Op::Http(http(&server.url("/things")))).await, "no way to look");
+    is_unknown(&observe(with("/odd")).await, "matches neither");
+    is_unknown(&observe(Op::Http(http(&server.url("/things")))).await, "no `observe` request");
     let nobody =
         HttpObserve { url: format!("http://127.0.0.1:{}/", ports::free()), applied: 200, not_applied: 404 };
     let unreachable = Op::Http(HttpOp { observe: Some(nobody), ..http(&server.url("/things")) });
@@ -341,14 +341,14 @@ async fn notify_tells_with_a_key_against_doubles() {
         })
     };
     let secret = op(Text::Secret(SecretRef::File(place.clone())));
-    is_applied(&apply(secret.clone()).await, "`ops` was told");
+    is_applied(&apply(secret.clone()).await, "`ops` was notified");
     let (_, _, headers, body) = seen.lock().unwrap()[0].clone();
     let body: serde_json::Value = serde_json::from_str(&body).unwrap();
     assert_eq!(body["text"], "eu-west is \"out\"");
     assert_eq!(body["dedup_key"], "petstore-failover-7/prescale");
     assert_eq!(headers["idempotency-key"], "petstore-failover-7/prescale");
     is_not_applied(&apply(op(Text::Plain(server.url("/none")))).await, Retry::Never, "404");
-    is_unknown(&observe(secret.clone()).await, "nobody can tell");
+    is_unknown(&observe(secret.clone()).await, "it is unknown whether");
     // The URL is a secret: no outcome shows it.
     std::fs::write(&place, "not-a-url-but-secret").unwrap();
     let outcome = apply(secret).await;
@@ -364,11 +364,11 @@ async fn chats_and_pagers_get_their_own_form() {
         Op::Notify(NotifyOp { channel: "ops".to_owned(), to, message, settled })
     };
     let slack = Receiver::Slack { slack: Text::Plain(server.url("/slack")) };
-    is_applied(&apply(op(slack, false)).await, "`ops` was told");
+    is_applied(&apply(op(slack, false)).await, "`ops` was notified");
     let service = PagerdutyService { url: server.url("/pager"), key: Text::Plain("key".to_owned()) };
     for settled in [false, true] {
         let to = Receiver::Pagerduty { pagerduty: service.clone() };
-        is_applied(&apply(op(to, settled)).await, "`ops` was told");
+        is_applied(&apply(op(to, settled)).await, "`ops` was notified");
     }
     let bodies: Vec<serde_json::Value> =
         seen.lock().unwrap().iter().map(|(.., body)| serde_json::from_str(body).unwrap()).collect();
@@ -435,7 +435,7 @@ class Handler(Debugging):
     is_not_applied(&apply(op(MailTls::Never, "left@example.com")).await, Retry::Never, "no such user");
     // A server without TLS gets no message from whoever wants it.
     is_not_applied(&apply(op(MailTls::Starttls, "on-call@example.com")).await, Retry::Backoff, "STARTTLS");
-    is_not_applied(&apply(op(MailTls::Never, "nobody")).await, Retry::Never, "is no mail address");
+    is_not_applied(&apply(op(MailTls::Never, "nobody")).await, Retry::Never, "is not a mail address");
     drop(server);
     is_not_applied(&apply(op(MailTls::Never, "on-call@example.com")).await, Retry::Backoff, "`mail`");
 }
@@ -497,7 +497,7 @@ async fn capacity_asks_until_there_is_room() {
     // A status URL on another host is not used.
     seen.lock().unwrap().clear();
     let outcome = apply(capacity(&server.url("/away"))).await;
-    is_unknown(&outcome, "at work and not done in time");
+    is_unknown(&outcome, "accepted the request but did not finish in time");
     assert!(
         seen.lock()
             .unwrap()
@@ -518,7 +518,7 @@ async fn capacity_observes() {
     .await;
     is_applied(&observe(capacity(&server.url("/there"))).await, "us-east");
     is_not_applied(&observe(capacity(&server.url("/none"))).await, Retry::Backoff, "no such request");
-    is_unknown(&observe(capacity(&server.url("/at-work"))).await, "not done in time");
+    is_unknown(&observe(capacity(&server.url("/at-work"))).await, "did not finish in time");
     is_unknown(&observe(capacity(&server.url("/broken"))).await, "500");
 }
 
@@ -704,7 +704,7 @@ async fn exec_observes() {
     is_not_applied(&observe(with("exit 1")).await, Retry::Backoff, "exited with 1");
     is_unknown(&observe(with("exit 75")).await, "exited with 75");
     is_unknown(&observe(with("sleep 60")).await, "time was up");
-    is_unknown(&observe(Op::Exec(exec("exit 0"))).await, "names no program");
+    is_unknown(&observe(Op::Exec(exec("exit 0"))).await, "has no `observe` command");
     let missing = ExecOp { observe: Some(vec!["/no/such".to_owned()]), ..exec("") };
     is_unknown(&observe(Op::Exec(missing)).await, "cannot run");
 }

@@ -199,7 +199,8 @@ async fn stages_go_over_kafka_and_happen_once() {
 
     // Each agent says what it lacks.
     until("the agents to miss a program", PATIENCE, || {
-        world.daemon.cli(&["workflow", "ready"]).out.matches("thaw` is no program").count() == 2
+        world.daemon.cli(&["workflow", "ready"]).out.matches("thaw` is not an executable program").count()
+            == 2
     });
     let place = world.daemon.directory();
     script(&place.join("thaw"), &format!("echo thawed >> {}/done", place.display()));

@@ -572,7 +572,7 @@ async fn what_cannot_end_well_is_refused_before_anything_is_changed() {
     };
     not_applied(ask(named(&["app", "ghost"])).await, Retry::Never, "no role `ghost`");
     not_applied(ask(named(&["app", "pointsman"])).await, Retry::Never, "would shut Pointsman out");
-    not_applied(ask(named(&["web"])).await, Retry::Never, "`app` is to prove the fence");
+    not_applied(ask(named(&["web"])).await, Retry::Never, "`app` is used to verify the fence");
     // The agent must not remove a superuser's login.
     not_applied(ask(named(&["app", "postgres"])).await, Retry::Never, "`postgres` is a superuser");
     nothing_changed(&pair);
@@ -618,7 +618,7 @@ async fn a_stranger_is_never_promoted_nor_an_orphaned_timeline() {
     let standby = stranger.standby("follows-a-stranger");
     stranger.wait_for(&standby);
     let mixed = op(&[("east", &pair.east), ("west", &standby)], DatabaseRole::Writer, "west");
-    not_applied(apply(PROMOTE, mixed).await, Retry::Never, "west is no standby of east");
+    not_applied(apply(PROMOTE, mixed).await, Retry::Never, "west is not a standby of east");
     nothing_changed(&pair);
 
     // Two servers were promoted from the same timeline, and nothing tells which is right.

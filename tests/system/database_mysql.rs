@@ -427,7 +427,7 @@ async fn what_could_not_end_well_is_refused_before_anything_is_changed() {
 
     east.sql("REVOKE RELOAD ON *.* FROM pointsman@'%'");
     refused("GRANT RELOAD ON *.* TO `pointsman`@`%`;").await;
-    let findings = finds("pointsman may not forget the server that one replicated from").await;
+    let findings = finds("pointsman may not reset the replication source").await;
     let cure = findings.iter().flat_map(|finding| &finding.cure).find(|cure| cure.sql.contains("RELOAD"));
     east.sql(&cure.unwrap().sql);
     east.wait_for(west);

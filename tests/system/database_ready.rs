@@ -103,7 +103,7 @@ async fn what_would_stop_or_slow_a_promotion_is_found() {
     finds(&wrong, "! east has no role `ghost` to shut out").await;
     let mut wrong = pair.writer("west");
     wrong.application.proof = Some(("app".to_owned(), Some(pair.east.password("wrong", "pears"))));
-    finds(&wrong, "! east: `app`, which is to prove writes, cannot log in").await;
+    finds(&wrong, "! east: `app`, which is used to verify writes, cannot log in").await;
 
     set(&pair.west, "primary_conninfo = ''");
     finds(&op, "! west receives nothing from east: it has no connection to the writer").await;

@@ -87,7 +87,7 @@ async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
     set(&w1, "synchronous_standby_names", "w2");
     e1.sql("INSERT INTO orders (note) VALUES ('last')");
     e1.wait_for(&w2);
-    let done = applied(apply(PROMOTE, promote.clone()).await, "synchronous_commit = on comes back");
+    let done = applied(apply(PROMOTE, promote.clone()).await, "synchronous_commit = on is acknowledged");
     let left_over = |server: &Postgres| {
         done.detail.contains(&format!("{}) does not replicate directly from the writer", server.port))
     };

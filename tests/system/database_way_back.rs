@@ -155,7 +155,7 @@ async fn a_promotion_is_not_done_before_a_commit_has_come_back() {
         let why = not_applied(
             perform(Call { approved: true, ..call(PROMOTE, op) }).await,
             Retry::Backoff,
-            "west is the writer, but applications cannot write: a commit with synchronous_commit = on does not come back",
+            "west is the writer, but applications cannot write: a commit with synchronous_commit = on is not acknowledged",
         );
         assert!(now() - started < Duration::from_secs(12), "at once");
         assert!(
@@ -177,13 +177,13 @@ async fn a_promotion_is_not_done_before_a_commit_has_come_back() {
     // database most of all.
     pair.west.sql("SET synchronous_commit = local; ALTER ROLE app SET synchronous_commit = local; ALTER ROLE web SET synchronous_commit = on; ALTER ROLE web IN DATABASE postgres SET synchronous_commit = off");
     let approved = || Call { approved: true, ..call(PROMOTE, unproven.clone()) };
-    applied(perform(approved()).await, "a commit with synchronous_commit = local comes back");
+    applied(perform(approved()).await, "a commit with synchronous_commit = local is acknowledged");
     applied(observe(PROMOTE, pair.writer("west")).await, "west was promoted");
     pair.west.sql("SET synchronous_commit = local; ALTER ROLE web IN DATABASE postgres SET synchronous_commit = remote_apply");
     not_applied(
         perform(approved()).await,
         Retry::Backoff,
-        "synchronous_commit = remote_apply does not come back",
+        "synchronous_commit = remote_apply is not acknowledged",
     );
     set(&pair.west, "synchronous_standby_names = ''");
     until_async("commits to come back", Duration::from_secs(10), async || {

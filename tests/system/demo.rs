@@ -96,7 +96,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
     demo.until_it_ends(STORY_MAX);
     let text = demo.text();
     assert!(demo.program.succeeded(), "{text}");
-    let fenced = "us-east was promoted, on timeline 2; a commit with synchronous_commit = on comes back; \
+    let fenced = "us-east was promoted, on timeline 2; a commit with synchronous_commit = on is acknowledged; \
                   a write as `app` succeeds; eu-west is fenced: a login as `app` is refused; logins given back to app";
     let promoted = "promote-database (http) applied";
     let rewound = "a person rewinds the old primary in eu-west (pg_rewind)";

@@ -154,7 +154,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         systemd
             .ctl(&["show", "--property=StatusText", "--value", GUARD])
             .1
-            .contains("the writer is in another region")
+            .contains("the writer has been in another region")
     });
     assert!(!runs());
     assert_eq!(commits(&old).into_iter().max().unwrap(), last, "nobody has written there since");

@@ -130,7 +130,7 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
         daemon.start();
         until(&format!("{event}: the old writer to be barred"), PATIENCE, || {
             assert!(!has_started(), "{event}: the old writer has started");
-            show("StatusText", &guard("eu")).contains("the writer is in another region since move-")
+            show("StatusText", &guard("eu")).contains("the writer has been in another region since move-")
         });
         assert_eq!(etcd.ctl(0, &["get", &bar("us")]).1.trim(), "", "{event}");
         until(&format!("{event}: the writer's guard to have a lease"), PATIENCE, || {

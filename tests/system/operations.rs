@@ -387,7 +387,7 @@ fn a_restart_on_a_disk_that_takes_nothing_forgets_nothing() {
         let because = daemon.get("/v1/status")["automation"]["because"].to_string();
         let cure = "it is tried again every 10s";
         // A store that could still be opened on a full disk continues by itself once there is room.
-        let opened = on_disk == "full" && because.contains("the store fails: No space left");
+        let opened = on_disk == "full" && because.contains("the store is failing: No space left");
         assert!(opened || (because.contains("cannot") && because.contains(cure)), "{because}");
         assert!(!because.contains("move it away"), "{because}");
         world.eu.set_well(true);

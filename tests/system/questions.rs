@@ -166,11 +166,11 @@ async fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
     // The writer is back, and no operator has answered the question.
     world.fra.start();
     let over = world.wait_for(State::Cancelled);
-    assert!(over.why.as_ref().unwrap().contains("fra serves again since"), "{over:?}");
+    assert!(over.why.as_ref().unwrap().contains("fra has been serving again since"), "{over:?}");
     until("the channel to hear of the end", PATIENCE, || world.told().len() == 2);
     assert!(world.told()[1].contains("is over, cancelled"), "{:?}", world.told());
     let late = world.paste(command(&message, "workflow approve"));
-    assert!(late.code == Some(1) && late.err.contains("fra serves again since"), "{late}");
+    assert!(late.code == Some(1) && late.err.contains("fra has been serving again since"), "{late}");
     assert_eq!(world.fra.sql("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'app'"), "t");
     assert_eq!(world.ams.times_promoted(), 0);
 

@@ -80,7 +80,9 @@ async fn wait(
     loop {
         let pause_now = pause.take().unwrap_or(LOOK_EVERY).min(LOOK_EVERY_MAX);
         if deadline.sleep(pause_now).await.is_err() {
-            return Err(unknown(format!("the hook is at work and not done in time ({last})")));
+            return Err(unknown(format!(
+                "the hook accepted the request but did not finish in time ({last})"
+            )));
         }
         let request = Request { method: Method::GET, url: url.clone(), headers: headers.clone(), body: None };
         match send(net, request, deadline.within(LOOK_TIME_MAX)).await {

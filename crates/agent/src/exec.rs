@@ -25,9 +25,7 @@ pub(super) async fn perform(call: &Call, op: &ExecOp, deadline: Deadline) -> Out
     let performed = match (call.act, &op.observe) {
         (Act::Apply, _) => apply(call, op, deadline).await,
         (Act::Observe, Some(argv)) => observe(call, op, argv, deadline).await,
-        (Act::Observe, None) => {
-            Err(unknown("the stage names no program that tells whether it has happened (`observe`)"))
-        }
+        (Act::Observe, None) => Err(unknown("the stage has no `observe` command to check its outcome")),
     };
     performed.unwrap_or_else(|outcome| outcome)
 }

@@ -36,7 +36,7 @@ async fn apply(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Step<
 
 async fn observe(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Step<Outcome> {
     let Some(observe) = &op.observe else {
-        return Err(unknown("the stage says no way to look whether it has happened (`observe`)"));
+        return Err(unknown("the stage has no `observe` request to check its outcome"));
     };
     let url = url(&observe.url, "`observe.url`").map_err(|_| unknown("`observe.url` is not a URL"))?;
     let headers = headers(call, &op.headers, deadline).await.map_err(cannot_tell)?;
@@ -49,7 +49,7 @@ async fn observe(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Ste
         _ if status == observe.not_applied => {
             Ok(not_applied(format!("{words}: it has not happened"), Retry::Backoff))
         }
-        _ => Err(unknown(format!("{words}, which tells neither that it has happened nor that it has not"))),
+        _ => Err(unknown(format!("{words}, which matches neither `applied` nor `not_applied`"))),
     }
 }
 

@@ -128,7 +128,7 @@ async fn runs(program: &str, environment: impl Iterator<Item = &Text>, deadline:
     match there {
         true => Ok(()),
         false => {
-            let why = format!("`{program}` is no program that can be run here");
+            let why = format!("`{program}` is not an executable program on this host");
             Err::<(), Outcome>(not_applied(why, Retry::Never))
         }
     }

@@ -65,7 +65,7 @@ async fn stays(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Step<Str
             Err(words) => {
                 failed += 1;
                 if failed >= allowed {
-                    let why = format!("it did not stay so: {words} ({failed} times in a row)");
+                    let why = format!("the condition stopped holding: {words} ({failed} times in a row)");
                     return Err(not_applied(why, Retry::Never));
                 }
                 words

@@ -112,11 +112,13 @@ pub(super) fn unexpected(answer: &Answer, attempt: u32) -> Outcome {
         300..=399 => {
             let to = answer.headers.get(LOCATION).and_then(|to| to.to_str().ok()).unwrap_or_default();
             let to = answer.url.join(to).map_or_else(|_| "elsewhere".to_owned(), |url| place(&url));
-            let cure = "a request that changes something is not carried elsewhere; give the final URL";
+            let cure = "a request that changes something does not follow redirects; give the final URL";
             not_applied(format!("{words}, a redirect to {to}: {cure}"), Retry::Never)
         }
         400..=499 | 501 | 505 => not_applied(words, Retry::Never),
-        200..=299 => unknown(format!("{words}, which is not what was expected: it may be at work")),
+        200..=299 => {
+            unknown(format!("{words}, which is not an expected status: the request may still be in progress"))
+        }
         _ => unknown(words),
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<Verdict, Verdict> {
         return promoted(case, candidate);
     }
     if !state.is_primary() && state.chosen {
-        let why = format!("{name} was told to become the writer, and Patroni has yet to promote it");
+        let why = format!("{name} was asked to become the writer, and Patroni has yet to promote it");
         return Err(Verdict::Wait { awaited: Awaited::EarlierAttempt, why });
     }
     if case.request.patient {
@@ -95,7 +95,7 @@ pub(super) fn unfenced(case: Case<'_>, writer: &State) -> Vec<ServerId> {
 }
 
 fn idle(case: Case<'_>, (id, state): Seen<'_>) -> Result<(), Verdict> {
-    let why = format!("{}: a session of an earlier attempt is still at work", case.name(id));
+    let why = format!("{}: a session of an earlier attempt is still running", case.name(id));
     if state.busy { Err(Verdict::Wait { awaited: Awaited::EarlierAttempt, why }) } else { Ok(()) }
 }
 

@@ -41,7 +41,7 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
             return Err(format!("{name} was promoted"));
         }
         if state.chosen && !state.is_primary() {
-            return Err(format!("{name} was told to become the writer"));
+            return Err(format!("{name} was asked to become the writer"));
         }
         let is_beyond = by_promotion(state, writer).is_eq() && surplus(state, writer) != Surplus::None;
         if is_beyond && case.is_own(other) {

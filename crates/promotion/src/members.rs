@@ -64,7 +64,7 @@ impl Member {
             return Some(format!("the tags of {name} forbid it"));
         }
         (synchronous && !self.is_synchronous())
-            .then(|| format!("{name} is no synchronous standby (raise `synchronous_node_count`)"))
+            .then(|| format!("{name} is not a synchronous standby (raise `synchronous_node_count`)"))
     }
 }
 
@@ -137,7 +137,7 @@ mod tests {
             (vec![("/members/2/tags", json!({"nofailover": "yes"}))], "e1 to w2"),
             (vec![("/members/2/tags", json!({"failover_priority": -1}))], "e1 to w2"),
             (vec![("/members/3/role", json!("sync_standby"))], "e1 to w2"),
-            (vec![("/members/1/role", json!("sync_standby"))], "w1 is no synchronous standby"),
+            (vec![("/members/1/role", json!("sync_standby"))], "w1 is not a synchronous standby"),
             (vec![gone.clone()], "wait"),
             (vec![gone, ("/members/3/role", json!("leader"))], "w2 leads"),
             (vec![("/pause", json!(true))], "patronictl resume"),

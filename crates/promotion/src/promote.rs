@@ -121,7 +121,7 @@ fn one_cluster(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict>
         let name = case.name(other);
         let why = match (&candidate.log, &state.log) {
             (Log::Wal { system: own, .. }, Log::Wal { system, .. }) if own != system => format!(
-                "{new} and {name} belong to different database systems ({own} and {system}): {new} is no standby of \
+                "{new} and {name} belong to different database systems ({own} and {system}): {new} is not a standby of \
                  {name}"
             ),
             (Log::Gtids { executed: own, .. }, Log::Gtids { executed, .. }) if !own.is_like(executed) => {

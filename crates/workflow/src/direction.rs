@@ -20,7 +20,8 @@ pub struct Contradiction {
 
 impl Contradiction {
     /// Advice that resolves any contradiction.
-    pub const CURE: &str = "leave the region out of the stage, and it follows the move";
+    pub const CURE: &str =
+        "remove the region from the stage, so that the stage follows the direction of the move";
 }
 
 /// A capacity stage below this percentage does not make room for another region's clients.
@@ -37,11 +38,12 @@ impl Plan {
         };
         let each = self.stages.iter().enumerate().filter_map(|(position, stage)| {
             let (what, harms) = match stage.op.itself() {
-                Op::Database(op) if op.role == DatabaseRole::Writer && op.region == from => {
-                    (format!("makes {from} the writer of `{}`, and {from} is left", op.cluster), true)
-                }
+                Op::Database(op) if op.role == DatabaseRole::Writer && op.region == from => (
+                    format!("makes {from} the writer of `{}`, but {from} is the source region", op.cluster),
+                    true,
+                ),
                 Op::Database(op) if op.role == DatabaseRole::Reader && op.region == to => {
-                    (format!("makes {to} a reader of `{}`, and {to} is moved to", op.cluster), true)
+                    (format!("makes {to} a reader of `{}`, but {to} is the target region", op.cluster), true)
                 }
                 Op::Dial(op) => {
                     let share = |region: &str| op.shares.get(region).copied().unwrap_or_default();
@@ -56,10 +58,13 @@ impl Plan {
                     let harms = services.any(|id| config.services[id].switched_by == SwitchedBy::Workflow);
                     let names: Vec<&str> = op.services().collect();
                     let names = names.join("`, `");
-                    (format!("sends the clients of `{names}` to {from}, and {from} is left"), harms)
+                    (
+                        format!("sends the clients of `{names}` to {from}, but {from} is the source region"),
+                        harms,
+                    )
                 }
                 Op::Capacity(op) if op.region == from && op.percent >= ROOM_PERCENT && !makes_room(to) => {
-                    (format!("adds capacity in {from}, and {from} is left"), false)
+                    (format!("adds capacity in {from}, but {from} is the source region"), false)
                 }
                 _ => return None,
             };

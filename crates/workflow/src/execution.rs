@@ -224,14 +224,14 @@ impl Execution {
             } else if let Some(overdue) = stage.in_flight.overdue(intent.index) {
                 if around.now >= overdue {
                     let outcome =
-                        Outcome::Unknown { reason: "the agent has never answered".to_owned(), shut: None };
+                        Outcome::Unknown { reason: "the agent never answered".to_owned(), shut: None };
                     next.records.push(self.answer(stage, intent.index, act, outcome, false, around));
                 } else {
                     next.wake(overdue);
                 }
             } else if !self.has_turn(stage) && act == Act::Apply {
                 // The call was never handed out, and that is certain: no other process could have done it.
-                let reason = "not begun: the execution is ending".to_owned();
+                let reason = "not started: the execution is ending".to_owned();
                 let outcome = Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
                 next.records.push(self.answer(stage, intent.index, act, outcome, true, around));
             }
@@ -479,7 +479,7 @@ impl std::fmt::Display for Hold {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Operator(by) => by.fmt(f),
-            Self::Timeout => f.write_str("its time was up"),
+            Self::Timeout => f.write_str("the execution timed out"),
         }
     }
 }

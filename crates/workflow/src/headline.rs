@@ -49,7 +49,7 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
         [(region, writer)] => {
             let gap = match &each.gap {
                 Some(gap) if each.to.iter().any(|to| to == region) => {
-                    format!("; for {gap} s before that nobody could")
+                    format!("; writes were unavailable for {gap} s before that")
                 }
                 _ => String::new(),
             };
@@ -74,7 +74,7 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
 }
 
 fn unfenced(old: &str) -> String {
-    format!("; {old} could not be fenced, and whoever reaches it may still write there")
+    format!("; {old} could not be fenced, and clients that reach it may still write there")
 }
 
 fn nobody(name: &str, each: &Move, (seen, all): (&SeenDatabase, &Seen), view: &ExecutionView) -> String {
@@ -92,7 +92,7 @@ fn nobody(name: &str, each: &Move, (seen, all): (&SeenDatabase, &Seen), view: &E
     let since = seen.nobody_since.map_or_else(String::new, |since| format!(" since {}", moment(since)));
     let who = match hidden {
         false => format!("Nobody can write to `{name}`{since}: {nodes}"),
-        true => format!("Nobody who can be seen writes to `{name}`{since}: {nodes}"),
+        true => format!("No reachable server accepts writes to `{name}`{since}: {nodes}"),
     };
     // Running the move again would lead to the server that has just gone silent.
     let is_silent =
@@ -115,7 +115,7 @@ fn unseen(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String {
             let place = shut.region.as_ref().map_or_else(String::new, |region| format!(" in {region}"));
             let since = moment(shut.since);
             let who = format!(
-                "Applications were shut out of `{name}`{place} at {since}, and nobody else was made its writer"
+                "Applications were shut out of `{name}`{place} at {since}, and no other server was promoted"
             );
             format!("{who}{}", back(each, all, view))
         }
@@ -137,7 +137,7 @@ fn service(name: &str, each: &Move, seen: &Seen, view: &ExecutionView) -> String
         .filter_map(|region| Some((region, seen.regions.get(region).filter(|seen| !seen.health.serves())?)))
         .collect();
     let words = regions.iter().map(|region| match lost.get(region) {
-        Some(lost) => format!("{region}, which is {} since {}", lost.health, moment(lost.since)),
+        Some(lost) => format!("{region}, which has been {} since {}", lost.health, moment(lost.since)),
         None => region.clone(),
     });
     let words = words.collect::<Vec<_>>().join(" and ");
@@ -166,11 +166,13 @@ fn back(each: &Move, seen: &Seen, view: &ExecutionView) -> String {
                 .push(format!("To run it again: {}", run(&view.workflow, &view.deactivate, &view.activate))),
         },
         None if view.state == State::Paused => {}
-        None => ways.push("It is being worked on".to_owned()),
+        None => ways.push("The execution is still running".to_owned()),
     }
     if let Some(Shut { region, way_back, .. }) = each.shut.as_ref().filter(|shut| !shut.way_back.is_empty()) {
         let place = region.as_ref().map_or_else(String::new, |region| format!(" in {region}"));
-        ways.push(format!("This lets applications in again{place}, if nobody else was promoted: {way_back}"));
+        ways.push(format!(
+            "To let applications write again{place}, if no other server was promoted: {way_back}"
+        ));
     }
     ways.iter().map(|way| format!(". {way}")).collect()
 }

@@ -113,7 +113,7 @@ impl Obligation {
                     next.records.push(self.answer(*act, intent.index, outcome.clone(), false, around));
                 } else if let Some(overdue) = self.in_flight.overdue(intent.index) {
                     if around.now >= overdue {
-                        let reason = "the agent has never answered".to_owned();
+                        let reason = "the agent never answered".to_owned();
                         next.records.push(self.answer(
                             *act,
                             intent.index,

@@ -36,9 +36,10 @@ impl Execution {
                     }
                 }),
                 Word::Cancel => match &self.ending {
-                    None if self.main_is_over() => {
-                        Err(format!("`{}` has done its work: skip what is left, and it ends", self.id))
-                    }
+                    None if self.main_is_over() => Err(format!(
+                        "`{}` has finished its main stages: skip the remaining stages to end it",
+                        self.id
+                    )),
                     None => Ok(()),
                     Some(Ending::Cancelled(by)) => Err(format!("`{}` is being cancelled ({by})", self.id)),
                     Some(Ending::Failed { stage, .. }) => {
@@ -85,8 +86,10 @@ impl Execution {
                 self.id
             )),
             ([], _) => {
-                let waits =
-                    format!("no stage of `{}` can be told to {what}; these orders are possible", self.id);
+                let waits = format!(
+                    "no stage of `{}` accepts the order `{what}`; these orders are possible",
+                    self.id
+                );
                 let commands = waiting.iter().flat_map(|stage| {
                     let name = Some(stage.plan.name.as_str());
                     stage.choices().iter().map(move |word| command(*word, &self.id.0, name))
@@ -94,7 +97,7 @@ impl Execution {
                 Err(lines(&waits, commands))
             }
             (several, _) => {
-                let which = format!("more than one stage of `{}` can be told to {what}", self.id);
+                let which = format!("more than one stage of `{}` accepts the order `{what}`", self.id);
                 let named = |stage: &&Stage| command(what, &self.id.0, Some(&stage.plan.name));
                 Err(lines(&which, several.iter().map(named)))
             }
@@ -187,7 +190,7 @@ impl Stage {
                 Err(format!("{} has approved `{name}` already: somebody else has to", by.who))
             }
             Word::Skip if self.takes_several() => {
-                Err(format!("`{name}` takes the approval of several persons, so that one cannot skip it"))
+                Err(format!("`{name}` needs the approval of several persons, so one person cannot skip it"))
             }
             _ => Ok(()),
         }
@@ -249,7 +252,7 @@ impl Stage {
             }
             (Word::Applied, _) => {
                 self.touched = true;
-                self.words = format!("done, says {by}");
+                self.words = format!("marked as done by {by}");
                 if let Some(database) = self.plan.op.database()
                     && database.role == DatabaseRole::Writer
                     && database.spanning_patroni().is_none()

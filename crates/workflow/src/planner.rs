@@ -62,24 +62,24 @@ impl Workflow {
             .or(self.deactivate.filter(|region| Some(*region) != activate))
             .or(activate.and_then(|to| other(config, to)));
         let deactivate = deactivate.ok_or_else(|| {
-            Unplannable::new("which region shall be left?").help("name it with `deactivate`")
+            Unplannable::new("the source region is not known").help("name it with `deactivate`")
         })?;
         let activate = match (activate, &self.activate) {
             (Some(region), _) => region,
             (None, Target::FirstFit(order)) => {
                 let mut candidates = order.iter().copied().filter(|region| *region != deactivate);
                 candidates.find(|region| fit(*region)).ok_or_else(|| {
-                    Unplannable::new("no region that could be moved to is healthy")
-                        .help("name one with `activate` if you must")
+                    Unplannable::new("no possible target region is healthy")
+                        .help("to move anyway, name the target with `activate`")
                 })?
             }
             (None, _) => other(config, deactivate).ok_or_else(|| {
-                Unplannable::new("which region shall be moved to?").help("name it with `activate`")
+                Unplannable::new("the target region is not known").help("name it with `activate`")
             })?,
         };
         if activate == deactivate {
             let name = config.regions.name(activate);
-            return Err(Unplannable::new(format!("`{name}` cannot be both left and moved to")));
+            return Err(Unplannable::new(format!("`{name}` cannot be both the source and the target")));
         }
         Ok(Ends { activate, deactivate })
     }
@@ -265,15 +265,17 @@ fn workloads(
                     is_workload(name).then(|| (name.clone(), count))
                 };
                 workloads.replicas = entries.iter().map(read).collect::<Option<_>>().ok_or_else(|| {
-                    Unplannable::new("`replicas` has something else than workloads and their pods")
+                    Unplannable::new("`replicas` must map workloads to numbers of pods")
                         .help("write it like `{deployment/web: 12, statefulset/cart: 3}`")
                 })?;
             }
             // An alias for the region, as in other agents' specs.
             ("cluster", _) => {}
             _ => {
-                return Err(Unplannable::new(format!("`{key}` means nothing to the region's Kubernetes"))
-                    .help("it takes `namespace` and `replicas`; a `hook` gets all other keys"));
+                return Err(Unplannable::new(format!(
+                    "`{key}` is not a valid key for a region that uses Kubernetes"
+                ))
+                .help("it takes `namespace` and `replicas`; a `hook` gets all other keys"));
             }
         }
     }
@@ -301,7 +303,7 @@ fn bootstrap(config: &Config, id: ClusterId) -> Result<Op, Unplannable> {
     };
     let [group] = cluster.groups.as_slice() else {
         return Err(Unplannable::new(format!("cluster `{name}` consists of several groups"))
-            .help("one is founded anew: give each group a cluster of its own"));
+            .help("only one group can be bootstrapped: give each group a cluster of its own"));
     };
     let members = config.groups[*group].members.iter().filter_map(|member| match &member.endpoint {
         Endpoint::Port(address) => Some((config.regions.name(member.region).to_string(), address.clone())),

@@ -51,7 +51,7 @@ impl Execution {
         match stage.settled_itself.as_ref().filter(|_| *what == Word::Approve) {
             None => Ok(()),
             Some(why) => Err(format!(
-                "{why}, so there is nothing to approve any more; this goes on without: {}",
+                "{why}, so there is nothing to approve any more; to continue without an approval: {}",
                 command(Word::Retry, &self.id.0, None)
             )),
         }
@@ -115,15 +115,15 @@ impl Execution {
         let since = moment(region.since);
         match health {
             Health::NoQuorum | Health::Unreachable => match region.episode {
-                _ if region.health.serves() => Some(format!("{name} serves again since {since}")),
+                _ if region.health.serves() => Some(format!("{name} has been serving again since {since}")),
                 Some(later) if later > *generation => {
-                    Some(format!("{name} has served again, and turned once more at {since}"))
+                    Some(format!("{name} recovered, and failed again at {since}"))
                 }
                 _ => None,
             },
             Health::Degraded if region.health != Health::Healthy => None,
             Health::Healthy if region.health.serves() => None,
-            _ => Some(format!("{name} is {} since {since}", region.health)),
+            _ => Some(format!("{name} has been {} since {since}", region.health)),
         }
     }
 
@@ -134,7 +134,7 @@ impl Execution {
         };
         let lost = seen.regions.get(region).filter(|lost| lost.since > self.started)?;
         Some(format!(
-            "it gives way to `{workflow}`: {region} is {} since {}",
+            "it gives way to `{workflow}`: {region} has been {} since {}",
             lost.health,
             moment(lost.since)
         ))
@@ -189,7 +189,7 @@ impl Execution {
         let mut nodes = seen.databases.get(&op.cluster)?.nodes.iter();
         let (region, node) = nodes.find(|(region, node)| **region != op.region && back(node))?;
         let since = moment(node.since);
-        Some((format!("the database in {region} answers again since {since}"), node.seen))
+        Some((format!("the database in {region} has been reachable again since {since}"), node.seen))
     }
 
     /// A region is lost, but its old writer answers: it can be fenced, and no operator need be asked. This does not

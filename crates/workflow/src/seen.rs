@@ -87,11 +87,11 @@ impl NodeRole {
     pub fn words(self) -> &'static str {
         match self {
             Self::Writer => "takes writes",
-            Self::Stuck => "is a primary whose commits do not come through",
+            Self::Stuck => "is a primary whose commits do not complete",
             Self::Fenced => "is fenced (applications cannot write there)",
             Self::Standby => "is a standby",
             Self::Refuses => "refuses connections",
-            Self::Silent => "does not answer (whoever reaches it may still write there)",
+            Self::Silent => "does not answer (clients that reach it may still write there)",
         }
     }
 }

@@ -61,7 +61,7 @@ impl Execution {
                 (None, Some(Hold::Operator(by))) => (State::Paused, Some(by.to_string())),
                 (None, Some(Hold::Timeout)) => {
                     let time = pointsman_base::show_span(self.plan.timeout);
-                    (State::Paused, Some(format!("its time of {time} was up")))
+                    (State::Paused, Some(format!("timed out after {time}")))
                 }
                 (None, None) => match self.stages.iter().find(|stage| stage.waits_for_operator()) {
                     Some(stage) => {

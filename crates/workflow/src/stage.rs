@@ -271,7 +271,9 @@ impl Stage {
             return then;
         }
         match then {
-            Then::Unresolved => Then::Fail { why: format!("nobody can tell whether it was done: {heard}") },
+            Then::Unresolved => {
+                Then::Fail { why: format!("it is unknown whether the stage took effect: {heard}") }
+            }
             Then::Fenced => Then::Fail { why: format!("someone else owns its target now: {heard}") },
             // The question is all that an approval is for.
             Then::Ask if matches!(self.plan.op, Op::Approval(_)) => then,
@@ -461,11 +463,11 @@ impl Stage {
         }
         let heard = match self.phase {
             Phase::Asking { .. } => "nobody has decided",
-            _ if self.words.is_empty() => "nothing was heard",
+            _ if self.words.is_empty() => "the agent reported nothing",
             _ => &self.words,
         };
         let span = pointsman_base::show_span(self.plan.policy.timeout);
-        self.words = format!("its time of {span} was up: {heard}");
+        self.words = format!("timed out after {span}: {heard}");
         self.fail(at);
         Ok(())
     }

@@ -263,7 +263,7 @@ impl ExecutionView {
     pub(super) fn end_words(&self) -> String {
         let ended = self.ended.map_or_else(String::new, |ended| format!(" since {}", moment(ended)));
         let why = self.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
-        format!("`{}` is over{ended}{why}", self.id)
+        format!("`{}` has been over{ended}{why}", self.id)
     }
 
     /// Time from its admission to its end, by the wall clock; `None` while it is open.

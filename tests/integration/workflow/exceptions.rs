@@ -31,9 +31,14 @@ const READER: &str = "agent: database, spec: {cluster: petstore, role: reader}";
 fn the_rest_goes_on_whatever_becomes_of_the_stage() {
     let later = "`first` failed, and may still take effect";
     for (stage, fate, why, heard) in [
-        (BLIND, Fate::IdleUnknown, later, "nobody can tell whether it was done: no answer in time"),
-        (BLIND, Fate::DoneUnknown, later, "nobody can tell whether it was done: no answer in time"),
-        (SEEN, Fate::IdleUnknown, later, "nobody can tell whether it was done: cannot be told from here"),
+        (BLIND, Fate::IdleUnknown, later, "it is unknown whether the stage took effect: no answer in time"),
+        (BLIND, Fate::DoneUnknown, later, "it is unknown whether the stage took effect: no answer in time"),
+        (
+            SEEN,
+            Fate::IdleUnknown,
+            later,
+            "it is unknown whether the stage took effect: cannot be told from here",
+        ),
         (BLIND, Fate::Stale, "`first` failed", "someone else owns its target now: someone is ahead"),
         (
             READER,

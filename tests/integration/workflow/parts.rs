@@ -171,7 +171,7 @@ fn what_is_under_finally_runs_however_it_went() {
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "tidy");
     let of = whole(&run);
-    assert!(refused(&mut run, of, Word::Cancel).contains("has done its work"));
+    assert!(refused(&mut run, of, Word::Cancel).contains("has finished its main stages"));
     perform(&mut run, "tidy", Fate::Honest);
     assert_eq!(over(&run), (State::Succeeded, String::new()));
     let last = run.engine.settled().next().unwrap().stages.last().unwrap().clone();

@@ -99,7 +99,7 @@ stages:
         late.sleep_till_woken();
         settle(&mut late);
     }
-    assert_eq!(view(&late).why.as_deref(), Some("its time of 1m was up"));
+    assert_eq!(view(&late).why.as_deref(), Some("timed out after 1m"));
     let mut paused = begun(EVENTFUL);
     let all = whole(&paused);
     say(&mut paused, all, Word::Pause);
@@ -142,9 +142,12 @@ fn whatever_waits_for_a_person_ends_with_the_outage_that_began_it() {
             }
             settle(&mut run);
         }
-        ended(&run, "region-b serves again since");
+        ended(&run, "region-b has been serving again since");
         let late = refused(&mut run, pointsman_workflow::Subject::Execution(id), Word::Approve);
-        assert!(late.contains("is over since") && late.contains("region-b serves again"), "{waits}: {late}");
+        assert!(
+            late.contains("has been over since") && late.contains("region-b has been serving again"),
+            "{waits}: {late}"
+        );
         assert!(run.world.done.keys().all(|key| key.ends_with("/prescale")), "{waits}: {:?}", run.world.done);
         // The next outage can be handled, on the same database too.
         run.start(&plan(RIVAL), flip(3)).unwrap();
@@ -165,7 +168,7 @@ fn each_that_waits_ends_with_the_outage() {
     assert_eq!(run.engine.len(), 2);
     let well = sight(&run, Health::Healthy, AS_BEFORE);
     look(&mut run, &well);
-    ended(&run, "region-b serves again");
+    ended(&run, "region-b has been serving again");
     assert_eq!(run.engine.settled().count(), 2);
 }
 
@@ -186,7 +189,7 @@ fn killed_at_any_point_it_still_ends_with_its_reason() {
             }
             run.crash(0, |_| Fate::Honest);
         }
-        ended(&run, "region-b serves again");
+        ended(&run, "region-b has been serving again");
     }
 }
 
@@ -202,7 +205,7 @@ fn what_was_changed_keeps_it_open_until_that_is_undone() {
     look(&mut run, &fenced);
     assert_eq!((run.engine.len(), state(&run, "promote").as_str()), (1, "failed"));
     let stays = view(&run).stays_because.unwrap();
-    assert!(stays.starts_with("region-b serves again since "), "{stays}");
+    assert!(stays.starts_with("region-b has been serving again since "), "{stays}");
     assert!(
         stays.ends_with("it stays open, because `demote`, `promote` may have changed something"),
         "{stays}"
@@ -248,7 +251,7 @@ stages:
     assert_eq!(run.engine.len(), 1);
     let seen = dialled(&run, "ada");
     look(&mut run, &seen);
-    ended(&run, "region-b serves again");
+    ended(&run, "region-b has been serving again");
 }
 
 #[test]
@@ -271,14 +274,17 @@ fn a_persons_question_ends_when_the_old_writer_answers() {
     // While the execution waits to end, the promotion can no longer be approved.
     let of_promote = of(&run, "promote");
     let refusal = refused(&mut run, of_promote, Word::Approve);
-    assert!(refusal.starts_with("the database in region-b answers again since 2026-11-21T"), "{refusal}");
+    assert!(
+        refusal.starts_with("the database in region-b has been reachable again since 2026-11-21T"),
+        "{refusal}"
+    );
     assert!(refusal.contains("pointsman workflow retry rival-0-"), "{refusal}");
     run.sleep(9 * SECOND);
     look(&mut run, &back);
     assert_eq!(run.engine.len(), 1, "it may be gone again in a moment");
     run.sleep(SECOND);
     look(&mut run, &back);
-    ended(&run, "the database in region-b answers again");
+    ended(&run, "the database in region-b has been reachable again");
 }
 
 #[test]
@@ -301,7 +307,7 @@ fn what_a_person_has_left_gives_way_to_a_later_outage() {
         run
     };
     let mut run = left(false);
-    ended(&run, "it gives way to `eventful`: region-b is no_quorum since");
+    ended(&run, "it gives way to `eventful`: region-b has been no_quorum since");
     run.start(&plan(EVENTFUL), flip(1)).unwrap();
     // An operator who started the workflow during this outage is working on it: it does not give way.
     assert_eq!(left(true).engine.len(), 1);

@@ -132,7 +132,7 @@ fn what_cannot_be_stored_is_forgotten_and_may_be_asked_again() {
     run.batch = None;
     assert_eq!(run.engine.store_failed("no space left", run.now.mono, &mut run.rng), [receipt]);
     let refusal = run.start(&plan, flip(1)).unwrap_err();
-    assert_eq!(refusal, Refusal::Closed("the store fails: no space left".into()));
+    assert_eq!(refusal, Refusal::Closed("the store is failing: no space left".into()));
     // The engine retries the store by itself, at growing intervals.
     let wake = run.engine.wake().unwrap();
     assert_eq!(wake.since(run.now.mono), Duration::from_millis(100));
@@ -161,7 +161,7 @@ fn an_outcome_that_cannot_be_stored_is_not_lost() {
     run.advance();
     assert_eq!(state(&run, "prescale"), "running", "not believed before it is durable");
     assert_eq!(view(&run).state, State::Paused);
-    assert_eq!(view(&run).why.as_deref(), Some("the store fails: no space left on device"));
+    assert_eq!(view(&run).why.as_deref(), Some("the store is failing: no space left on device"));
     run.sleep_till_woken();
     settle(&mut run);
     assert_eq!(state(&run, "prescale"), "applied");
@@ -208,7 +208,7 @@ stages:
     }
     assert_eq!((view(&run).state, stages(&run).len()), (State::Paused, 0));
     let why = view(&run).why.unwrap();
-    assert_eq!(why, "its time of 1m was up");
+    assert_eq!(why, "timed out after 1m");
     let decision = view(&run).decisions.remove(0);
     assert_eq!((decision.stage, decision.choices), (None, vec![Word::Resume, Word::Cancel]));
     let of = whole(&run);
@@ -348,7 +348,7 @@ stages:
     perform(&mut run, "it", Fate::Refused(Retry::Backoff));
     run.sleep(60 * SECOND);
     settle(&mut run);
-    assert_eq!(view(&run).stages[0].why, "its time of 10s was up: not now");
+    assert_eq!(view(&run).stages[0].why, "timed out after 10s: not now");
 }
 
 #[test]
@@ -532,7 +532,7 @@ fn an_obligation_is_tried_until_it_is_paid_and_keeps_its_region_out() {
         }
     }
     let refusal = run.start(&forth, flip(2)).unwrap_err().to_string();
-    assert!(refusal.starts_with("region-a still owes (obligation "), "{refusal}");
+    assert!(refusal.starts_with("region-a has an open obligation ("), "{refusal}");
     // The region is down for an hour, restarts included: the intervals between attempts grow up to a minute.
     let (mut tries, began) = (0, run.now.wall);
     let mut longest = Duration::ZERO;
@@ -598,7 +598,7 @@ fn words_that_do_not_fit_are_refused_with_what_would() {
     let mut run = begun(EVENTFUL);
     let id = view(&run).id;
     let unknown = Subject::Execution(pointsman_workflow::ExecutionId("eventful-7-xxxx".into()));
-    assert!(refused(&mut run, unknown, Word::Pause).contains("there is no execution `eventful-7-xxxx`"));
+    assert!(refused(&mut run, unknown, Word::Pause).contains("there is no open execution `eventful-7-xxxx`"));
     let nowhere = Subject::Stage { execution: id.clone(), stage: "promot".into() };
     assert!(refused(&mut run, nowhere, Word::Skip).contains("has no stage `promot`, only prescale, demote"));
     let running = of(&run, "promote");

@@ -54,9 +54,9 @@ fn a_fence_that_stands_is_told_whatever_later_attempts_say() {
     let shown = view(&run);
     assert_eq!(shown.stages[0].why, "region-b was not fenced, and nothing was changed");
     let expected = format!(
-        "Applications were shut out of `petstore` in region-b at 2026-11-21T09:00:00Z, and nobody else was made its \
-         writer. To continue: pointsman workflow retry {id} --reason \"…\". This lets applications in again in \
-         region-b, if nobody else was promoted: ALTER ROLE \"app\" LOGIN; ALTER ROLE \"odd \"\"one\" LOGIN"
+        "Applications were shut out of `petstore` in region-b at 2026-11-21T09:00:00Z, and no other server was \
+         promoted. To continue: pointsman workflow retry {id} --reason \"…\". To let applications write again in \
+         region-b, if no other server was promoted: ALTER ROLE \"app\" LOGIN; ALTER ROLE \"odd \"\"one\" LOGIN"
     );
     assert_eq!(shown.headline, expected);
     // The observed roles of the nodes decide which region can write now.
@@ -97,7 +97,10 @@ fn a_fence_that_stands_is_told_whatever_later_attempts_say() {
     assert_eq!(line(&shown, &early), shown.headline);
     let now = line(&shown, &seen(&run, &[("region-a", NodeRole::Writer), ("region-b", NodeRole::Fenced)]));
     assert!(
-        now.ends_with(&format!("in region-a since {}; for 64.000 s before that nobody could", at(&run))),
+        now.ends_with(&format!(
+            "in region-a since {}; writes were unavailable for 64.000 s before that",
+            at(&run)
+        )),
         "{now}"
     );
     // The old writer could not be fenced, and has not answered since.
@@ -106,7 +109,7 @@ fn a_fence_that_stands_is_told_whatever_later_attempts_say() {
     let mut hidden = seen(&run, &[("region-a", NodeRole::Writer), ("region-b", NodeRole::Silent)]);
     assert!(
         line(&late, &hidden)
-            .ends_with("region-b could not be fenced, and whoever reaches it may still write there")
+            .ends_with("region-b could not be fenced, and clients that reach it may still write there")
     );
     let later = run.now.after(std::time::Duration::from_secs(1)).wall;
     hidden.databases.get_mut("petstore").unwrap().nodes.get_mut("region-b").unwrap().since = later;
@@ -140,8 +143,12 @@ stages:
         line(&shown, &seen("region-a", Health::NoQuorum)),
         "Clients of `petstore` are sent to region-a"
     );
-    let lost = "Clients of `petstore` are sent to region-b, which is no_quorum since 2026-11-21T09:00:00Z";
-    assert_eq!(line(&shown, &seen("region-b", Health::NoQuorum)), format!("{lost}. It is being worked on"));
+    let lost =
+        "Clients of `petstore` are sent to region-b, which has been no_quorum since 2026-11-21T09:00:00Z";
+    assert_eq!(
+        line(&shown, &seen("region-b", Health::NoQuorum)),
+        format!("{lost}. The execution is still running")
+    );
     perform(&mut run, "warm", Fate::Refused(Retry::Never));
     let (id, shown) = (view(&run).id, view(&run));
     let goes_on = format!("{lost}. To continue: pointsman workflow retry {id} --reason \"…\"");

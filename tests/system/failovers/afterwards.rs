@@ -67,7 +67,7 @@ fn a_finished_move_is_not_recommended_again_while_its_writer_is_frozen() {
     let mut shown = String::new();
     until("the headline to show the outage", PATIENCE, || {
         shown = world.describe("show");
-        shown.contains("Nobody who can be seen")
+        shown.contains("No reachable server accepts writes")
     });
     ams.resume();
     assert!(!shown.contains("--to ams"), "{shown}");

@@ -64,7 +64,7 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
                 Ok(outcome) => outcome,
                 Err(_) => match deadline.bound(asking.close(&mut keys)).await {
                     Ok(outcome) => outcome,
-                    Err(_) => unknown("etcd does not answer, so that the call cannot be taken back"),
+                    Err(_) => unknown("etcd does not answer, so the call cannot be withdrawn"),
                 },
             }
         }
@@ -192,7 +192,7 @@ impl Asking<'_> {
     fn at_work(&self, seen: &Seen) -> Option<Outcome> {
         let started =
             seen.started.as_ref().filter(|started| seen.locked && started.value.token <= self.token)?;
-        Some(unknown(format!("agent {} is still at work", started.value.agent)))
+        Some(unknown(format!("agent {} is still running", started.value.agent)))
     }
 
     fn unanswered(&self) -> Outcome {
@@ -202,7 +202,7 @@ impl Asking<'_> {
                 let topic = &self.bus.kafka.topic;
                 self.unbegun(&format!("no agent has taken it from topic `{topic}` in time"))
             }
-            (Act::Observe, None) => unknown("no agent has looked in time"),
+            (Act::Observe, None) => unknown("no agent checked the outcome in time"),
         }
     }
 }

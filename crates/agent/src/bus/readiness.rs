@@ -52,7 +52,7 @@ pub(crate) async fn ready(net: &Net, op: &RemoteOp, bus: &Bus, deadline: Deadlin
 async fn ask(keys: &Keys, topic: &str, op: &Op, until: Deadline) -> Result<Vec<Finding>, String> {
     let (mut agents, _) = keys.list::<Presence>(&format!("agents/{topic}/")).await?;
     if agents.is_empty() {
-        return Ok(vec![Finding::stops(format!("none takes calls from topic `{topic}`"))]);
+        return Ok(vec![Finding::stops(format!("no agent takes calls from topic `{topic}`"))]);
     }
     agents.retain(|_, agent| agent.answers);
     let lease = keys.lease().await?;

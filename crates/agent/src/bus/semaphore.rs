@@ -163,7 +163,7 @@ impl Seen {
             Some(outcome @ Outcome::Unknown { .. }) if waits => Some(outcome.clone()),
             Some(outcome) if waits => Some(not_applied(outcome.words().1)),
             None if waits && !self.locked => {
-                Some(unknown(format!("agent {} has vanished while it was at work", started.agent)))
+                Some(unknown(format!("agent {} has vanished while it was running the call", started.agent)))
             }
             _ => None,
         }
@@ -199,7 +199,7 @@ impl Seen {
             .filter(|other| !overtakes && self.became().is_none() && other.agent != me && now < other.until);
         match (unseen, act) {
             (Some(other), _) if other.until < request.deadline => Turn::Wait(other.until),
-            (Some(_), _) => Turn::Leave("another agent may be at work until its time is up"),
+            (Some(_), _) => Turn::Leave("another agent may be running the call until its deadline"),
             (None, Act::Apply) => Turn::Act,
             (None, Act::Observe) => Turn::Look,
         }

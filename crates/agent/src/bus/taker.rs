@@ -215,11 +215,11 @@ impl Taker {
             overtakes: order.op.refuses_old_tokens(),
         };
         match seen.turn(asked, &self.name, now) {
-            Turn::Leave(why) => debug!(%call, token = %order.token, "{call} is left alone: {why}"),
+            Turn::Leave(why) => debug!(%call, token = %order.token, "{call} is ignored: {why}"),
             Turn::Wait(until) => drop(tokio::spawn(Arc::clone(self).take_at(until, command.clone()))),
             Turn::Late => {
                 let late = show_span(now.duration_since(command.expires).unsigned_abs());
-                warn!(event = "agent.late", %call, "{call} is left alone: it comes {late} late by this clock");
+                warn!(event = "agent.late", %call, "{call} is ignored: it is {late} late by the clock of this host");
             }
             Turn::Look => drop(tokio::spawn(Arc::clone(self).look(keys.clone(), command.clone(), seen))),
             Turn::Act => {
@@ -266,7 +266,7 @@ impl Taker {
             match keys.conclude(&call, &seen, revision, &result).await {
                 Ok(true) => break,
                 Ok(false) => {
-                    warn!(event = "agent.superseded", %call, "{call} was begun anew elsewhere before this ended");
+                    warn!(event = "agent.superseded", %call, "{call} was restarted by another agent before this attempt ended");
                     break;
                 }
                 Err(_) => self.mend(&mut keys).await,
@@ -282,7 +282,7 @@ impl Taker {
         if let Some(other) = other
             && let Err(why) = self.worker.learn(&call, other.token).await
         {
-            warn!(event = "agent.missed", %call, "{call} cannot be looked at: {why}");
+            warn!(event = "agent.missed", %call, "the outcome of {call} cannot be checked: {why}");
             return;
         }
         let order = in_time(&command, Clock.now().wall);

@@ -50,11 +50,11 @@ pub async fn try_agents(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Resu
 
     // None of these may be begun.
     let refused = [
-        ("leaves a call alone that etcd does not have", "unasked"),
-        ("leaves a call alone after a newer one", "older"),
-        ("leaves a call alone that was given up", "closed"),
-        ("leaves a call alone whose message was changed", "changed"),
-        ("leaves a call alone that has expired", "expired"),
+        ("ignores a call that is not in etcd", "unasked"),
+        ("ignores a call that a newer one has superseded", "older"),
+        ("ignores a call that was withdrawn", "closed"),
+        ("ignores a call whose message was changed", "changed"),
+        ("ignores a call that has expired", "expired"),
     ];
     for (_, stage) in refused {
         let message = trial.message(stage, Act::Apply);
@@ -79,17 +79,17 @@ pub async fn try_agents(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Resu
     let looked = trial.look("looked").await?;
 
     let mut tried = vec![
-        ("does what it is told", applied(&once)),
+        ("performs a valid call", applied(&once)),
         ("does not do it again if the message comes twice", trial.unchanged("once", &once).await?),
     ];
     for (what, stage) in refused {
         let seen = trial.read(stage).await?;
         let begun = seen.started.is_some() || seen.result.is_some();
-        tried.push((what, if begun { Err("it begins it".to_owned()) } else { Ok(()) }));
+        tried.push((what, if begun { Err("the agent starts the call".to_owned()) } else { Ok(()) }));
     }
     let silent = || Err("it does not answer".to_owned());
-    tried.push(("goes on after a message that nobody can read", next.as_ref().map_or_else(silent, applied)));
-    tried.push(("looks what became of another agent's call", looked.map_or_else(silent, |_| Ok(()))));
+    tried.push(("continues after an unreadable message", next.as_ref().map_or_else(silent, applied)));
+    tried.push(("checks the outcome of another agent's call", looked.map_or_else(silent, |_| Ok(()))));
     if let Some(restart) = restart {
         restart()?;
         trial.send(&first).await?;
@@ -183,7 +183,7 @@ impl Trial {
     async fn unchanged(&self, stage: &str, before: &Seen) -> Result<Result<(), String>, String> {
         let now = self.read(stage).await?;
         let same = (&now.started, &now.result) == (&before.started, &before.result);
-        Ok(if same { Ok(()) } else { Err("it answers anew".to_owned()) })
+        Ok(if same { Ok(()) } else { Err("the agent answers a second time".to_owned()) })
     }
 }
 

@@ -70,21 +70,21 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
     let mut contact = Contact::new(deadline.left());
     let refused = |error: MysqlFailure| not_applied(format!("{member}: {error}"), Retry::Backoff);
     let mut session = open(&mut contact, net, op, &op.members[first].1).await.map_err(refused)?;
-    pointsman_log::info!(member, cluster = op.cluster, "founds the cluster anew");
+    pointsman_log::info!(member, cluster = op.cluster, "bootstrapping the cluster");
     match session.query(&contact, BOOTSTRAP).await {
         Ok(_) => {}
         // The server has refused it.
         Err(error) if error.code.is_some() => return Err(refused(error)),
-        Err(error) => return Err(unknown(format!("{member} was told to found the cluster anew: {error}"))),
+        Err(error) => return Err(unknown(format!("{member} was asked to bootstrap the cluster: {error}"))),
     }
     while self::next(&look(net, op, deadline).await) != Next::Nothing {
         if !super::task::pause(deadline).await {
             return Err(unknown(format!(
-                "{member} was told to found the cluster anew, and has no quorum yet"
+                "{member} was asked to bootstrap the cluster, and has no quorum yet"
             )));
         }
     }
-    Ok(done(op, &format!("was founded anew by {member}"), Some(op.members[first].0.clone())))
+    Ok(done(op, &format!("was bootstrapped from {member}"), Some(op.members[first].0.clone())))
 }
 
 fn done(op: &BootstrapOp, how: &str, region: Option<String>) -> Outcome {
@@ -108,7 +108,7 @@ fn question(op: &BootstrapOp, first: usize, stopped: &[usize]) -> String {
             listed(names)
         ),
     };
-    format!("`{}` has no quorum. Found it anew at {}? {lost}", op.cluster, place(op, first))
+    format!("`{}` has no quorum. Bootstrap it at {}? {lost}", op.cluster, place(op, first))
 }
 
 /// What is in the way of founding the cluster anew, should it ever be needed: the login, at least.
@@ -116,7 +116,7 @@ pub(crate) async fn ready(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Ve
     let states = look(net, op, deadline).await;
     let troubles = states.iter().enumerate().filter_map(|(member, state)| match state {
         State::Unknown(why) => {
-            Some(Finding::stops(format!("{} cannot be looked at: {why}", place(op, member))))
+            Some(Finding::stops(format!("{} cannot be inspected: {why}", place(op, member))))
         }
         _ => None,
     });
@@ -136,7 +136,7 @@ fn next(members: &[State]) -> Next {
             State::Stopped => stopped.push(at),
             State::Unknown(why) => {
                 let why = format!(
-                    "cannot be asked, and may belong to a part of the cluster that goes on ({why}): stop its server; if it is gone for good, take it out of the configuration"
+                    "cannot be asked, and may belong to a part of the cluster that is still running ({why}): stop its server; if it is gone for good, take it out of the configuration"
                 );
                 return Next::Not(at, why);
             }
@@ -161,7 +161,7 @@ async fn look(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<State> {
         let (net, op, address) = (net.clone(), op.clone(), address.clone());
         looking.spawn(async move { (at, state(&net, &op, &address, deadline).await) });
     }
-    let mut states = vec![State::Unknown("nobody has looked".to_owned()); op.members.len()];
+    let mut states = vec![State::Unknown("it was not inspected".to_owned()); op.members.len()];
     for (at, state) in looking.join_all().await {
         states[at] = state;
     }
@@ -212,7 +212,7 @@ fn read(status: &BTreeMap<String, String>) -> State {
                 .and_then(|number| number.parse().ok())
                 .unwrap_or_default(),
         },
-        None => State::Unknown("it is no Galera member".to_owned()),
+        None => State::Unknown("it is not a Galera member".to_owned()),
     }
 }
 

@@ -33,10 +33,10 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
         Ok(Ok(done)) => done,
         Ok(Err(outcome)) => report.unfinished(outcome),
         Err(_) if report.requested && !report.promoted => {
-            report.unfinished(unknown("the time is up in the middle of the promotion"))
+            report.unfinished(unknown("the attempt timed out in the middle of the promotion"))
         }
-        Err(_) if task.call.act == Act::Observe => unknown("the time is up"),
-        Err(_) => report.unfinished(not_applied("the time is up", Retry::Backoff)),
+        Err(_) if task.call.act == Act::Observe => unknown("the attempt timed out"),
+        Err(_) => report.unfinished(not_applied("the attempt timed out", Retry::Backoff)),
     }
 }
 
@@ -207,8 +207,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         let task = self.task;
         let (guards, cluster) = (&task.agents.guards, &task.op.cluster);
         let region = |id: &ServerId| task.op.nodes[*id].region.as_str();
-        let writer =
-            || plan.writer.ok_or_else(|| not_applied("no server is to be the writer", Retry::Backoff));
+        let writer = || plan.writer.ok_or_else(|| not_applied("the plan has no writer", Retry::Backoff));
         match step {
             Step::AllowWriter => guards.open(cluster, &task.op.region, task.before_promotion()).await,
             Step::CatchUp(of) => self.replay(writer()?, *of, task.catch_up()).await,
@@ -348,7 +347,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             self.survey.locked(*id).await.map_err(reason)?;
         }
         if task.call.attempt > 1 || servers.len() > 2 {
-            task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|_| "the time of the attempt is up")?;
+            task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|_| "the attempt timed out")?;
         }
         self.survey.refresh(if task.op.patroni.is_some() { Depth::Defects } else { Depth::State }).await;
         let id = promotion::give_back(self.survey.snapshot(), &self.request())?;

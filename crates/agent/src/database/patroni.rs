@@ -232,8 +232,9 @@ async fn ask(
     body: &str,
 ) -> Result<Answer, Failure> {
     let (scheme, place) = (if rest.tls { "https" } else { "http" }, place(rest, node));
-    let url = Url::parse(&format!("{scheme}://{place}{path}"))
-        .map_err(|why| Failure::unmeasured(format!("{place} is no place for a URL: {why}")))?;
+    let url = Url::parse(&format!("{scheme}://{place}{path}")).map_err(|why| {
+        Failure::unmeasured(format!("{place} is not a valid host and port for a URL: {why}"))
+    })?;
     let mut contact = Contact::new(task.deadline.left().min(ANSWER_TIME_MAX));
     let mut headers = HeaderMap::new();
     if !body.is_empty() {

@@ -280,13 +280,13 @@ fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
     }
     let not = |why: String| match role {
         Role::Unknown(trouble) => {
-            Verdict::Not(format!("{why}; the server does not tell its role: {trouble}"))
+            Verdict::Not(format!("{why}; the server does not report its role: {trouble}"))
         }
         _ => Verdict::Not(why),
     };
     if let Some(by) = &held.barred {
         return not(format!(
-            "the writer is in another region since {by}: make this server a standby, or run `pointsman guard --forget`"
+            "the writer has been in another region since {by}: make this server a standby, or run `pointsman guard --forget`"
         ));
     }
     if let Some(doubt) = held.doubt {

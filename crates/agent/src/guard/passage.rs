@@ -112,7 +112,7 @@ impl Guards {
     /// Forbids a region to have the writer if the cluster has guards anywhere, without waiting. Returns whether it has.
     pub(crate) async fn bar(&self, cluster: &str, region: &str, by: &str) -> Step<bool> {
         let lost =
-            |why: String| not_applied(format!("cannot tell the guards in {region}: {why}"), Retry::Backoff);
+            |why: String| not_applied(format!("cannot notify the guards in {region}: {why}"), Retry::Backoff);
         match &self.0 {
             Some(shared) if self.exist(cluster).await.map_err(lost)? => {
                 shared.bar(cluster, region, by).await.map(|_| true).map_err(lost)
@@ -154,7 +154,7 @@ impl Guards {
     pub(crate) async fn trouble(&self, cluster: &str, region: &str, writes: bool) -> Option<String> {
         let stored = self.0.as_ref()?.read(cluster, region).await.ok()?;
         let what = match writes {
-            true => "its server runs without one, so that a promotion would wrongly take it for stopped",
+            true => "its server runs without one, so a promotion would wrongly assume that it is stopped",
             false => "it would stop its server if that became the writer",
         };
         stored.lacks_lease(writes).then(|| {

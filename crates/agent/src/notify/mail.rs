@@ -58,7 +58,7 @@ pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline:
         (false, false) => Err(never(words(&refused))),
         (true, false) => {
             let but = if refused.is_empty() { refused } else { format!(", but not for {refused}") };
-            Ok(applied(format!("`{}` was told ({} took the mail{but})", op.channel, mail.server)))
+            Ok(applied(format!("`{}` was notified ({} took the mail{but})", op.channel, mail.server)))
         }
     }
 }
@@ -80,7 +80,7 @@ fn own_name(from: &str) -> String {
 /// The mail. Its id stays the same if it is sent again, so that mail programs show it once.
 fn message(call: &Call, op: &NotifyOp, mail: &Mailboxes) -> Result<Message, String> {
     let mailbox = |address: &String| {
-        address.parse::<Mailbox>().map_err(|why| format!("`{address}` is no mail address: {why}"))
+        address.parse::<Mailbox>().map_err(|why| format!("`{address}` is not a mail address: {why}"))
     };
     let key = format!("{}\n{}", call.idempotency_key(), op.message);
     let host = mail.from.rsplit_once('@').map_or("pointsman.invalid", |(_, host)| host);

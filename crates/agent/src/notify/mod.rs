@@ -22,7 +22,7 @@ const SUMMARY_MAX: usize = 1024;
 pub(super) async fn perform(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Outcome {
     match call.act {
         Act::Apply => tell(net, call, op, deadline).await.unwrap_or_else(|outcome| outcome),
-        Act::Observe => unknown(format!("nobody can tell whether `{}` got the message", op.channel)),
+        Act::Observe => unknown(format!("it is unknown whether `{}` got the message", op.channel)),
     }
 }
 
@@ -66,7 +66,7 @@ async fn post(
     let answer = post_json(net, url, headers, body, deadline).await?;
     match answer.status.is_success() {
         true => Ok(applied(format!(
-            "`{}` was told ({} answers {})",
+            "`{}` was notified ({} answers {})",
             op.channel,
             place(&answer.url),
             answer.status.as_u16()

@@ -30,7 +30,7 @@ pub(crate) async fn perform(
     match ask(net, op, place, "v1/calls", &order, deadline).await {
         Ok(answer) if answer.status.is_success() => match serde_json::from_str(&answer.body) {
             Ok(outcome) => outcome,
-            Err(why) => unknown(format!("agent `{}` answers what cannot be understood: {why}", op.agent)),
+            Err(why) => unknown(format!("agent `{}` sent an invalid response: {why}", op.agent)),
         },
         Ok(answer) => settled(unexpected(&answer, call.attempt), call.act),
         Err(outcome) => settled(outcome, call.act),

@@ -71,17 +71,15 @@ pub(super) fn next(
     }
     match (act, state) {
         (Act::Apply, _) if under_way && token == *newest => Next::Join,
-        (Act::Observe, _) if under_way => unknown("it is still at work"),
-        (Act::Apply, _) if under_way => unknown("an earlier call is still at work"),
+        (Act::Observe, _) if under_way => unknown("it is still running"),
+        (Act::Apply, _) if under_way => unknown("an earlier call is still running"),
         // Once means once, whoever asks again.
         (_, State::Ended(done @ Outcome::Applied { .. })) => Next::Answer(done.clone()),
         (Act::Apply, State::Ended(outcome)) if token == *newest => Next::Answer(outcome.clone()),
         (_, State::Begun(until)) if now.is_some_and(|now| now < *until) => {
-            unknown("the agent was killed while it was at work, and what it has started may still run")
+            unknown("the agent was killed during the call, and what it has started may still run")
         }
-        (Act::Apply, State::Begun(_)) if token == *newest => {
-            unknown("the agent was killed while it was at work")
-        }
+        (Act::Apply, State::Begun(_)) if token == *newest => unknown("the agent was killed during the call"),
         (Act::Apply, State::NeverCame) if token == *newest => not_applied("it was given up"),
         (Act::Apply, _) => Next::Act,
         (Act::Observe, State::Begun(_) | State::Ended(Outcome::Unknown { .. })) => Next::Look,

@@ -152,7 +152,7 @@ impl Worker {
             Ok((_, Next::Act | Next::Look)) => None,
             Ok((_, Next::Answer(outcome))) => Some(outcome),
             Ok((_, Next::Join)) => {
-                Some(Outcome::Unknown { reason: "it is still at work".to_owned(), shut: None })
+                Some(Outcome::Unknown { reason: "it is still running".to_owned(), shut: None })
             }
             Err(why) => Some(forgetful(&why, call.act)),
         }
@@ -183,7 +183,7 @@ fn ended() -> Outcome {
 
 /// Without a memory, a call could happen twice.
 fn forgetful(why: &io::Error, act: Act) -> Outcome {
-    let reason = format!("the agent cannot use its directory, and does nothing without: {why}");
+    let reason = format!("the agent cannot use its directory, so it performs no calls: {why}");
     match act {
         Act::Apply => Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None },
         Act::Observe => Outcome::Unknown { reason, shut: None },

@@ -142,7 +142,7 @@ async fn send(
         Rcode::SERVFAIL => (String::new(), Retry::Backoff),
         Rcode::NOTAUTH | Rcode::REFUSED => (
             format!(
-                ": it has to know the key with the same secret and algorithm, and let it change the stage's names and \
+                ": the server must have the key with the same secret and algorithm, and let it change the stage's names and \
                  {fence}"
             ),
             Retry::Never,

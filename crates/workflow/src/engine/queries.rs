@@ -102,7 +102,7 @@ impl Engine {
         self.obligations.values().map(move |obligation| {
             let mut view = obligation.view(now);
             if not_due.contains_key(&obligation.id.0) {
-                "it waits until another writer is made".clone_into(&mut view.why);
+                "deferred until another server is promoted".clone_into(&mut view.why);
                 view.next = None;
             }
             view

@@ -43,7 +43,7 @@ impl Gate {
             }
             Self::Mode(Mode::Answer) => Some("the mode is `answer`: workflows run in mode `act`".to_owned()),
             Self::Mode(Mode::Act) => None,
-            Self::StoreFailing(why) => Some(format!("the store fails: {why}")),
+            Self::StoreFailing(why) => Some(format!("the store is failing: {why}")),
             Self::Blind(why) => Some(format!("this site is blind: {why}")),
             Self::Elsewhere(why) => Some(why.clone()),
         }
@@ -165,7 +165,7 @@ pub enum Refusal {
         waits: bool,
     },
     /// A region that the plan would use has an open obligation.
-    #[error("{region} still owes (obligation {obligation}): {what}")]
+    #[error("{region} has an open obligation ({obligation}): {what}")]
     Owes {
         /// The region.
         region: String,
@@ -178,10 +178,10 @@ pub enum Refusal {
     #[error("{0}")]
     Closed(String),
     /// Too many executions are open.
-    #[error("there are {EXECUTIONS_MAX} executions that are not over")]
+    #[error("the limit of {EXECUTIONS_MAX} open executions is reached")]
     Full,
     /// No open execution has this name.
-    #[error("there is no execution `{0}` that is not over")]
+    #[error("there is no open execution `{0}`")]
     NoSuchExecution(String),
     /// The execution is over. Holds how it ended.
     #[error("{0}")]
@@ -193,7 +193,7 @@ pub enum Refusal {
     #[error("{0}")]
     Unfit(String),
     /// The store could not write it. Holds the reason.
-    #[error("it could not be stored: {0}")]
+    #[error("the request could not be stored: {0}")]
     NotStored(String),
 }
 

@@ -92,7 +92,7 @@ impl Parser<'_> {
                 first.needs.as_ref().and_then(|needs| needs.first()).unwrap_or(&first.name).place.clone();
             self.diagnostics
                 .error(&place, format!("these stages wait for each other: {}", names.join(" → ")))
-                .help("each needs the one after it; none could ever start");
+                .help("each stage needs the next one, so none can start: remove one of these `needs`");
             sound = false;
         }
         let mut stages = Vec::with_capacity(drafts.len());

@@ -53,7 +53,7 @@ fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics:
         let name = config.services.name(service);
         diagnostics
             .warn(&use_.place, format!("its drill never starts: `{name}` has `switched_by: workflow`"))
-            .help("only a service that follows health is tried with a share of its clients; write `whole: true`");
+            .help("a partial drill needs services with `switched_by: health`; write `whole: true`");
     }
 }
 
@@ -62,8 +62,8 @@ fn undone(workflow: &Workflow, diagnostics: &mut Diagnostics) {
     let taken = workflow.stages.iter().any(|stage| stage.policy.on_failure == OnFailure::Rollback);
     for stage in workflow.stages.iter().filter(|stage| stage.rollback.is_some() && !taken) {
         diagnostics
-            .warn(&stage.place, format!("nothing ever undoes `{}`", stage.name))
-            .help("write `on_failure: rollback` at the stages whose failure shall undo the others, or in `defaults`");
+            .warn(&stage.place, format!("the rollback of `{}` never runs", stage.name))
+            .help("write `on_failure: rollback` at the stages whose failure should roll back the others, or in `defaults`");
     }
 }
 
@@ -98,7 +98,7 @@ fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
             diagnostics
                 .error(
                     &stage.place,
-                    format!("service `{name}` fails back by itself, and this workflow moves its writer"),
+                    format!("service `{name}` fails back automatically, but this workflow moves its writer"),
                 )
                 .help(
                     "clients would be sent back to a demoted writer: write `failback: manual` at the service",
@@ -112,7 +112,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
     if config.regions.len() < 2 {
         diagnostics.error(
             &use_.place,
-            "a workflow moves from one region to another; the configuration has not got two",
+            "a workflow moves from one region to another; the configuration has fewer than two regions",
         );
         return;
     }
@@ -137,7 +137,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
                     consistent(workflow, &plan, &mut found);
                     for wrong in plan.contradictions(config) {
                         let place = &workflow.stages[wrong.stage].place;
-                        let then = if wrong.harms { "; as it stands, no execution starts" } else { "" };
+                        let then = if wrong.harms { "; until then, no execution starts" } else { "" };
                         found
                             .warn(place, format!("{} {starts}", wrong.words))
                             .help(format!("{}{then}", Contradiction::CURE));
@@ -173,12 +173,12 @@ fn nowhere(
 ) {
     let (place, region) = (&use_.place, config.regions.name(trigger.region));
     if workflow.activate == Target::Asked && Wish::of(trigger).activate.is_none() {
-        diagnostics
-            .error(place, "there are more than two regions, and nothing tells which one to move to")
-            .help("name it with `activate`, or dial a service whose policy is `failover`: its order then decides");
+        diagnostics.error(place, "there are more than two regions, and no target region is set").help(
+            "name it with `activate`, or dial a service whose policy is `failover`: its order then decides",
+        );
     } else if trigger.activate == Some(trigger.region) && config.regions.len() > 2 {
         diagnostics
-            .error(place, "the region that flips is moved to, and nothing tells which one is left")
+            .error(place, "the region that flips is the target, and no source region is set")
             .help("name it with `deactivate`");
     } else {
         let turns = trigger.turns_words();
@@ -264,8 +264,10 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
             match (earlier.role, database.role) {
                 (DatabaseRole::Writer, DatabaseRole::Writer) => {
                     let message =
-                        format!("`{}` and `{}` both make a writer of `{cluster}`", first.name, stage.name);
-                    diagnostics.error(&stage.place, message).help("one writer: one workflow makes one");
+                        format!("`{}` and `{}` both promote a writer of `{cluster}`", first.name, stage.name);
+                    diagnostics
+                        .error(&stage.place, message)
+                        .help("a workflow can promote only one writer for each cluster");
                 }
                 (a, b) if a != b && earlier.region == *region => {
                     diagnostics.error(
@@ -328,7 +330,7 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, diagnostics: &mu
         {
             diagnostics
                 .warn(&stage.place, format!("`{}` promotes before `{}` demotes", promote.name, stage.name))
-                .help("the old writer is fenced before the promotion whatever the order; say that it is meant with `needs`, or demote first");
+                .help("the old writer is fenced before the promotion whatever the order; confirm this order with `needs`, or demote first");
         }
         let Spec::Dial { shares, .. } = &stage.spec else { continue };
         for (at, promote) in workflow.stages.iter().enumerate() {
@@ -358,7 +360,7 @@ fn sorted(stages: &Node, diagnostics: &mut Diagnostics) {
     if keys.len() >= SORTED_MIN && keys.is_sorted() {
         diagnostics
             .warn(&stages.place, "the stages are in lexicographic order: was this file sorted by a formatter?")
-            .help("the order is the order of execution; if it is meant, write the stages as a list, each with its `name`");
+            .help("the order is the order of execution; if this order is intended, write the stages as a list, each with its `name`");
     }
 }
 
@@ -374,8 +376,13 @@ fn unobservable(stage: &Stage, diagnostics: &mut Diagnostics) {
     };
     if blind {
         diagnostics
-            .warn(&stage.place, format!("if the outcome of `{}` gets lost, it waits for an operator", stage.name))
-            .help("tell how to find out with `observe`, or that doing it twice does no harm with `idempotent: true`");
+            .warn(
+                &stage.place,
+                format!("if the outcome of `{}` gets lost, it waits for an operator", stage.name),
+            )
+            .help(
+                "add `observe` to check the outcome, or `idempotent: true` if the stage can safely run twice",
+            );
     }
 }
 
@@ -411,7 +418,10 @@ fn failures(stage: &Stage, diagnostics: &mut Diagnostics) {
             diagnostics
                 .error(
                     &stage.place,
-                    format!("`{}` makes the writer; the rest cannot go on without it", stage.name),
+                    format!(
+                        "`{}` promotes the writer, so the workflow cannot continue if it fails",
+                        stage.name
+                    ),
                 )
                 .help("clients would be sent to a standby: write `on_failure: pause`");
         }

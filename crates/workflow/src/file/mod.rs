@@ -285,7 +285,10 @@ impl Parser<'_> {
         for stage in stages.iter().chain(finally) {
             if undone_by.contains(&stage.name) {
                 self.diagnostics
-                    .error(&stage.place, format!("`{}` is what the program calls a rollback", stage.name))
+                    .error(
+                        &stage.place,
+                        format!("`{}` is reserved for the name of a rollback stage", stage.name),
+                    )
                     .help("give the stage another name");
             }
         }

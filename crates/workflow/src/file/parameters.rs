@@ -93,7 +93,9 @@ fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
                         &default.place,
                         format!("`{}` needs a default: a text, a number or a boolean", name.text),
                     )
-                    .help("it holds when the workflow starts by itself; `\"\"` is an empty text");
+                    .help(
+                        "the default applies when the workflow starts automatically; `\"\"` is an empty text",
+                    );
             }
         }
     }

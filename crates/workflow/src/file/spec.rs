@@ -138,7 +138,7 @@ impl Reader<'_> {
                 self.diagnostics
                     .error(&spec.cluster.place, format!("`{name}` is {}, not Galera", kind.word()))
                     .help(
-                        "only a Galera cluster is founded anew; other systems need `role: writer` or nothing",
+                        "only a Galera cluster can be bootstrapped; other systems need `role: writer` or nothing",
                     );
             }
             if let Some(region) = &spec.region {
@@ -152,7 +152,7 @@ impl Reader<'_> {
             let (name, system) = (self.config.clusters.name(cluster), kind.word());
             self.diagnostics
                 .error(&spec.cluster.place, format!("`{name}` is {system}, which chooses its own leader"))
-                .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters; `role: bootstrap` founds a Galera cluster anew");
+                .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters; `role: bootstrap` bootstraps a Galera cluster");
             return None;
         }
         let region = match (region, by_alias) {
@@ -181,11 +181,12 @@ impl Reader<'_> {
             (Some(name), None, None) | (None, Some(name), None) => self.service(name).map(|id| vec![id]),
             (None, None, Some(names)) => self.group(names),
             (Some(_), Some(endpoint), _) => {
-                self.diagnostics.error(&endpoint.place, "both `service` and `endpoint`: which of them?");
+                self.diagnostics.error(&endpoint.place, "`service` and `endpoint` cannot be used together");
                 None
             }
             (_, _, Some(names)) => {
-                self.diagnostics.error(&names.place, "`services` names all of them, without `service`");
+                self.diagnostics
+                    .error(&names.place, "`services` cannot be used together with `service` or `endpoint`");
                 None
             }
             (None, None, None) => {
@@ -203,7 +204,7 @@ impl Reader<'_> {
             (Some(name), None) => self.region(&name).map(|region| Shares::All(Side::Region(region))),
             (None, Some(shares)) => self.shares(&shares),
             (Some(name), Some(_)) => {
-                self.diagnostics.error(&name.place, "both `region` and `shares`: which of them?");
+                self.diagnostics.error(&name.place, "`region` and `shares` cannot be used together");
                 None
             }
         };
@@ -289,7 +290,7 @@ impl Reader<'_> {
             && !METHODS.contains(&method)
         {
             self.diagnostics
-                .error(&written.place, format!("`{method}` is not a method we send"))
+                .error(&written.place, format!("`{method}` is not a supported HTTP method"))
                 .help(format!("one of {}", METHODS.join(", ")));
         }
         if let Some(body) = &spec.body {
@@ -314,7 +315,7 @@ impl Reader<'_> {
             if applied == not_applied {
                 self.diagnostics.error(
                     &observe.url.place,
-                    format!("{applied} cannot mean both that it has happened and that it has not"),
+                    format!("{applied} cannot be the status code of both `applied` and `not_applied`"),
                 );
             }
             HttpObserve { url: observe.url.value, applied, not_applied }
@@ -382,7 +383,7 @@ impl Reader<'_> {
         self.template(name);
         if matches!(agent, Agent::Approval | Agent::Dial) {
             self.diagnostics
-                .error(&name.place, "the daemon itself carries out such a stage")
+                .error(&name.place, "this kind of stage always runs in the daemon")
                 .help("`runs_on` is for capacity, database, exec, http, notify, update and wait");
         } else if !name.value.contains("${") && !self.config.agents.contains_key(&name.value) {
             let near = nearest(&name.value, self.config.agents.keys().map(String::as_str));

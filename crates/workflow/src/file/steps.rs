@@ -39,8 +39,8 @@ impl Reader<'_> {
         let fits = percent.iter().all(|percent| (1..=99).contains(&percent.value));
         if !grows || !fits || percent.is_empty() || percent.len() > STEPS_MAX {
             self.diagnostics
-                .error(&percent.place, "these are no steps")
-                .help(format!("1 to 99 percent, each more than the one before, as in `[5, 25]`; at most {STEPS_MAX}. The last step, to 100, comes by itself"));
+                .error(&percent.place, "these steps are not valid")
+                .help(format!("1 to 99 percent, each more than the one before, as in `[5, 25]`; at most {STEPS_MAX}. The last step, to 100, is added automatically"));
         }
         let mut wait = self.spec(Agent::Wait, Some(&steps.wait), &steps.wait.place)?;
         if let Spec::Fixed(Op::Wait(wait)) = &mut wait {

@@ -45,7 +45,7 @@ pub(super) fn fault(text: &str) -> Option<String> {
             return Some("`${` without a `}` after it".to_owned());
         };
         if !WORDS.contains(&word) {
-            return Some(format!("`${{{word}}}` stands for nothing"));
+            return Some(format!("`${{{word}}}` is not a known placeholder"));
         }
         rest = after;
     }
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn tells_what_stands_for_nothing() {
         assert_eq!(fault("to ${activate} from ${deactivate}, $HOME, }"), None);
-        assert_eq!(fault("${activat}").as_deref(), Some("`${activat}` stands for nothing"));
+        assert_eq!(fault("${activat}").as_deref(), Some("`${activat}` is not a known placeholder"));
         assert_eq!(fault("${stage} ${").as_deref(), Some("`${` without a `}` after it"));
     }
 }

@@ -410,7 +410,7 @@ fn every_message_has_its_place_and_its_cure() {
         // needs
         (exec(", needs: [promot]").replace("  it:", "  promote: {agent: wait, spec: {for: 1s}}\n  it:"), Error, "there is no stage `promot`", "did you mean `promote`?"),
         (exec(", needs: [a, a]").replace("  it:", "  a: {agent: wait, spec: {for: 1s}}\n  it:"), Error, "`a` is named twice", ""),
-        (exec(", needs: [it]"), Error, "these stages wait for each other: it → it", "could ever start"),
+        (exec(", needs: [it]"), Error, "these stages wait for each other: it → it", "none can start"),
         ("version: 1\nstages:\n  c: {agent: wait, needs: [b], spec: {for: 1s}}\n  b: {agent: wait, needs: [a], spec: {for: 1s}}\n  a: {agent: wait, needs: [c], spec: {for: 1s}}\n".into(), Error, "these stages wait for each other: c → b → a → c", ""),
         // capacity
         (one("{agent: capacity, spec: {region: region-c}}"), Error, "there is no region `region-c`", "did you mean `region-"),
@@ -419,12 +419,12 @@ fn every_message_has_its_place_and_its_cure() {
         (one("{agent: capacity, spec: {percent: 0}}"), Error, "0 is not between 1 and 1000 percent", ""),
         (one("{agent: capacity, spec: {percnt: 50}}"), Warning, "`percnt` is passed on to the hook as it is", "did you mean `percent`?"),
         (one("{agent: capacity, spec: {cluster: my-k8s-cluster-region-a, region: region-b}}"), Error, "`cluster` stands for region `region-a`, and `region` says `region-b`", ""),
-        (one("{agent: capacity, spec: {hook: {url: \"http://h/${region}\"}}}"), Error, "`${region}` stands for nothing", "`${activate}`"),
+        (one("{agent: capacity, spec: {hook: {url: \"http://h/${region}\"}}}"), Error, "`${region}` is not a known placeholder", "`${activate}`"),
         (one("{agent: capacity, spec: {hook: {url: \"ftp://h\"}}}"), Error, "`ftp://h` is neither http:// nor https://", ""),
         (one("{agent: capacity, spec: {hook: {url: \"http://h\", headers: {\"a b\": x}}}}"), Error, "`a b` cannot name a header", ""),
         (one("{agent: capacity, spec: {hook: {url: \"http://h\", headers: {a: \"x\\ny\"}}}}"), Error, "a header holds no line breaks", ""),
         (one("{agent: capacity, spec: {hook: {url: \"http://h\", headers: {a: {file: x, env: y}}}}}"), Error, "expected exactly one kind, found 2 keys", ""),
-        (one("{agent: capacity, spec: {note: [\"${x}\"]}}"), Error, "`${x}` stands for nothing", ""),
+        (one("{agent: capacity, spec: {note: [\"${x}\"]}}"), Error, "`${x}` is not a known placeholder", ""),
         // database
         (one("{agent: database, spec: {role: writer}}"), Error, "`cluster` is missing", ""),
         (one("{agent: database, spec: {cluster: petstor, role: writer}}"), Error, "there is no cluster `petstor`", "did you mean `petstore`?"),
@@ -435,15 +435,15 @@ fn every_message_has_its_place_and_its_cure() {
         (one("{agent: database, spec: {cluster: split, role: writer}}"), Error, "cluster `split` has a primary of its own in each region", "`across`"),
         (one("{agent: database, spec: {cluster: spanning, role: reader}}"), Error, "Patroni demotes its leader only when", "after a stage with `role: writer`"),
         (one("{agent: database, spec: {cluster: lonely, role: writer}}"), Error, "cluster `lonely` has no node in region `region-a`", ""),
-        (one("{agent: database, on_failure: continue, spec: {cluster: petstore, role: writer}}"), Error, "`it` makes the writer; the rest cannot go on without it", "on_failure: pause"),
-        ("version: 1\nstages:\n  b: {agent: database, spec: {cluster: petstore, role: writer}}\n  a: {agent: database, spec: {cluster: petstore, role: writer, region: region-b}}\n".into(), Error, "`b` and `a` both make a writer of `petstore`", "one writer"),
+        (one("{agent: database, on_failure: continue, spec: {cluster: petstore, role: writer}}"), Error, "`it` promotes the writer, so the workflow cannot continue if it fails", "on_failure: pause"),
+        ("version: 1\nstages:\n  b: {agent: database, spec: {cluster: petstore, role: writer}}\n  a: {agent: database, spec: {cluster: petstore, role: writer, region: region-b}}\n".into(), Error, "`b` and `a` both promote a writer of `petstore`", "one writer"),
         ("version: 1\nstages:\n  b: {agent: database, spec: {cluster: petstore, role: reader, region: region-a}}\n  a: {agent: database, spec: {cluster: petstore, role: writer}}\n".into(), Error, "`b` and `a` want opposite roles of `petstore` in `region-a`", ""),
         ("version: 1\nstages:\n  b: {agent: database, spec: {cluster: petstore, role: writer}}\n  a: {agent: database, spec: {cluster: petstore, role: reader}}\n".into(), Warning, "`b` promotes before `a` demotes", "fenced before the promotion whatever the order"),
         // dial
         (one("{agent: dial}"), Error, "`service` is missing", "`services`"),
-        (one("{agent: dial, spec: {service: petstore, endpoint: petstore}}"), Error, "both `service` and `endpoint`", ""),
+        (one("{agent: dial, spec: {service: petstore, endpoint: petstore}}"), Error, "`service` and `endpoint` cannot be used together", ""),
         (one("{agent: dial, spec: {service: pet-store}}"), Error, "there is no service `pet-store`", "did you mean `petstore`?"),
-        (one("{agent: dial, spec: {service: petstore, region: region-a, shares: {region-a: 100}}}"), Error, "both `region` and `shares`", ""),
+        (one("{agent: dial, spec: {service: petstore, region: region-a, shares: {region-a: 100}}}"), Error, "`region` and `shares` cannot be used together", ""),
         (one("{agent: dial, spec: {service: petstore, shares: {region-a: 70, region-b: 20}}}"), Error, "the shares add up to 90 percent, not to 100", ""),
         (one("{agent: dial, spec: {service: petstore, shares: {region-a: 70, region-eu: 30}}}"), Error, "region `region-eu` is named twice", ""),
         (one("{agent: dial, spec: {service: local}}"), Error, "service `local` is not served by region `region-a`", "its policy"),
@@ -454,7 +454,7 @@ fn every_message_has_its_place_and_its_cure() {
         (update("{zone: example.org, records: {}}"), Error, "`server` is missing", "write `server` and `key`, or `route53`"),
         (update("{server: 192.0.2.53, zone: example.org}"), Error, "`key` is missing", ""),
         (update("{server: 192.0.2.53, key: k, zone: example.org}"), Error, "there is no key `k`", "under `keys:`"),
-        (update(&format!("{{server: 192.0.2.53, zone: example.org, {}}}", route53("", ""))), Error, "`route53` beside `server` or `key`: which of them?", "dynamic updates"),
+        (update(&format!("{{server: 192.0.2.53, zone: example.org, {}}}", route53("", ""))), Error, "`route53` cannot be used together with `server` or `key`", "dynamic updates"),
         (update(&format!("{{zone: example.org, {}}}", route53("", ""))), Error, "`records` is missing, and so is `weights`", "192.0.2.10"),
         (update(&format!("{{zone: example.org, records: {{region-a: [www A x]}}, {}}}", route53("", ""))), Error, "`www A x`: ", "as in a zone file"),
         (update(&format!("{{zone: example.org, records: {{region-a: [www A 192.0.2.1]}}, {}}}", route53("hosted_zone: Z1", "hosted_zone: /hostedzone/Z1"))), Error, "`/hostedzone/Z1` is not the id of a hosted zone", "list-hosted-zones"),
@@ -466,7 +466,7 @@ fn every_message_has_its_place_and_its_cure() {
         (one("{agent: exec, spec: {command: x y, idempotent: true}}"), Error, "expected a list, found the text `x y`", ""),
         (one("{agent: exec, spec: {command: [], idempotent: true}}"), Error, "a command needs a program", "/path/to/program"),
         (one("{agent: exec, spec: {command: [x], observe: [\"\"]}}"), Error, "a command needs a program", ""),
-        (one("{agent: exec, spec: {command: [x, \"${who}\"], idempotent: true}}"), Error, "`${who}` stands for nothing", ""),
+        (one("{agent: exec, spec: {command: [x, \"${who}\"], idempotent: true}}"), Error, "`${who}` is not a known placeholder", ""),
         (one("{agent: exec, spec: {command: [x, \"a\\0\"], idempotent: true}}"), Error, "an argument cannot hold a NUL byte", ""),
         (one(&format!("{{agent: exec, spec: {{command: [{}], idempotent: true}}}}", "x,".repeat(257))), Error, "more than 256 arguments", ""),
         (one("{agent: exec, spec: {command: [x], env: {\"A=B\": x}, idempotent: true}}"), Error, "`A=B` cannot name an environment variable", ""),
@@ -477,11 +477,11 @@ fn every_message_has_its_place_and_its_cure() {
         (one("{agent: http, spec: {method: PUT}}"), Error, "`url` is missing", ""),
         (one("{agent: http, spec: {url: \"http://\", method: PUT}}"), Error, "`http://` is not a URL", ""),
         (one("{agent: http, spec: {url: \"http://u:p@h\", method: PUT}}"), Error, "a URL must not carry credentials", ""),
-        (one("{agent: http, spec: {url: \"http://h\", method: get}}"), Error, "`get` is not a method we send", "GET, HEAD"),
+        (one("{agent: http, spec: {url: \"http://h\", method: get}}"), Error, "`get` is not a supported HTTP method", "GET, HEAD"),
         (one("{agent: http, spec: {url: \"http://h\", method: GET, body: x}}"), Error, "GET carries no body", ""),
         (one("{agent: http, spec: {url: \"http://h\", method: PUT, body: \"${\"}}"), Error, "`${` without a `}`", ""),
         (one("{agent: http, spec: {url: \"http://h\", method: PUT, expect: [20]}}"), Error, "`20` is not a status code", "200-299"),
-        (one("{agent: http, spec: {url: \"http://h\", observe: {url: \"http://h\", applied: 404}}}"), Error, "404 cannot mean both", ""),
+        (one("{agent: http, spec: {url: \"http://h\", observe: {url: \"http://h\", applied: 404}}}"), Error, "404 cannot be the status code of both", ""),
         (one("{agent: http, spec: {url: \"http://h\", observe: {url: \"http://h\", applied: 20}}}"), Error, "`20` is not a status code", ""),
         (one("{agent: http, spec: {url: \"http://h\", observe: {url: \"h\"}}}"), Error, "`h` is not a URL", ""),
         (one("{agent: http, spec: {url: \"http://h\"}}"), Warning, "if the outcome of `it` gets lost, it waits for an operator", "`observe`"),
@@ -489,9 +489,9 @@ fn every_message_has_its_place_and_its_cure() {
         (one("{agent: http, spec: {url: \"http://h\", method: PUT, body: \"AKIAABCDEFGHIJKLMNOP\"}}"), Error, "looks like a credential", ""),
         // wait
         (one("{agent: wait}"), Error, "nothing to wait for", "`for: 30s`"),
-        (one("{agent: wait, spec: {for: 1s, until: {tcp: {address: \"h:1\"}}}}"), Error, "both `for` and `until`", ""),
-        (one("{agent: wait, spec: {for: 1s, interval: 1s}}"), Error, "`interval` goes with `until` or `while`, not with `for` alone", ""),
-        (one("{agent: wait, spec: {for: 1s, consecutive: 2}}"), Error, "`consecutive` goes with `until` or `while`, not with `for` alone", ""),
+        (one("{agent: wait, spec: {for: 1s, until: {tcp: {address: \"h:1\"}}}}"), Error, "`for` and `until` cannot be used together", ""),
+        (one("{agent: wait, spec: {for: 1s, interval: 1s}}"), Error, "`interval` requires `until` or `while`; it has no effect with `for` alone", ""),
+        (one("{agent: wait, spec: {for: 1s, consecutive: 2}}"), Error, "`consecutive` requires `until` or `while`; it has no effect with `for` alone", ""),
         (one("{agent: wait, timeout: 1m, spec: {for: 5m}}"), Error, "a wait of 5m does not fit into 1m", ""),
         (one("{agent: wait, timeout: 10m, attempt_timeout: 1m, retry: {max_attempts: 1}, spec: {for: 5m}}"), Error, "a wait of 5m does not fit into 1m", ""),
         (one("{agent: wait, spec: {until: {udp: {}}}}"), Error, "unknown kind `udp`", "`http`, `tcp`"),
@@ -502,10 +502,10 @@ fn every_message_has_its_place_and_its_cure() {
         // notify
         (one("{agent: notify, spec: {channel: oncall, message: x}}"), Error, "there is no channel `oncall`", "did you mean `on-call`?"),
         (one("{agent: notify, spec: {channel: pager, message: x}}"), Error, "there is no channel `pager`", "under `channels:`"),
-        (one("{agent: notify, spec: {channel: on-call, message: \"${who}\"}}"), Error, "`${who}` stands for nothing", ""),
+        (one("{agent: notify, spec: {channel: on-call, message: \"${who}\"}}"), Error, "`${who}` is not a known placeholder", ""),
         (one("{agent: notify, on_failure: pause, spec: {channel: on-call, message: x}}"), Warning, "a notification that fails stops everything", "never fails a failover"),
-        (one("{agent: wait, spec: {while: {tcp: {address: \"h:1\"}}}}"), Error, "`while` goes with `for`", "how long it must stay so"),
-        (one("{agent: dial, spec: {service: petstore, steps: {percent: [50, 5], wait: {for: 1s}}}}"), Error, "these are no steps", "each more than the one before"),
+        (one("{agent: wait, spec: {while: {tcp: {address: \"h:1\"}}}}"), Error, "`while` requires `for`", "how long the condition must hold"),
+        (one("{agent: dial, spec: {service: petstore, steps: {percent: [50, 5], wait: {for: 1s}}}}"), Error, "these steps are not valid", "each more than the one before"),
         (one("{agent: dial, spec: {service: petstore, shares: {region-a: 100}, steps: {percent: [5], wait: {for: 1s}}}}"), Error, "`steps` lead to one region", "leave out `shares`"),
         (one("{agent: database, spec: {cluster: petstore, role: bootstrap}}"), Error, "not Galera", "only a Galera cluster"),
         // the workflow as a whole
@@ -543,7 +543,7 @@ stages:
         "unknown key `regio`",
         "unknown kind `dail`",
         "`5` has no unit",
-        "`${x}` stands for nothing",
+        "`${x}` is not a known placeholder",
     ] {
         assert_eq!(
             found.iter().filter(|(_, message)| message.contains(what)).count(),
@@ -572,7 +572,7 @@ fn what_the_configuration_forbids_is_refused() {
                     "policy: {all: [region-b, region-a]}\n    switched_by",
                 ),
             ],
-            "nothing tells which one to move to",
+            "no target region is set",
             "`activate`",
         ),
         (
@@ -583,7 +583,7 @@ fn what_the_configuration_forbids_is_refused() {
                 ),
                 ("services:", third),
             ],
-            "nothing tells which one is left",
+            "no source region is set",
             "`deactivate`",
         ),
     ];
@@ -617,7 +617,7 @@ fn what_the_configuration_forbids_is_refused() {
     assert_eq!(kubernetes.namespace.as_deref(), Some("petstore-region-a"));
     assert_eq!((kubernetes.context.as_deref(), kubernetes.replicas["deployment/web"]), (Some("a"), 4));
     for (spec, complaint) in
-        [("{zone: x}", "`zone` means nothing"), ("{replicas: {web: 4}}", "something else than workloads")]
+        [("{zone: x}", "`zone` is not a valid key"), ("{replicas: {web: 4}}", "must map workloads")]
     {
         let found = messages(&load_with(&one(&format!("{{agent: capacity, spec: {spec}}}")), &config(&text)));
         assert!(found.iter().any(|(_, message)| message.contains(complaint)), "{found:#?}");
@@ -651,17 +651,19 @@ fn names_against_the_direction_are_told() {
         });
         let found = messages(&load_with(file, &config(&text)));
         assert!(found.iter().all(|(severity, _)| *severity == Severity::Warning), "{found:#?}");
-        let against = |words: &&String| words.contains("follows the move") || words.contains("`activate`");
+        let against = |words: &&String| {
+            words.contains("follows the direction of the move") || words.contains("`activate`")
+        };
         found.iter().map(|(_, words)| words).filter(against).cloned().collect::<Vec<_>>()
     };
     let other_way = ("when: {region: region-b", "when: {region: region-a");
     assert!(warned(ARTICLE, &[]).is_empty());
     let found = warned(ARTICLE, &[other_way]);
     let expected = [
-        "flow.yaml:2:3: `prescale` adds capacity in region-a, and region-a is left when region-a turns unreachable",
-        "flow.yaml:8:3: `promote-database` makes region-a the writer of `petstore`, and region-a is left",
-        "flow.yaml:13:3: `demote-database` makes region-b a reader of `petstore`, and region-b is moved to",
-        "flow.yaml:18:3: `dial` sends the clients of `petstore` to region-a, and region-a is left",
+        "flow.yaml:2:3: `prescale` adds capacity in region-a, but region-a is the source region when region-a turns unreachable",
+        "flow.yaml:8:3: `promote-database` makes region-a the writer of `petstore`, but region-a is the source region",
+        "flow.yaml:13:3: `demote-database` makes region-b a reader of `petstore`, but region-b is the target region",
+        "flow.yaml:18:3: `dial` sends the clients of `petstore` to region-a, but region-a is the source region",
     ];
     assert_eq!(found.len(), expected.len(), "{found:#?}");
     for (found, expected) in found.iter().zip(expected) {
@@ -720,12 +722,24 @@ fn ends_come_from_wishes_then_the_configuration_then_the_policy() {
     // The first region of the policy, then the next healthy one, but never the region that is left.
     assert_eq!(ends(wish(None, None), &|_| true), ok(c, b));
     assert_eq!(ends(wish(None, None), &|region| region != c), ok(a, b));
-    assert!(ends(wish(None, None), &|region| region == b).unwrap_err().message.contains("no region"));
+    assert!(
+        ends(wish(None, None), &|region| region == b)
+            .unwrap_err()
+            .message
+            .contains("no possible target region")
+    );
     assert_eq!(ends(wish(None, Some(c)), &|_| true), ok(b, c));
     assert_eq!(ends(wish(Some(a), None), &|_| false), ok(a, b));
     // A move back to the region that is left by default must name the region to leave.
-    assert!(ends(wish(Some(b), None), &|_| true).unwrap_err().message.contains("which region shall be left"));
-    assert!(ends(wish(Some(b), Some(b)), &|_| true).unwrap_err().message.contains("both left and moved to"));
+    assert!(
+        ends(wish(Some(b), None), &|_| true).unwrap_err().message.contains("the source region is not known")
+    );
+    assert!(
+        ends(wish(Some(b), Some(b)), &|_| true)
+            .unwrap_err()
+            .message
+            .contains("both the source and the target")
+    );
 }
 
 #[test]
@@ -878,11 +892,11 @@ fn what_comes_after_the_stages_has_rules_of_its_own() {
         assert!(found.iter().any(|(_, found)| found.contains(message)), "{finally}: {found:?}");
     }
     for (stage, message) in [
-        ("{AGENT, when: {ended: failed}}", "how the execution ends shows only when its stages are over"),
-        ("{AGENT, when: {health: unknown}}", "what is unknown decides nothing"),
+        ("{AGENT, when: {ended: failed}}", "`ended` cannot be evaluated until all stages have ended"),
+        ("{AGENT, when: {health: unknown}}", "`unknown` cannot be used as a condition"),
         ("{AGENT, when: {parameters: {loud: true}}}", "there is no parameter `loud`"),
         ("{AGENT, rollback: {agent: database, spec: {}}}", "`rollback` takes no `database` stage"),
-        ("{AGENT, rollback: {agent: wait, spec: {for: 1s}}}", "nothing ever undoes `it`"),
+        ("{AGENT, rollback: {agent: wait, spec: {for: 1s}}}", "the rollback of `it` never runs"),
         ("{AGENT, verify: {}}", "nothing to wait for"),
     ] {
         let found = messages(&load(&one(&stage.replace("AGENT", exec))));
@@ -921,5 +935,8 @@ fn a_stage_may_be_called_a_rollback_where_nothing_is_undone() {
     let text = format!("version: 1\nstages:\n  freeze: {exec}\n  freeze.rollback: {exec}\n");
     sound(&text);
     let found = messages(&load(&text.replace("stages:", "defaults: {on_failure: rollback}\nstages:")));
-    assert!(found.iter().any(|(_, found)| found.contains("what the program calls a rollback")), "{found:?}");
+    assert!(
+        found.iter().any(|(_, found)| found.contains("reserved for the name of a rollback")),
+        "{found:?}"
+    );
 }

@@ -14,12 +14,12 @@ impl Reader<'_> {
     pub(super) fn condition(&mut self, when: &shape::When, parameters: &Parameters, last: bool) -> Condition {
         for health in when.health.iter().filter(|health| health.value == Health::Unknown) {
             self.diagnostics
-                .error(&health.place, "what is unknown decides nothing")
+                .error(&health.place, "`unknown` cannot be used as a condition")
                 .help("`healthy`, `degraded`, `no_quorum` or `unreachable`");
         }
         if let Some(ended) = when.ended.first().filter(|_| !last) {
             self.diagnostics
-                .error(&ended.place, "how the execution ends shows only when its stages are over")
+                .error(&ended.place, "`ended` cannot be evaluated until all stages have ended")
                 .help("`ended` is for stages under `finally`; `failed` asks about a single stage");
         }
         Condition {

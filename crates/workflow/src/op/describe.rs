@@ -11,7 +11,7 @@ impl Op {
             Self::Approval(op) if op.persons > 1 => format!("asks {} persons: {}", op.persons, op.question),
             Self::Approval(op) => format!("asks: {}", op.question),
             Self::Bootstrap(op) => {
-                format!("founds `{}` anew at its most advanced member, if it has no quorum", op.cluster)
+                format!("bootstraps `{}` from its most advanced member, if it has no quorum", op.cluster)
             }
             Self::Capacity(op) => {
                 let by = match &op.from {
@@ -31,7 +31,7 @@ impl Op {
             Self::Dial(op) => {
                 let services: Vec<&str> = op.services().collect();
                 if let Some(undone) = &op.undoes {
-                    return format!("gives {} back what `{}` has changed", listed(&services), undone.stage);
+                    return format!("reverts for {} what `{}` has changed", listed(&services), undone.stage);
                 }
                 let shares = op.shares.iter().filter(|(_, share)| **share > 0);
                 let to: Vec<String> = shares
@@ -45,7 +45,7 @@ impl Op {
             }
             Self::Exec(op) => format!("runs {}", op.argv.join(" ")),
             Self::Http(op) => format!("sends {} to {}", op.method, without_query(&op.url)),
-            Self::Notify(op) => format!("tells `{}`: {}", op.channel, op.message),
+            Self::Notify(op) => format!("notifies `{}`: {}", op.channel, op.message),
             Self::Remote(remote) => format!("{}, by agent `{}`", remote.op.does(), remote.agent),
             Self::Update(op) => {
                 let records = op.records.get(&op.region).map_or(0, Vec::len);
@@ -67,8 +67,8 @@ impl Until {
     fn words(&self) -> String {
         match self {
             Self::Elapsed(span) => format!("{} have passed", show_span(*span)),
-            Self::Http { url, .. } => format!("{} answers well", without_query(url)),
-            Self::Tcp { address } => format!("{address} takes connections"),
+            Self::Http { url, .. } => format!("{} returns an expected status", without_query(url)),
+            Self::Tcp { address } => format!("{address} accepts connections"),
             Self::Prometheus { query, .. } => format!("`{query}` has a result"),
         }
     }

@@ -49,7 +49,8 @@ pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: &GtidSet, unti
         }
         let lacks = format!("{region} lacks {} of the writer", amount(short, LagUnit::Entries));
         let Some(source) = &state.source else {
-            let why = format!("{lacks}, and follows nobody: make it a replica of the writer first.");
+            let why =
+                format!("{lacks}, and has no replication source: make it a replica of the writer first.");
             return Err(not_applied(why, Retry::Backoff));
         };
         if !source.applies {
@@ -121,9 +122,9 @@ pub(super) async fn accept_writes(target: &mut Node, task: Task<'_>, entry: &Ent
 /// The outcome of a promotion that broke off in the middle.
 pub(super) fn half(region: &str, outcome: Outcome) -> Outcome {
     match outcome {
-        Outcome::NotApplied { reason, .. } => unknown(format!(
-            "{region} was told to become the writer, and nobody knows whether it has: {reason}"
-        )),
+        Outcome::NotApplied { reason, .. } => {
+            unknown(format!("{region} was asked to become the writer, and the result is unknown: {reason}"))
+        }
         other => other,
     }
 }
@@ -138,15 +139,17 @@ pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) 
     };
     record::write(target, task, Stage::Writer, &entry).await.map_err(|outcome| match outcome {
         Outcome::NotApplied { reason, .. } => cannot(&format!(
-            "a commit does not come back: {reason}; it may wait for a standby (rpl_semi_sync_…_enabled)"
+            "a commit is not acknowledged: {reason}; it may wait for a standby (rpl_semi_sync_…_enabled)"
         )),
         other => other,
     })?;
     match proof::writes(target, task).await {
-        Writes::NotTried => Ok("a commit comes back".to_owned()),
-        Writes::Accepted { user } => Ok(format!("a commit comes back, and writes of `{user}` are accepted")),
+        Writes::NotTried => Ok("a commit is acknowledged".to_owned()),
+        Writes::Accepted { user } => {
+            Ok(format!("a commit is acknowledged, and writes of `{user}` are accepted"))
+        }
         Writes::Refused { user } => Err(cannot(&format!("writes of `{user}` are refused as read-only"))),
-        Writes::Unproven { why } => Ok(format!("a commit comes back; no write was tried: {why}")),
+        Writes::Unproven { why } => Ok(format!("a commit is acknowledged; no write was tried: {why}")),
     }
 }
 

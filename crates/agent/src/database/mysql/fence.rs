@@ -70,7 +70,7 @@ pub(super) async fn fence(
         Writes::Refused { user } => format!("a write as `{user}` is refused"),
         Writes::Accepted { user } => {
             let why = format!(
-                "{region}: the fence does not hold: `{user}` can still write at {}, because it has a right that read_only does not bind (READ ONLY ADMIN, SUPER)",
+                "{region}: the fence does not hold: `{user}` can still write at {}, because it has a privilege that bypasses read_only (READ ONLY ADMIN, SUPER)",
                 node.spec.target.address
             );
             return Err(not_applied(why, Retry::Backoff));

@@ -143,7 +143,7 @@ async fn readiness(
     {
         let mut contact = Contact::new(task.deadline.left().min(LOGIN_TIME_MAX));
         if let Err(error) = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await {
-            let what = format!("{name}: `{user}`, which is to prove writes, cannot log in: {error}");
+            let what = format!("{name}: `{user}`, which is used to verify writes, cannot log in: {error}");
             defects.push(Defect::new(Concern::Readiness, what));
         }
     }

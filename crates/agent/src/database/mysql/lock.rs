@@ -29,7 +29,7 @@ impl Node {
         while self.value(task, &get).await.map_err(failed)? != "1" {
             if let Some((holder, own)) = self.holder(task).await.map_err(failed)? {
                 if holder > own {
-                    let why = format!("{region}: a later attempt is at work on `{}`", task.op.cluster);
+                    let why = format!("{region}: a later attempt is running on `{}`", task.op.cluster);
                     return Err(not_applied(why, Retry::Backoff));
                 }
                 match self.sql(task, &format!("KILL {holder}")).await {

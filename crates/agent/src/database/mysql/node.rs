@@ -115,7 +115,7 @@ impl Node {
     /// The same, for a step that cannot go on without it.
     pub(super) async fn current(&mut self, task: Task<'_>) -> Step<&ServerState> {
         let region = self.region().to_owned();
-        self.refresh(task).await.map_err(|error| stopped(&format!("cannot look at {region}"), &error))
+        self.refresh(task).await.map_err(|error| stopped(&format!("cannot inspect {region}"), &error))
     }
 
     /// A statement about replication, in the words of the server's version.

@@ -18,16 +18,16 @@ const OF_MYSQL: [Right; 6] = [
     ("SYSTEM_VARIABLES_ADMIN", "refuse and accept writes"),
     ("CONNECTION_ADMIN", "end sessions, and write where applications may not"),
     ("REPLICATION_SLAVE_ADMIN", "stop and start replication"),
-    ("RELOAD", "forget the server that one replicated from"),
-    ("REPLICATION CLIENT", "see how replication goes"),
+    ("RELOAD", "reset the replication source"),
+    ("REPLICATION CLIENT", "read the replication status"),
     ("PROCESS", "see the applications' sessions"),
 ];
 const OF_MARIADB: [Right; 6] = [
     ("READ_ONLY ADMIN", "refuse and accept writes"),
     ("CONNECTION ADMIN", "end sessions"),
     ("REPLICATION SLAVE ADMIN", "stop and start replication"),
-    ("RELOAD", "forget the server that one replicated from"),
-    ("REPLICA MONITOR", "see how replication goes"),
+    ("RELOAD", "reset the replication source"),
+    ("REPLICA MONITOR", "read the replication status"),
     ("PROCESS", "see the applications' sessions"),
 ];
 const ON_RECORD: [&str; 4] = ["CREATE", "SELECT", "INSERT", "UPDATE"];
@@ -97,13 +97,13 @@ fn missing(
     if ON_RECORD.iter().any(|right| !has("", right) && !has("pointsman", right)) {
         let rights = ON_RECORD.join(", ");
         lacking.push(Lacking {
-            what: "write down what it does".to_owned(),
+            what: "write the fence record".to_owned(),
             grant: format!("GRANT {rights} ON pointsman.* TO {user};"),
         });
     }
     if product == Product::Mysql && !has("", "SELECT") && !has("performance_schema", "SELECT") {
         lacking.push(Lacking {
-            what: "see whether a server comes back read-only".to_owned(),
+            what: "see whether a server restarts read-only".to_owned(),
             grant: format!("GRANT SELECT ON performance_schema.* TO {user};"),
         });
     }

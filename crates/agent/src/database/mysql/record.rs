@@ -35,7 +35,7 @@ pub(super) async fn read(node: &mut Node, task: Task<'_>) -> Result<Option<Recor
         Err(MysqlFailure { code: Some(code), .. }) if NOT_THERE.contains(&code) => return Ok(None),
         rows => rows?,
     };
-    let odd = || Failure::rubbish("the table pointsman.fence is not as we made it");
+    let odd = || Failure::rubbish("the table pointsman.fence has an unexpected format");
     rows.into_iter().next().map(|row| record(&row).ok_or_else(|| odd().into())).transpose()
 }
 

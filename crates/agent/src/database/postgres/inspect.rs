@@ -52,7 +52,7 @@ pub(super) async fn defects(
         if let Some((role, _)) = &task.op.application.proof
             && let Err(error) = proof::log_in(node, task, role).await
         {
-            let what = format!("{name}: `{role}`, which is to prove writes, cannot log in: {error}");
+            let what = format!("{name}: `{role}`, which is used to verify writes, cannot log in: {error}");
             defects.push(Defect::new(Concern::Fence, what));
         }
         defects.extend(notes::left_behind(node, task).await?);
@@ -103,7 +103,9 @@ async fn unfit_roles(node: &Node, task: Task<'_>, roles: &[String]) -> Result<Ve
     let missing = application.roles.iter().filter(|role| !roles.contains(role));
     unfit.extend(missing.map(|role| format!("{region} has no role `{role}` to shut out")));
     if let Some((role, _)) = application.proof.as_ref().filter(|(role, _)| !roles.contains(role)) {
-        unfit.push(format!("`{role}` is to prove the fence, and is not among the roles that it shuts out"));
+        unfit.push(format!(
+            "`{role}` is used to verify the fence, but is not among the roles that it shuts out"
+        ));
     }
     if roles.len() > ROLES_MAX {
         unfit.push(format!("{region} has more than {ROLES_MAX} application roles"));

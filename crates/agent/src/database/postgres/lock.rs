@@ -31,7 +31,7 @@ impl Node {
             for holder in holders(&self.session, key, task.statement()).await.map_err(failed)? {
                 match holder.token {
                     Some(token) if token > task.call.token => {
-                        let reason = format!("{}: a newer attempt ({token}) is at work", self.region());
+                        let reason = format!("{}: a newer attempt ({token}) is running", self.region());
                         return Err(Outcome::Stale { reason });
                     }
                     Some(token) if token < task.call.token => {

@@ -59,12 +59,16 @@ impl Node {
             lacks(true, "end sessions", format!("GRANT pg_signal_backend TO {user}{with}"));
         }
         if !is("monitors") {
-            lacks(false, "see what standbys hear of the writer", format!("GRANT pg_monitor TO {user}{with}"));
+            lacks(
+                false,
+                "read the replication status of standbys",
+                format!("GRANT pg_monitor TO {user}{with}"),
+            );
         }
         if !(by_grant || is("inherits") || (is("signals") && is("monitors"))) {
             lacks(
                 true,
-                "use the rights of the roles that it is a member of",
+                "use the privileges of the roles that it is a member of",
                 format!("ALTER ROLE {user} INHERIT"),
             );
         }
@@ -74,7 +78,7 @@ impl Node {
         }
         if !is("writes_down") {
             let database = quoted(&self.spec.target.database);
-            lacks(true, "write down what it does", format!("GRANT CREATE ON DATABASE {database} TO {user}"));
+            lacks(true, "write the fence record", format!("GRANT CREATE ON DATABASE {database} TO {user}"));
         }
         if version >= ADMIN_OPTION_SINCE {
             for role in get::<Vec<String>>(&row, "strangers") {

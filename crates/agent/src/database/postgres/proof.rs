@@ -55,7 +55,7 @@ pub(super) async fn can_write(node: &Node, task: Task<'_>, role: &str) -> Result
         return Err(format!("`{role}` gets read-only transactions: default_transaction_read_only is on"));
     }
     let written = written::write(node, task, &session).await;
-    written.map_err(|error| format!("a write as `{role}` does not end: {error}"))
+    written.map_err(|error| format!("a write as `{role}` does not complete: {error}"))
 }
 
 pub(super) async fn log_in(node: &Node, task: Task<'_>, role: &str) -> Result<Session, SqlFailure> {

@@ -32,7 +32,7 @@ pub(super) async fn read(
         }
         rows => rows?,
     };
-    let odd = || Failure::rubbish("the table pointsman.fence is not as we made it");
+    let odd = || Failure::rubbish("the table pointsman.fence has an unexpected format");
     rows.first().map(|row| record(row).ok_or_else(|| odd().into())).transpose()
 }
 

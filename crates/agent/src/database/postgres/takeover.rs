@@ -38,7 +38,8 @@ pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: 
     let (mut last, mut starved_looks) = (None, 0);
     loop {
         let facts = target.refresh(task.statement()).await;
-        let facts = facts.map_err(|error| stopped(&format!("{region}: cannot see how far it is"), &error))?;
+        let facts =
+            facts.map_err(|error| stopped(&format!("{region}: cannot read its replay position"), &error))?;
         let seen = Some((facts.replayed, facts.received));
         let starved = facts.starved && facts.received >= to && seen == last;
         starved_looks = if starved { starved_looks + 1 } else { 0 };
@@ -186,7 +187,7 @@ async fn confirm(target: &mut Node, task: Task<'_>, before: u32, mut refused: Op
         }
         if !pause(task.deadline.less(CONFIRM_TIME / 4)).await {
             return Err(unknown(format!(
-                "{region} was told to become the writer, and nobody knows whether it has: {last}"
+                "{region} was asked to become the writer, and the result is unknown: {last}"
             )));
         }
     }

@@ -89,9 +89,9 @@ pub(super) async fn prove(node: &Node, task: Task<'_>) -> Result<String, String>
     let commit = format!("SET synchronous_commit = '{}'", settings.waits);
     session.simple(&commit, task.statement()).await.map_err(words)?;
     match write(node, task, &session).await {
-        Ok(()) => Ok(format!("a commit with synchronous_commit = {} comes back", settings.waits)),
+        Ok(()) => Ok(format!("a commit with synchronous_commit = {} is acknowledged", settings.waits)),
         Err(error) => Err(format!(
-            "a commit with synchronous_commit = {} does not come back: {error}{}",
+            "a commit with synchronous_commit = {} is not acknowledged: {error}{}",
             settings.waits,
             cure(node, &settings)
         )),

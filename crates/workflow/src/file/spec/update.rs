@@ -36,7 +36,7 @@ impl Reader<'_> {
             }
             (Some(route53), ..) => {
                 self.diagnostics
-                    .error(&route53.place, "`route53` beside `server` or `key`: which of them?")
+                    .error(&route53.place, "`route53` cannot be used together with `server` or `key`")
                     .help("`server` and `key` are for a name server that takes dynamic updates");
                 return None;
             }
@@ -67,9 +67,9 @@ impl Reader<'_> {
         let address = text.parse::<SocketAddr>();
         let address = address.or_else(|_| text.parse::<IpAddr>().map(|address| (address, DNS_PORT).into()));
         if address.is_err() {
-            self.diagnostics
-                .error(&server.place, format!("`{text}` is not an address"))
-                .help("write that of the zone's primary server, like `192.0.2.53` or `192.0.2.53:5353`");
+            self.diagnostics.error(&server.place, format!("`{text}` is not an address")).help(
+                "write the address of the zone's primary server, like `192.0.2.53` or `192.0.2.53:5353`",
+            );
         }
         let wanted = Name::parse(&key.value).ok();
         let known = self.config.keys.iter().find(|known| Some(&known.name) == wanted.as_ref());

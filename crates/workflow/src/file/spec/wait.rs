@@ -28,8 +28,8 @@ impl Reader<'_> {
             (Some(_), None) => {
                 let place = node.get("while").map_or(&node.place, |holds| &holds.place);
                 self.diagnostics
-                    .error(place, "`while` goes with `for`")
-                    .help("write how long it must stay so: `for: 5m`");
+                    .error(place, "`while` requires `for`")
+                    .help("write how long the condition must hold: `for: 5m`");
                 return None;
             }
             (None, _) => None,
@@ -45,7 +45,7 @@ impl Reader<'_> {
                     if let Some(place) = place {
                         self.diagnostics.error(
                             place,
-                            format!("`{key}` goes with `until` or `while`, not with `for` alone"),
+                            format!("`{key}` requires `until` or `while`; it has no effect with `for` alone"),
                         );
                     }
                 }
@@ -53,7 +53,7 @@ impl Reader<'_> {
             }
             (None, Some(until)) => self.until(until)?,
             (Some(span), Some(_)) => {
-                self.diagnostics.error(&span.place, "both `for` and `until`: which of them?");
+                self.diagnostics.error(&span.place, "`for` and `until` cannot be used together");
                 return None;
             }
             (None, None) => {
@@ -85,7 +85,7 @@ impl Reader<'_> {
             None if url.value.contains("${") => return Some(url.value.clone()),
             None => {}
             // Released files with that must still load.
-            Some(fault) => drop(self.diagnostics.warn(&url.place, fault).help("it is sent as it stands")),
+            Some(fault) => drop(self.diagnostics.warn(&url.place, fault).help("the text is sent unchanged")),
         }
         Some(self.value(url, parse_url)?.to_string())
     }
