@@ -52,8 +52,8 @@ impl Agents {
         }
     }
 
-    /// The operation, if it is about a database with guards. Only a site may promote then: guards let a writer go on as
-    /// long as all sites confirm that they promote nobody, and know nothing of agents.
+    /// The operation, if its database has guards. In that case only a site may promote: guards let a writer continue
+    /// while all sites confirm that they promote nothing, and guards do not know about remote agents.
     async fn with_guards<'op>(&self, op: &'op RemoteOp) -> Result<Option<&'op DatabaseOp>, String> {
         let Some(database) = op.op.database() else { return Ok(None) };
         match self.guards.exist(&database.cluster).await {
@@ -63,8 +63,8 @@ impl Agents {
     }
 }
 
-/// The daemon performs what is owed, with its own privileges. So an agent may name servers that are owed a fence, and
-/// no operation of its own choice. An agent of release 0.1 names a whole region.
+/// The daemon performs obligations with its own privileges. An agent may therefore only name servers that must be
+/// fenced, and not an operation of its choice. An agent of release 0.1 names a whole region.
 fn owing_only_fences(outcome: Outcome, op: &Op) -> Outcome {
     let Outcome::Applied { detail, outputs, owed, also_owed } = outcome else { return outcome };
     let mut fences = Vec::new();

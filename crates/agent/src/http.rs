@@ -53,7 +53,7 @@ async fn observe(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Ste
     }
 }
 
-/// A check that could not be made says nothing, whatever the obstacle was.
+/// A check that could not be made leaves the outcome unknown, whatever the cause.
 fn cannot_tell(outcome: Outcome) -> Outcome {
     match outcome {
         Outcome::NotApplied { reason, .. } => unknown(reason),

@@ -1,8 +1,9 @@
-//! Carries out calls: one file per agent.
+//! The agents that perform the calls of workflow stages, locally or on other machines, and the guards that stop
+//! unreachable database writers. Each agent has its own module.
 //!
-//! An outcome must never claim more than is known. What could not be sent did not happen; what was
-//! sent and not answered may have happened, and the outcome says so, whatever the target's health.
-//! Nothing is retried here: the engine decides that, with the outcome in its journal.
+//! Invariants: an outcome never claims more than is known. A request that could not be sent is "not applied". A request
+//! that was sent and not answered is "unknown", whatever the target's health. A call ends by its timeout, and is never
+//! repeated here: the engine decides on retries once the outcome is in its journal.
 // The compiler lays out the nested futures of a database move recursively.
 #![recursion_limit = "256"]
 
@@ -48,12 +49,12 @@ impl Agents {
         Self { net, pulses: database::Pulses::default(), guards: Guards::default() }
     }
 
-    /// The same agents, which ask these guards before they promote a server.
+    /// Makes the agents consult these guards before they promote a server.
     pub fn guarded(self, guards: Guards) -> Self {
         Self { guards, ..self }
     }
 
-    /// What the nodes of a database remember of the last move of their writer. Changes nothing.
+    /// Reads the fence records of a database's nodes. Changes nothing.
     pub fn remembered<'a>(&'a self, op: &'a DatabaseOp, patience: Duration) -> BoxFuture<'a, Vec<Memory>> {
         Box::pin(database::remembered(self, op, patience))
     }
@@ -103,7 +104,7 @@ impl Agents {
     }
 }
 
-/// The result of a step, or the outcome if the call ends early.
+/// An intermediate result of a call, or the outcome if the call ends early.
 type Step<T> = Result<T, Outcome>;
 
 fn applied(detail: impl Into<String>) -> Outcome {

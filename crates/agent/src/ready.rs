@@ -22,7 +22,7 @@ use super::{Agents, Step, database, not_applied, scale, update};
 const TIME_MAX: Duration = Duration::from_secs(10);
 
 impl Agents {
-    /// The obstacles to this operation.
+    /// The problems that would stop this operation.
     pub fn ready<'a>(&'a self, op: &'a Op) -> BoxFuture<'a, Vec<Finding>> {
         Box::pin(self.ready_unboxed(op))
     }

@@ -27,7 +27,7 @@ pub(super) async fn perform(net: &Net, call: &Call, op: &WaitOp, deadline: Deadl
     waited.unwrap_or_else(|outcome| outcome)
 }
 
-/// The time counts from the stage's first call, so that a restart does not begin it anew.
+/// The time counts from the stage's first call, so that a restart does not reset it.
 async fn elapsed(net: &Net, call: &Call, op: &WaitOp, span: Duration) -> Step<Outcome> {
     let words = show_span(span);
     let passed = call.began.map(|began| Clock.now().wall.duration_since(began));
@@ -50,8 +50,8 @@ async fn elapsed(net: &Net, call: &Call, op: &WaitOp, span: Duration) -> Step<Ou
     Ok(applied(format!("waited for {words}; {last}")))
 }
 
-/// Checks until a time that a condition holds, and then until it is clear whether it still does. Returns what the last check
-/// has found.
+/// Checks that a condition holds until `end`, and beyond that until failed checks are either confirmed or cleared.
+/// Returns the result of the last check.
 async fn stays(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Step<String> {
     let allowed = op.consecutive.max(1);
     let mut failed = 0;

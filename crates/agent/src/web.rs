@@ -48,8 +48,7 @@ pub(super) fn url(text: &str, what: &str) -> Step<Url> {
     }
 }
 
-/// The headers of a request: those of the workflow file, and those by which the target can act once
-/// and in the right order.
+/// The headers of a request: those of the workflow file, and those that let the target deduplicate and order calls.
 pub(super) async fn headers(
     call: &Call,
     further: &BTreeMap<String, Text>,

@@ -31,7 +31,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<Verdict, Verdict> {
     Err(Verdict::refuse(format!("{name} {stands}{fence}"), Retry::Backoff))
 }
 
-/// Checks whether a server that accepts writes has got everything that belongs to a promotion.
+/// Checks whether every step of a promotion is complete on a server that accepts writes.
 pub(super) fn promoted(case: Case<'_>, writer @ (id, state): Seen<'_>) -> Result<Verdict, Verdict> {
     let name = case.name(id);
     let unfinished =

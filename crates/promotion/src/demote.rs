@@ -1,5 +1,5 @@
-//! Role `reader`, as a stage or as an obligation: makes sure that no application can write at some servers, and counts
-//! the commits that only they have.
+//! Role `reader`, as a stage or as an obligation: ensures that no application can write on the given servers, and
+//! counts the commits that only those servers have.
 
 use std::cmp::Ordering;
 
@@ -120,7 +120,8 @@ pub(super) fn exemption(
     })
 }
 
-/// Adds the step that counts a server's own commits, and lets it follow `writer` if it has none.
+/// Adds the step that counts the commits that only this server has, and makes the server follow `writer` if there are
+/// none.
 pub(super) fn rejoin(case: Case<'_>, (id, state): Seen<'_>, writer: Option<Seen<'_>>, plan: &mut Plan) {
     // Nothing is measured against a primary that was replaced, or against a fenced one that has not replaced this server.
     let writer = writer.filter(|(_, writer)| match by_promotion(writer, state) {

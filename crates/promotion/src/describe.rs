@@ -9,7 +9,7 @@ use super::loss::{amount, lsn, whole_seconds};
 use super::request::Case;
 use super::snapshot::{Log, Role, Seen, ServerId, Stream};
 
-/// What a standby hears from a server that this site cannot reach.
+/// Describes a standby's connection to a server that this site cannot reach.
 pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
     let connected = format!("{} is still connected to the old writer", case.name(id));
     let last = match stream.silent_for {

@@ -54,7 +54,7 @@ pub(super) fn estimate(case: Case<'_>, candidate: &State, timeline: u32, positio
     let standbys = case.snapshot.reachable().map(|(_, state)| state);
     let standbys = standbys.filter(|state| !state.is_primary() && state.timeline() == timeline);
     let standbys = standbys.filter(|state| super::history::by_promotion(state, candidate).is_eq());
-    // What one standby hears from another says nothing about the writer.
+    // A cascading standby's stream says nothing about the writer.
     let streams = standbys.clone().filter(|state| case.snapshot.upstream(state).is_none());
     let heard: Vec<LogMark> = streams
         .filter_map(|state| {
@@ -72,7 +72,7 @@ pub(super) fn estimate(case: Case<'_>, candidate: &State, timeline: u32, positio
         log.note(LogMark { position: standby.log.position(), at: log.last().at });
     }
 
-    // With several servers away, the sender of a stream may be a standby.
+    // If several servers are unreachable, the sender of a stream may be a standby.
     let from_writer = heard.iter().map(|mark| mark.at).filter(|_| case.snapshot.absent().count() == 1);
     let newest = standbys.filter_map(|state| state.last_commit).map(before).chain(from_writer).max();
     let by_stream =

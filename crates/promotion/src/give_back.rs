@@ -18,11 +18,12 @@ pub fn shut_out(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
     fenced.map(|(id, _)| id).collect()
 }
 
-/// The server that gets the role back. No other server may be the writer, or become it through an earlier attempt: the
-/// caller holds the locks of all servers, and has waited until a promotion that was requested before would show.
+/// The server that becomes the writer again. No other server may be the writer, or become the writer through an earlier
+/// attempt. The caller must hold the locks of all servers, and must have waited until a promotion that was requested
+/// earlier would be visible.
 ///
 /// # Errors
-/// Why the fence must stay.
+/// The reason why the fence must stay.
 pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId, String> {
     let case = Case { snapshot, request };
     if let Some((id, _)) = snapshot.absent().next() {

@@ -10,7 +10,7 @@ use super::snapshot::{Log, Role, Seen, Snapshot, State};
 pub(super) enum Surplus {
     /// There are none.
     None,
-    /// They lie within this many bytes of log, or they are this many transactions.
+    /// They are within this many bytes of log, or they are this many transactions.
     Known(u64),
     /// The histories have diverged at an unknown point.
     Unknown,
@@ -28,18 +28,18 @@ pub(super) fn by_promotion(one: &State, other: &State) -> Ordering {
     lacks(other, one).cmp(&lacks(one, other))
 }
 
-/// Which of two servers has the newer history. Timelines alone cannot tell: a promotion by hand, a restore and a
-/// failover of Patroni each begin a new one, also on a server that a promotion has replaced.
+/// Which of two servers has the newer history. Timelines alone are not enough: a manual promotion, a restore and a
+/// Patroni failover each start a new timeline, even on a server that a promotion has replaced.
 pub(super) fn by_history(one: &State, other: &State) -> Ordering {
     by_promotion(one, other).then(one.timeline().cmp(&other.timeline()))
 }
 
-/// The primary with the newest history; of equal ones, one that accepts writes.
+/// The primary with the newest history. A primary that accepts writes wins a tie.
 pub(super) fn newest_primary(snapshot: &Snapshot) -> Option<Seen<'_>> {
     newest(snapshot.reachable().filter(|(_, state)| state.is_primary()))
 }
 
-/// The server with the newest history; of equal ones, one that accepts writes, and then the one with the longest log.
+/// The server with the newest history. Ties go to a server that accepts writes, and then to the longest log.
 pub(super) fn newest<'a>(servers: impl Iterator<Item = Seen<'a>>) -> Option<Seen<'a>> {
     let rank = |state: &State| (state.role == Role::Writer, state.log.position());
     servers.max_by(|(_, one), (_, other)| by_history(one, other).then(rank(one).cmp(&rank(other))))

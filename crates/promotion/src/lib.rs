@@ -9,8 +9,9 @@
 //! A [`Snapshot`] holds what all servers reported. A [`Request`] holds the policy, the recorded history and the
 //! operator's approval. Moves, readiness tests and the simulator call [`assess`] and decide nothing themselves.
 //!
-//! A plan that takes something from a server ends with [`Step::Recheck`]. The caller then observes all servers again,
-//! and asks again with the steps that it has done. Only the second plan promotes, so every rule holds twice: before the
+//! Invariants: the crate performs no I/O and reads no clock, so equal inputs give equal verdicts. A plan that fences or
+//! stops a server ends with [`Step::Recheck`]. The caller then observes all servers again, and calls [`assess`] again
+//! with the steps that it has performed. Only the second plan promotes, so every rule is checked twice: before the
 //! fence, and immediately before the promotion.
 
 mod confirm;
@@ -70,7 +71,7 @@ fn decide(case: Case<'_>) -> Result<Verdict, Verdict> {
     }
 }
 
-/// The verdict if a server has recorded a newer token. An attempt asks this before it takes any lock.
+/// The verdict if a server has recorded a newer token. An attempt checks this before it takes any lock.
 pub fn superseded(snapshot: &Snapshot, request: &Request<'_>) -> Option<Verdict> {
     let case = Case { snapshot, request };
     snapshot.reachable().find_map(|(id, state)| {

@@ -1,4 +1,4 @@
-//! What a promotion loses: an estimate while the old writer is away, and the count once it can be read.
+//! What a promotion loses: a lower bound while the old writer is unreachable, and the count once it can be read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use pointsman_config::{Lag, LagUnit, MaximumLag};
 use pointsman_workflow::TookOver;
 use serde::{Deserialize, Serialize};
 
-/// What the new writer lacks, at least.
+/// A lower bound of what the new writer lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Loss {
     lack: LogGap,
@@ -79,7 +79,7 @@ pub struct Counted {
     pub transactions: u64,
     /// PostgreSQL: the length of the log that holds them.
     pub bytes: Option<u64>,
-    /// Whether that is all; otherwise it is a lower bound.
+    /// Whether the count is exact; otherwise it is a lower bound.
     pub exact: bool,
 }
 

@@ -1,9 +1,9 @@
-//! What Patroni says of a cluster's members (`GET /cluster`), and what follows from that for a region.
+//! The members of a cluster as Patroni reports them (`GET /cluster`), and what follows for a region.
 
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A Patroni cluster, as its store has it.
+/// A Patroni cluster, as recorded in Patroni's store.
 #[derive(Clone, Deserialize, Debug)]
 pub struct Members {
     members: Vec<Member>,
@@ -33,12 +33,12 @@ pub(super) enum Next<'a> {
     Switch { leader: &'a Member, candidate: &'a Member },
     /// Patroni is choosing a leader.
     Wait,
-    /// It cannot, for this reason.
+    /// The region cannot get the writer, for this reason.
     Not(String),
 }
 
 impl Member {
-    /// Where its PostgreSQL takes connections.
+    /// The host and port of the member's PostgreSQL server.
     pub fn place(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
@@ -68,7 +68,7 @@ impl Member {
     }
 }
 
-/// Whether Patroni takes a value of its configuration for true.
+/// Whether Patroni treats a value of its configuration as true.
 pub fn is_true_in_python(value: &serde_json::Value) -> bool {
     !(value.is_null() || *value == false || *value == 0 || *value == "")
 }
@@ -109,7 +109,8 @@ mod tests {
 
     use super::*;
 
-    /// What west has to do, in a cluster of e1 (the leader), e2, w1 and w2 that differs from a sound one at this place.
+    /// What west has to do in a cluster of e1 (the leader), e2, w1 and w2, which differs from a healthy cluster at this
+    /// place.
     fn next(changes: &[(&str, Value)]) -> String {
         let member = |name: &str, role: &str| json!({"name": name, "role": role, "state": "running", "lag": 0, "tags": {}});
         let members = [("e1", "leader"), ("e2", "replica"), ("w1", "replica"), ("w2", "replica")];

@@ -2,7 +2,7 @@
 //!
 //! 1. [`Lineup::of`] places every reachable server in relation to the candidate's history.
 //! 2. [`Unseen::assess`] weighs the servers that do not answer, unless the current writer is known.
-//! 3. Defects refuse, hazards ask, and what remains is a plan.
+//! 3. A defect causes a refusal, and a hazard causes a question. Otherwise the result is a plan.
 
 use std::cmp::Ordering;
 
@@ -32,7 +32,7 @@ struct Lineup<'a> {
 /// How a server's history relates to the candidate's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Relation {
-    /// A recorded promotion in the candidate's history has replaced it. That promotion stands.
+    /// A recorded promotion in the candidate's history has replaced the server. That promotion remains valid.
     Replaced,
     /// The candidate's timeline has branched off from it, without a record.
     Older,
@@ -131,7 +131,7 @@ fn one_cluster(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict>
         };
         return Err(Verdict::refuse(why, Retry::Never));
     }
-    // A proxy that leads to the writer from both addresses would have it fenced and promoted at once.
+    // If a proxy routes both addresses to the writer, the same server would be fenced and promoted.
     for (one, state) in case.snapshot.reachable().filter(|(_, state)| matches!(state.log, Log::Gtids { .. }))
     {
         if let Some((other, _)) = case.others(one).find(|(_, other)| other.names == state.names) {
@@ -207,7 +207,7 @@ impl<'a> Lineup<'a> {
             .then_some(lacks))
     }
 
-    /// What is lost with any other server; `None` if nothing is.
+    /// The commits that are lost with any server other than the source; `None` if there are none.
     fn weigh(&self, (id, server): Seen<'_>) -> Result<Option<Surplus>, Verdict> {
         let (case, own) = (self.case, self.candidate.1);
         // The primary that holds the candidate's history, and whether applications are meant to write there.
@@ -317,7 +317,8 @@ impl<'a> Lineup<'a> {
         if !case.all_answer() {
             return Unseen::assess(case, self.candidate, self.source);
         }
-        // Every server answers, so nothing more can be saved. But a writer that restarted may have lost commits.
+        // Every server is reachable, so no further commits can be recovered. But a writer that restarted may have lost
+        // commits.
         let position = own.log.position().max(source.map_or(0, |source| source.log.position()));
         let known = estimate(case, own, own.timeline(), position).at_least.filter(|loss| loss.amount() > 0);
         let exceeding = known.filter(|loss| loss.exceeds(case.op().maximum_lag));
@@ -355,7 +356,7 @@ impl<'a> Lineup<'a> {
         {
             refusals.extend(case.defects(server, &[Concern::Access, Concern::Fence]));
         }
-        // While the writer works, a move that could not end well is not worth the outage.
+        // While the writer works, a move that cannot succeed is not worth the outage.
         if let Some(writer) = self.handover().filter(|source| case.is_current_writer(*source)) {
             refusals.extend(
                 [writer, self.candidate].into_iter().flat_map(|one| case.defects(one, &[Concern::Handover])),
@@ -420,7 +421,7 @@ impl<'a> Lineup<'a> {
             ..Plan::default()
         };
         if case.request.done.contains(&Step::Recheck) {
-            // What takes something from another server must have been done before this snapshot.
+            // Every step that fences or stops another server must have been done before this snapshot.
             let is_new = |step: &Step| match step {
                 Step::Fence { server, .. } => !(case.request.done.iter())
                     .any(|done| matches!(done, Step::Fence { server: fenced, .. } if fenced == server)),

@@ -116,7 +116,7 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
     text
 }
 
-/// How far the candidate is.
+/// Describes the candidate's role and log position.
 fn standing(case: Case<'_>, new: &str, candidate: &State) -> String {
     let (waiting, position) = match &candidate.log {
         Log::Wal { received, replayed, timeline, .. } => {
@@ -142,7 +142,7 @@ fn standing(case: Case<'_>, new: &str, candidate: &State) -> String {
     format!("{new} {state} ({position}){}{}.", commit.unwrap_or_default(), stalled.unwrap_or_default())
 }
 
-/// What a move to another server would meet among the servers that answer.
+/// The result that a move to another server would have, considering only the reachable servers.
 pub(super) enum Prospect {
     /// It keeps all of their commits.
     Complete,

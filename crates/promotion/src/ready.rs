@@ -1,4 +1,5 @@
-//! Whether the writer could be moved now: the verdict of a move to each region, and what a failure would meet.
+//! Whether the writer could be moved now: the verdict of a move to each region, and the problems that a failover would
+//! have.
 
 use std::time::Duration;
 

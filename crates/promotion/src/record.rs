@@ -1,5 +1,5 @@
-//! The fence record, which is kept in the database itself: which attempt acted last, and how far it got. It travels
-//! with the log, so a standby has the record exactly if it has the changes that the record describes.
+//! The fence record, which is stored in the database itself: which attempt acted last, and how far it got. The record
+//! is replicated with the log, so a standby has it exactly if it has the changes that the record describes.
 
 use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::TookOver;

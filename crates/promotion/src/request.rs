@@ -54,7 +54,7 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// What hazards call a server. Under Patroni any server of a region may stand for it.
+    /// The name of a server in hazards. Under Patroni this is the region, because any of its servers may be the leader.
     pub fn address(self, id: ServerId) -> String {
         match self.op().patroni {
             Some(_) => self.region(id).to_owned(),
@@ -62,7 +62,7 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Whether a server lies in the region that the call is about.
+    /// Whether a server is in the region that the call is about.
     pub fn is_own(self, id: ServerId) -> bool {
         self.region(id) == self.op().region
     }
@@ -149,7 +149,7 @@ impl<'a> Case<'a> {
     }
 }
 
-/// Refuses if there is any reason to.
+/// Refuses if the list is not empty.
 pub(super) fn none_of(refusals: Vec<Refusal>) -> Result<(), Verdict> {
     if refusals.is_empty() { Ok(()) } else { Err(Verdict::Refuse(refusals)) }
 }
@@ -185,7 +185,8 @@ impl Case<'_> {
             !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
         });
         let knows_another = self.op().writer_log.as_ref().is_some_and(|log| match is_recorded {
-            // The server that its promotion has replaced is no reason for doubt, but one that has written since is.
+            // The server that this promotion replaced is no reason for doubt, but a server that has accepted writes
+            // since then is.
             true => log.has_rival() && log.was_rewound(),
             false => {
                 {

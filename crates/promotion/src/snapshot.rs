@@ -36,7 +36,7 @@ pub enum Server {
     Answers(State),
     /// It does not answer.
     Absent(Absence),
-    /// Another server of its region stands for it, because Patroni runs them.
+    /// Patroni manages the region, and another of its servers represents it.
     Passive,
 }
 
@@ -45,22 +45,22 @@ pub enum Server {
 pub struct Absence {
     /// The failure, for operators.
     pub why: String,
-    /// It refused the connection or was silent. Otherwise the fault may be at this site.
+    /// The server refused the connection or did not respond. Otherwise the fault may be at this site.
     pub down: bool,
     /// It refused the login, so it is alive.
     pub denied: bool,
-    /// It sent an answer that makes no sense.
+    /// The server sent an invalid response.
     pub garbled: bool,
     /// Every server of its region has a guard.
     pub guarded: bool,
 }
 
-/// What a server is to applications.
+/// A server's role for applications.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
     /// It accepts their writes.
     Writer,
-    /// It follows no other server, and accepts none: it was fenced, or it started read-only.
+    /// It follows no other server and accepts no writes: it was fenced, or it started read-only.
     Fenced,
     /// It follows another server, or is set up to.
     Standby,
@@ -89,7 +89,7 @@ pub struct State {
     pub late_commits: u64,
     /// A session of another attempt holds its lock.
     pub busy: bool,
-    /// Patroni's leader key is held by this server, or Patroni was told to promote it.
+    /// This server holds Patroni's leader key, or Patroni was asked to promote it.
     pub chosen: bool,
     /// What is wrong with its privileges, settings and sessions.
     pub defects: Vec<Defect>,
@@ -163,7 +163,7 @@ pub enum Concern {
     Fence,
     /// The server cannot be promoted.
     Promotion,
-    /// A planned move from or to this server would lose commits, or leave nobody able to write.
+    /// A planned move from or to this server would lose commits, or leave the cluster without a writer.
     Handover,
     /// A move is possible, but the cluster is not ready for a failure.
     Readiness,
@@ -189,7 +189,7 @@ impl Defect {
         Self { fix: vec![statement], fix_on_writer: true, ..self }
     }
 
-    /// Marks it as one that retrying cannot help.
+    /// Marks the defect as one that a retry cannot fix.
     #[must_use]
     pub fn permanent(self) -> Self {
         Self { retry: Retry::Never, ..self }
@@ -235,7 +235,7 @@ impl Snapshot {
         self.chain(server).any(|(_, state)| state.role == Role::Writer)
     }
 
-    /// A server, and those through which it gets the log, as far as they are known. A circle is cut short.
+    /// A server, followed by its known upstream servers. A cycle is cut short.
     pub fn chain<'a>(&'a self, server: (ServerId, &'a State)) -> impl Iterator<Item = (ServerId, &'a State)> {
         std::iter::successors(Some(server), |(_, standby)| self.upstream(standby))
             .take(self.servers.len() + 1)
@@ -322,5 +322,5 @@ impl Log {
     }
 }
 
-/// A server that answers.
+/// A reachable server and its state.
 pub(super) type Seen<'a> = (ServerId, &'a State);

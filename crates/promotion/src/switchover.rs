@@ -1,8 +1,9 @@
 //! One Patroni cluster that spans regions.
 //!
-//! Patroni's leader key keeps a second writer out, and Patroni replaces a lost writer. Pointsman waits until a leader
-//! answers, and asks it to hand over if it lies in another region. Patroni shuts the leader down first, so no commit is
-//! lost. No fence is owed, because Patroni may give the role back to the region before the fence is up.
+//! Patroni's leader key prevents a second writer, and Patroni replaces a lost writer. Pointsman waits until a leader is
+//! reachable, and requests a switchover if the leader is in another region. Patroni shuts the leader down first, so no
+//! commit is lost. No obligation is opened, because Patroni may give the role back to the region before the fence is
+//! set.
 
 use pointsman_workflow::{Act, DatabaseRole, Retry};
 
@@ -95,7 +96,7 @@ fn admit(
     })))
 }
 
-/// Role `reader`: another region must have the leader. A primary that runs on without its Patroni is fenced.
+/// Role `reader`: another region must have the leader. A primary that keeps running without its Patroni is fenced.
 fn reader(case: Case<'_>) -> Result<Verdict, Verdict> {
     let region = &case.op().region;
     let own = || case.snapshot.reachable().filter(|(id, state)| case.is_own(*id) && state.is_primary());

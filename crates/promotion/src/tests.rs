@@ -49,7 +49,7 @@ fn op(regions: &str) -> DatabaseOp {
     }
 }
 
-/// The same, after checks have seen the writer at a position, this many seconds ago.
+/// Like `op`, but checks saw the writer at a position this many seconds ago.
 fn seen(regions: &str, timeline: u32, position: u64, ago: i64) -> DatabaseOp {
     let mut log = WriterLog::new(7, timeline, LogMark { position, at: at(-ago) });
     log.resume_watch();

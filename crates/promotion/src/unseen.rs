@@ -21,12 +21,12 @@ use super::verdict::{Awaited, Step, Verdict};
 /// How long the reply of a writer that is alive may take.
 const REPLY_TIME: Duration = Duration::from_secs(2);
 
-/// What is at stake because servers do not answer.
+/// The risks that unreachable servers cause.
 #[derive(Default)]
 pub(super) struct Unseen<'a> {
     /// The servers that may be writers.
     pub suspects: Vec<ServerId>,
-    /// Guards will stop all of them that lie in other regions.
+    /// Guards will stop all suspects in other regions.
     pub guarded: bool,
     /// The standbys that are connected to a server which does not answer.
     pub connected: Vec<(ServerId, &'a Stream)>,
@@ -41,7 +41,7 @@ impl Stream {
         (!self.timeout.is_zero()).then(|| self.timeout.saturating_sub(self.silent_for.unwrap_or_default()))
     }
 
-    /// Whether a sender that is alive would have sent a message by now.
+    /// Whether a live sender would have sent a message by now.
     fn is_overdue(&self) -> bool {
         self.silent_for.is_some_and(|silent| silent > self.timeout / 2 + REPLY_TIME)
     }
@@ -104,8 +104,8 @@ impl<'a> Unseen<'a> {
         Ok(unseen)
     }
 
-    /// The servers that are owed a fence. While the current writer answers, the others are its standbys, unless the
-    /// daemon has lost sight of a server that accepted writes.
+    /// The servers that get an obligation to be fenced. While the current writer is reachable, the other servers count
+    /// as its standbys, unless the daemon has lost contact with a server that accepted writes.
     pub fn owed(&self, case: Case<'_>) -> Vec<ServerId> {
         match case.op().writer_log.as_ref().is_some_and(|log| log.has_rival()) {
             true => case.snapshot.absent().map(|(id, _)| id).collect(),

@@ -17,7 +17,7 @@ pub enum Verdict {
     Already(Box<Plan>),
     /// An operator must accept these hazards.
     Ask {
-        /// The question, with all that is known.
+        /// The question, with all known facts.
         question: String,
         /// Every hazard of the move, including those that were approved before.
         hazards: Vec<Hazard>,
@@ -29,7 +29,7 @@ pub enum Verdict {
         /// The reason, for operators.
         why: String,
     },
-    /// The change could not end well, for each of these reasons.
+    /// The change cannot succeed, for each of these reasons.
     Refuse(Vec<Refusal>),
     /// The server that the call is about does not answer.
     Unreachable(String),
@@ -42,8 +42,8 @@ pub enum Verdict {
 pub enum Awaited {
     /// This standby must replicate from the writer.
     Stream(ServerId),
-    /// A message that would show an unreachable writer to be alive. When the time is up, the attempt asks again with
-    /// [`super::Request::patient`] unset.
+    /// A message that would show that an unreachable writer is alive. After the timeout, the attempt is assessed again
+    /// with [`super::Request::patient`] unset.
     SignOfLife,
     /// Standbys must close their connections to an unreachable writer, which takes this long.
     Disconnect(Duration),
@@ -106,7 +106,7 @@ pub enum Step {
         /// What the writer has; `None`: what it had at the promotion of this plan.
         against: Option<TookOver>,
     },
-    /// Make a server that has nothing of its own follow the writer, or say how to.
+    /// Make a server that has no commits of its own follow the writer, or report how to do so.
     Follow(ServerId),
 }
 
@@ -124,7 +124,7 @@ pub enum Admission {
     },
 }
 
-/// How the server came to its role.
+/// How the server got its role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum How {
     /// It takes over from a fenced writer, whose fence it has replayed: no commit is lost.
@@ -145,9 +145,9 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// The server that is or becomes the writer, if it answers.
     pub writer: Option<ServerId>,
-    /// How it came to that role.
+    /// How that server got the role.
     pub how: How,
-    /// Servers that may be writers and cannot be reached. Each is owed a fence.
+    /// Unreachable servers that may be writers. Each gets an obligation to be fenced.
     pub unfenced: Vec<ServerId>,
     /// The estimated loss.
     pub loss: Option<Loss>,

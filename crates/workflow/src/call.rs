@@ -46,9 +46,9 @@ pub struct Call {
     pub attempt: u32,
     /// Whether to act, or to check whether an earlier call took effect.
     pub act: Act,
-    /// Fencing token: targets refuse calls with an older one.
+    /// Fencing token: targets refuse calls with an older token.
     pub token: Token,
-    /// What to do.
+    /// The operation to perform.
     pub op: Op,
     /// How long the agent may try; after that the outcome is unknown.
     pub timeout: Duration,
@@ -87,13 +87,13 @@ impl Call {
 /// The time that an agent has, after its timeout, to close what it has opened.
 pub(super) const CLOSE_MAX: Duration = Duration::from_secs(3);
 
-/// What a call is for.
+/// The purpose of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Act {
-    /// Do it.
+    /// Perform the operation.
     Apply,
-    /// Check whether it was done, after an unknown outcome. Changes nothing.
+    /// Check whether an earlier call with an unknown outcome took effect. Changes nothing.
     Observe,
 }
 
@@ -101,21 +101,21 @@ pub enum Act {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It is done.
+    /// The operation took effect.
     Applied {
         /// What was done, for operators.
         detail: String,
         /// Further results by name, such as log positions, for operators.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         outputs: BTreeMap<String, String>,
-        /// What could not be done now and remains owed.
+        /// An obligation: work that could not be done now and must be done later.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         owed: Option<Box<Owed>>,
         /// Further obligations. A record opens only one, so each of these gets a record of its own.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         also_owed: Vec<Owed>,
     },
-    /// It was not done, and can no longer happen.
+    /// The operation did not take effect, and can no longer do so.
     NotApplied {
         /// Reason shown to operators.
         reason: String,
@@ -125,8 +125,8 @@ pub enum Outcome {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         shut: Option<Box<Shut>>,
     },
-    /// The target cannot be reached, and nothing was sent. A stage that may be owed is deferred;
-    /// any other is tried again.
+    /// The target is unreachable, and nothing was sent. A stage that can become an obligation is deferred; any other
+    /// stage is retried.
     Unreachable {
         /// Reason shown to operators.
         reason: String,
@@ -134,7 +134,7 @@ pub enum Outcome {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         shut: Option<Box<Shut>>,
     },
-    /// It may have happened, or may still happen. Only a check or an operator can settle it.
+    /// The operation may have taken effect, or may still do so. Only a check or an operator can resolve this.
     Unknown {
         /// Reason shown to operators.
         reason: String,
@@ -147,7 +147,7 @@ pub enum Outcome {
         /// Reason shown to operators.
         reason: String,
     },
-    /// The agent needs an operator's approval to go on.
+    /// The agent needs an operator's approval to continue.
     Ask {
         /// The question to the operator.
         question: String,
@@ -161,11 +161,11 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Every kind that [`words`](Self::words) gives.
+    /// Every kind of outcome, as a metric label.
     pub const KINDS: [&str; 6] = ["applied", "not_applied", "unreachable", "unknown", "stale", "ask"];
 
-    /// It is done, and these obligations remain. One within the new writer's region is never the first, because that is
-    /// the only one that release 0.1 sees.
+    /// A successful outcome that leaves these obligations. An obligation within the new writer's region is never put
+    /// first, because release 0.1 sees only the first obligation.
     pub fn applied_owing(detail: String, outputs: BTreeMap<String, String>, mut owed: Vec<Owed>) -> Self {
         let first = owed.iter().position(|owed| owed.fence().is_none_or(|fence| fence.within.is_none()));
         Self::Applied {
@@ -209,23 +209,23 @@ pub enum Retry {
     /// Try again after this long, as the target asked (`Retry-After`), or after the backoff if that
     /// is longer.
     After(Duration),
-    /// Do not try again: it would fail the same way.
+    /// Do not retry: another attempt would fail in the same way.
     Never,
 }
 
-/// Something that must still be done before a region may serve again.
+/// An obligation: work that must be done before a region may serve again.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Owed {
-    /// Region that is kept out until it is done.
+    /// The region that is quarantined until the obligation is met.
     pub region: String,
-    /// What is owed, for operators.
+    /// A description of the obligation, for operators.
     pub what: String,
-    /// The operation that settles it.
+    /// The operation that meets the obligation.
     pub op: Op,
 }
 
 impl Owed {
-    /// The fence that is owed, if it is one that names its promotion or its server.
+    /// The fence that is owed, if the obligation names its promotion or its server.
     pub fn fence(&self) -> Option<&OwedFence> {
         self.op.database()?.owed.as_deref()
     }
@@ -240,15 +240,16 @@ impl Owed {
 /// Applications that an attempt has shut out of their database.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Shut {
-    /// They have been shut out since this time at the latest.
+    /// The latest time at which the applications were shut out.
     pub since: Timestamp,
     /// Region of the database node, if the agent reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
-    /// SQL statements that let them in again, if the agent reported them.
+    /// SQL statements that let the applications write again, if the agent reported them.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub way_back: String,
-    /// The agent has seen that they can write again. An answer that merely names no fence does not prove that.
+    /// The agent has confirmed that applications can write again. An answer that merely mentions no fence does not
+    /// prove that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lifted: bool,
 }
@@ -276,7 +277,7 @@ impl DatabaseOp {
 }
 
 impl ApprovalOp {
-    /// What the stage does: it asks until it is approved.
+    /// The outcome of the stage: it asks until it is approved.
     pub fn outcome(&self, approved: bool) -> Outcome {
         let more =
             if self.persons > 1 { format!(" {} persons must approve", self.persons) } else { String::new() };

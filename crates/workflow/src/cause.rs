@@ -20,7 +20,7 @@ pub enum Cause {
         /// What was found, for operators.
         why: String,
     },
-    /// An operator asked for it.
+    /// An operator started the execution.
     Person(By),
 }
 
@@ -39,8 +39,8 @@ impl By {
         Self { who: "pointsman".to_owned(), why: why.to_owned() }
     }
 
-    /// What tells this person from others. Users can give any name, so that their number counts, which the system tells;
-    /// root gives orders for others, as with sudo, and is believed.
+    /// Identifies the person. Users can claim any name, so the uid from the operating system counts. Root is trusted to
+    /// give orders on behalf of others, as with sudo.
     pub fn person(&self) -> &str {
         match self.who.rfind(" (uid ") {
             Some(number) if !self.who.ends_with(" (uid 0)") => &self.who[number..],
@@ -70,20 +70,20 @@ impl fmt::Display for Cause {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Word {
-    /// To a stage that asks: go on.
+    /// To a stage that asks: continue.
     Approve,
-    /// To a stage that asks: do not go on.
+    /// To a stage that asks: do not continue.
     Decline,
     /// To an execution: start nothing new.
     Pause,
-    /// To a paused execution: go on.
+    /// To a paused execution: continue.
     Resume,
-    /// To an execution: end, as soon as nothing is under way.
+    /// To an execution: end as soon as no call is in flight.
     Cancel,
-    /// To a stage that failed: try again. To one whose outcome is unknown: check again. To one that
-    /// asks: check again whether it must.
+    /// To a failed stage: try again. To a stage with an unknown outcome: check again. To a stage that asks: check again
+    /// whether approval is needed.
     Retry,
-    /// To a stage: go on without it.
+    /// To a stage: continue without it.
     Skip,
     /// To a stage whose outcome is unknown: it was done. To an obligation: it is settled.
     Applied,

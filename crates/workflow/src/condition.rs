@@ -1,7 +1,7 @@
-//! Whether a stage is needed: `when` of a workflow file.
+//! The condition under which a stage runs: `when` in a workflow file.
 //!
-//! What depends on the move alone is decided when an execution is admitted ([`Condition::left_out`]). The rest
-//! ([`Only`]) is decided when the stage's turn comes.
+//! The part that depends only on the move is evaluated when an execution is admitted ([`Condition::left_out`]). The
+//! rest ([`Only`]) is evaluated when the stage is about to start.
 
 use pointsman_base::{Health, RegionId};
 use pointsman_config::Config;
@@ -9,23 +9,25 @@ use serde::{Deserialize, Serialize};
 
 use super::Ends;
 
-/// When a stage is needed. Everything that is given must hold; an empty list is not given.
+/// The condition under which a stage runs. All parts must hold; an empty list always holds.
+///
+/// The `Debug` output is part of the workflow's hash, so the field names and the text of `parameter` must not change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Condition {
-    /// One of these regions is left.
+    /// The source region is one of these.
     pub from: Vec<RegionId>,
-    /// One of these regions is moved to.
+    /// The target region is one of these.
     pub to: Vec<RegionId>,
-    /// Which parameter has another value than the one that is asked for.
+    /// Describes a parameter whose value differs from the required value.
     pub parameter: Option<String>,
-    /// What only the execution itself can tell.
+    /// The part that is evaluated during the execution.
     pub only: Only,
 }
 
-/// When a stage is needed, as far as only the execution itself can tell.
+/// The part of a condition that is evaluated during the execution.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Only {
-    /// The region that is left has one of these states when the execution begins.
+    /// The source region has one of these states when the execution begins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub health: Vec<Health>,
     /// One of the stages at these positions has failed.
@@ -40,16 +42,16 @@ pub struct Only {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum End {
-    /// All stages are over, though some may have been skipped or owed.
+    /// All stages have ended, though some may have been skipped or deferred.
     Succeeded,
-    /// A stage has failed, and the rest was not done.
+    /// A stage failed, and the remaining stages did not run.
     Failed,
-    /// An operator has cancelled it, or it has ended by itself.
+    /// An operator or the daemon cancelled the execution.
     Cancelled,
 }
 
 impl End {
-    /// The end as a file says it.
+    /// The name as it is written in a workflow file.
     pub fn word(self) -> &'static str {
         match self {
             Self::Succeeded => "succeeded",
@@ -60,7 +62,7 @@ impl End {
 }
 
 impl Condition {
-    /// Why a move does without the stage; `None` if that is not decided by the move alone.
+    /// Why this move skips the stage; `None` if the move alone does not rule the stage out.
     pub fn left_out(&self, config: &Config, ends: Ends) -> Option<String> {
         let names = |regions: &[RegionId]| {
             let names: Vec<&str> = regions.iter().map(|region| &**config.regions.name(*region)).collect();
@@ -77,18 +79,18 @@ impl Condition {
 }
 
 impl Only {
-    /// Whether there is nothing to decide.
+    /// Whether the condition is empty, and so always holds.
     pub fn is_empty(&self) -> bool {
         self.health.is_empty() && self.failed.is_empty() && self.ended.is_empty()
     }
 
-    /// Why the stage is not needed for a region that is left in this state.
+    /// Why the stage is skipped if the source region has this health; `None` if the stage runs.
     pub fn unless(&self, region: &str, health: Health) -> Option<String> {
         let wanted = self.health.is_empty() || self.health.contains(&health);
         (!wanted).then(|| format!("only if {region} is {}, and it is {health}", self.health_words()))
     }
 
-    /// The condition in words, given the names of the stages.
+    /// Describes the condition. `stage` returns the name of the stage at a position.
     pub fn words(&self, stage: impl Fn(usize) -> String) -> String {
         let mut words = Vec::new();
         if !self.health.is_empty() {

@@ -1,7 +1,7 @@
-//! Checks whether a plan does what its direction says.
+//! Finds stages that contradict the direction of a plan.
 //!
-//! A stage that names no region follows the move in either direction. One that names a region does the same in both,
-//! which is wrong in one of them.
+//! A stage that names no region follows the move in either direction. A stage that names a region acts on that region
+//! in both directions, which is wrong in one of them.
 
 use pointsman_config::{Config, SwitchedBy};
 
@@ -14,12 +14,12 @@ pub struct Contradiction {
     pub stage: usize,
     /// What the stage does wrong, for operators.
     pub words: String,
-    /// Whether it may cost data, or send clients to a region that does not serve them.
+    /// Whether the stage may lose data, or send clients to a region that cannot serve them.
     pub harms: bool,
 }
 
 impl Contradiction {
-    /// Advice that resolves any contradiction.
+    /// The hint that fixes any contradiction.
     pub const CURE: &str =
         "remove the region from the stage, so that the stage follows the direction of the move";
 }
@@ -28,8 +28,8 @@ impl Contradiction {
 const ROOM_PERCENT: u32 = 100;
 
 impl Plan {
-    /// Stages that work against the move: they promote the region that is left, demote the region that is moved to, or
-    /// send clients or add capacity the wrong way.
+    /// Stages that work against the move: they promote the source region, demote the target region, or send clients or
+    /// capacity to the source region.
     pub fn contradictions(&self, config: &Config) -> Vec<Contradiction> {
         let (from, to) = (self.deactivate.as_str(), self.activate.as_str());
         let makes_room = |region: &str| {

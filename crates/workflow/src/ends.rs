@@ -3,27 +3,27 @@
 use pointsman_base::RegionId;
 use pointsman_config::{Config, Trigger};
 
-/// The two ends of a move.
+/// The source and the target region of a move.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Ends {
-    /// The region that is moved to.
+    /// The target region.
     pub activate: RegionId,
-    /// The region that is left.
+    /// The source region.
     pub deactivate: RegionId,
 }
 
-/// The ends of a move, as far as a trigger or an operator has named them.
+/// The source and the target region, as far as a trigger or an operator has named them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Wish {
-    /// The region to move to.
+    /// The target region.
     pub activate: Option<RegionId>,
-    /// The region to leave.
+    /// The source region.
     pub deactivate: Option<RegionId>,
 }
 
 impl Wish {
-    /// The move that a trigger starts, as far as the configuration tells: away from the region that is lost, or to the
-    /// one that has come back.
+    /// The move that a trigger starts, as far as the configuration defines it: away from a lost region, or to a
+    /// recovered region.
     pub fn of(trigger: &Trigger) -> Self {
         let leaves = trigger.leaves();
         Self {

@@ -1,4 +1,4 @@
-//! One execution: its stages, and what is to be done next.
+//! One execution: its stages, and its next actions.
 //!
 //! ```text
 //!                        ┌────────── resume, or an operator's order to a stage ──┐
@@ -11,10 +11,10 @@
 //!   Succeeded, or with exceptions                              ▼ and nothing uncertain
 //!                                                     Failed, or Cancelled
 //! ```
-//! What comes after the last stage, or after a failure, is in `part`. While it is paused, no new call is made; calls
-//! under way finish, and checks whether a stage was done go on, because they change nothing. The next steps are computed
-//! from this state each time and stored nowhere else. Whether the reason for waiting still holds is checked all the while
-//! (`reason`).
+//!
+//! `part` defines what follows the last stage or a failure. A paused execution makes no new calls. Calls in flight
+//! finish, and checks of unknown outcomes continue because they change nothing. The next actions are computed from this
+//! state each time and are never stored. `reason` checks continuously whether the reason for waiting still holds.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use super::record::{Expired, Intent, Order, Owes, Record, Stamp, Started, Subjec
 use super::stage::{Illegal, Phase, Settled, Stage};
 use super::{Act, Answer, Call, ExecutionId, OnFailure, Outcome, Plan, Retry, Token};
 
-/// One execution that is not over.
+/// An open execution.
 #[derive(Clone, Debug)]
 pub(super) struct Execution {
     pub id: ExecutionId,
@@ -36,15 +36,15 @@ pub(super) struct Execution {
     pub stages: Vec<Stage>,
     pub hold: Option<Hold>,
     pub ending: Option<Ending>,
-    /// What the observations allow without an operator's order. Not in the journal yet.
+    /// The order that the observations justify without an operator. It is not in the journal yet.
     pub relief: Option<Relief>,
-    /// Why it stays open although the reason for its start is gone.
+    /// Why the execution stays open although the reason for its start is gone.
     pub stays_because: Option<String>,
     /// The workflow that this execution keeps from starting, and the region it would start for.
     pub in_the_way_of: Option<(String, String)>,
-    /// Since when its timeout runs.
+    /// When the execution's timeout started.
     clock: Mono,
-    /// When it must be looked at again; in the past if it must be looked at now.
+    /// When the execution must be evaluated again; a time in the past means now.
     pub look_at: Mono,
 }
 
@@ -60,16 +60,16 @@ pub(super) enum Hold {
 /// How an execution is going to end.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Ending {
-    /// This stage failed. `undone`: what the others have changed is undone first.
+    /// This stage failed. `undone`: the other stages are rolled back first.
     Failed { stage: String, why: String, undone: bool },
     /// An operator cancelled it.
     Cancelled(By),
 }
 
-/// What a decision depends on besides the state of the execution.
+/// The inputs of a decision other than the state of the execution.
 pub(super) struct Around<'a> {
     pub now: Mono,
-    /// Epoch of this process: calls of an earlier one will not be answered any more.
+    /// The epoch of this process. Calls of an earlier epoch get no answer.
     pub epoch: u64,
     /// When this process took over from one that may still be alive.
     pub inherited: Option<Mono>,
@@ -82,7 +82,7 @@ pub(super) struct Around<'a> {
     pub rng: &'a mut fastrand::Rng,
 }
 
-/// Records to write, calls to make by stage position, and when to look again.
+/// Records to write, calls to make by stage position, and when to evaluate again.
 #[derive(Debug, Default)]
 pub(super) struct Next {
     pub records: Vec<Record>,
@@ -118,14 +118,14 @@ impl Execution {
         }
     }
 
-    // ── what it is ──
+    // ── queries ──
 
     /// Whether no stage may start anything new until an operator decides.
     pub fn held(&self) -> bool {
         self.hold.is_some() || self.stages.iter().any(|stage| stage.holds_all() && self.concerns(stage))
     }
 
-    /// Whether any part of it waits for an operator.
+    /// Whether the execution or one of its stages waits for an operator.
     pub fn waits_for_operator(&self) -> bool {
         self.hold.is_some()
             || self.stages.iter().any(|stage| stage.waits_for_operator() && self.concerns(stage))
@@ -139,11 +139,11 @@ impl Execution {
         Subject::Stage { execution: self.id.clone(), stage: stage.plan.name.clone() }
     }
 
-    // ── what is to be done next ──
+    // ── next actions ──
 
-    /// Computed from the state alone. Records come in layers: answers first, then timeouts, then
-    /// the end, then new calls. Each layer is applied before the next one is computed, so that no
-    /// record rests on one that may not become durable.
+    /// Computes the next actions from the state alone. Records come in this order: answers, timeouts, the end, new
+    /// calls. Each kind is applied before the next kind is computed, so that no record depends on a record that may not
+    /// become durable.
     pub fn next(&self, around: &mut Around<'_>) -> Next {
         let mut next = Next::default();
         self.hear(around, &mut next);
@@ -207,7 +207,8 @@ impl Execution {
                 _ => continue,
             };
             if intent.epoch != around.epoch {
-                // A call that another site may still be making counts as lost only when it must have been broken off.
+                // Another site may still be making this call, so it counts as lost only after it must have been
+                // aborted.
                 let over =
                     around.inherited.map(|since| since + stage.plan.policy.attempt_timeout + CLOSE_MAX);
                 if let Some(over) = over.filter(|over| {
@@ -230,7 +231,7 @@ impl Execution {
                     next.wake(overdue);
                 }
             } else if !self.has_turn(stage) && act == Act::Apply {
-                // The call was never handed out, and that is certain: no other process could have done it.
+                // The call was certainly never dispatched: only this process could have dispatched it.
                 let reason = "not started: the execution is ending".to_owned();
                 let outcome = Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
                 next.records.push(self.answer(stage, intent.index, act, outcome, true, around));
@@ -260,7 +261,7 @@ impl Execution {
         Record::Answer(Box::new(Answer { of: self.subject(stage), intent, outcome, then, lost }))
     }
 
-    /// Records timeouts that have passed. They do not run while an operator is waited for.
+    /// Records timeouts that have expired. Timeouts do not run while the execution waits for an operator.
     fn expire(&self, around: &Around<'_>, next: &mut Next) {
         let disarmed = !around.armed && self.stages.iter().any(changes_role);
         if self.held() || disarmed {
@@ -322,7 +323,7 @@ impl Execution {
         }
     }
 
-    /// Hands out calls whose intent is durable and that were not handed out yet.
+    /// Dispatches the calls whose intent is durable and that were not dispatched yet.
     fn call(&self, around: &Around<'_>, next: &mut Next) {
         for (position, stage) in self.stages.iter().enumerate() {
             let (intent, act) = match &stage.phase {
@@ -351,7 +352,7 @@ impl Execution {
         }
     }
 
-    // ── what becomes of it ──
+    // ── applying records ──
 
     /// Applies a durable record about this execution.
     pub fn fold(&mut self, stamp: Stamp, record: &Record, now: Mono) -> Result<(), Illegal> {
@@ -387,8 +388,8 @@ impl Execution {
             }
         }
         if (waited && !self.waits_for_operator()) || (held && !self.held()) {
-            // Timeouts did not run while an operator was waited for. After a restart nobody can
-            // tell for how long, so they start anew.
+            // Timeouts are suspended while the execution waits for an operator. The length of that wait is unknown
+            // after a restart, so the timeouts start again from zero.
             self.restart_clocks(now);
         }
         for stage in &mut self.stages {
@@ -455,7 +456,7 @@ impl Execution {
         }
     }
 
-    /// Extends all timeouts by a span in which nothing was allowed to happen.
+    /// Extends all timeouts by a span during which no work was allowed.
     pub fn excuse(&mut self, span: Duration) {
         self.clock = self.clock + span;
         for stage in &mut self.stages {
@@ -484,7 +485,7 @@ impl std::fmt::Display for Hold {
     }
 }
 
-/// What the observations allow without an operator's order.
+/// An order that the observations justify without an operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Relief {
     /// No decision is needed any more: the execution ends. Holds the reason.

@@ -1,15 +1,16 @@
-//! What database nodes remember of the last move of their writer. It outlives a lost state directory.
+//! The fence records in which database nodes store the last move of their writer. They survive the loss of a state
+//! directory.
 
 use pointsman_base::{Timestamp, Token};
 
-/// What one node remembers.
+/// The fence record of one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Memory {
     /// The cluster's name.
     pub cluster: String,
     /// The region of the node.
     pub region: String,
-    /// The last move; `None` if the writer was never moved; or why the node could not be asked.
+    /// The last move, `None` if the writer was never moved, or the reason why the node could not be read.
     pub says: Result<Option<Fence>, String>,
 }
 

@@ -80,7 +80,8 @@ impl Hazard {
     }
 }
 
-/// Daemons and agents of release 0.1 pass on only the text of a question, and search it for fixed phrases.
+/// Daemons and agents of release 0.1 pass on only the text of a question, and search it for fixed phrases. These
+/// phrases, and ` at MEMBER?` in the question before a bootstrap, must therefore never change.
 pub mod text {
     use super::Hazard;
 

@@ -1,8 +1,8 @@
-//! One line that sums up an execution: who can write now, or who gets the traffic; since when
-//! nobody can; and the command that leads back.
+//! One line that summarises an execution: where applications can write or where clients are sent, since when writes
+//! have been unavailable, and the command that recovers.
 //!
-//! It rests on current observations, and where those are missing on what all stages and attempts
-//! have reported. An agent's newest text covers only its last attempt.
+//! The line is based on current observations or, without those, on the reports of all stages and attempts. An agent's
+//! newest text is not enough, because it covers only the last attempt.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub fn headline(view: &ExecutionView, seen: &Seen) -> String {
     if !databases.is_empty() {
         return databases.join(". ");
     }
-    // A service that moves in steps has several moves: the last one that was made speaks for all, or else the last one.
+    // A service that moves in steps has several moves. Show the last completed move, or else the last planned one.
     let last =
         |what: &Moved| view.moves.iter().filter(|each| each.what == *what).max_by_key(|each| each.done);
     let mut lines: Vec<String> = Vec::new();
@@ -94,7 +94,7 @@ fn nobody(name: &str, each: &Move, (seen, all): (&SeenDatabase, &Seen), view: &E
         false => format!("Nobody can write to `{name}`{since}: {nodes}"),
         true => format!("No reachable server accepts writes to `{name}`{since}: {nodes}"),
     };
-    // Running the move again would lead to the server that has just gone silent.
+    // Running the move again would target the server that has just stopped responding.
     let is_silent =
         seen.nodes.iter().any(|(region, node)| each.to.contains(region) && node.role == NodeRole::Silent);
     if is_silent && view.state.is_over() && each.done.is_some() {
@@ -148,7 +148,7 @@ fn service(name: &str, each: &Move, seen: &Seen, view: &ExecutionView) -> String
     }
 }
 
-/// The commands that lead back, each as a sentence of its own. None leads to a region that is lost.
+/// The commands that recover, each as a sentence of its own. No command targets a lost region.
 fn back(each: &Move, seen: &Seen, view: &ExecutionView) -> String {
     let is_lost = |region: &str| seen.regions.get(region).is_some_and(|seen| !seen.health.serves());
     let mut ways = Vec::new();

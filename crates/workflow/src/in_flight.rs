@@ -9,10 +9,10 @@ use super::{Act, Call, Outcome};
 /// An agent that has not answered this long after it must have been aborted never will.
 const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 
-/// Calls that were handed out, and answers that are not in the journal yet.
+/// Calls that were dispatched, and answers that are not in the journal yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct InFlight {
-    /// The intent of the call that was handed out, and when its answer is overdue.
+    /// The intent of the dispatched call, and when its answer is overdue.
     sent: Option<(u64, Mono)>,
     /// An answer, and the intent it answers.
     heard: Option<(u64, Outcome)>,
@@ -21,14 +21,14 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    /// Notes that a call was handed out, and returns when its answer is overdue.
+    /// Records that a call was dispatched, and returns when its answer is overdue.
     pub fn send(&mut self, call: &Call, now: Mono) -> Mono {
         let overdue = now + call.broken_off_after() + OVERDUE_AFTER;
         self.sent = Some((call.token.index, overdue));
         overdue
     }
 
-    /// When the answer to this intent is overdue; `None` if its call was not handed out.
+    /// When the answer to this intent is overdue; `None` if its call was not dispatched.
     pub fn overdue(&self, intent: u64) -> Option<Mono> {
         self.sent.filter(|(sent, _)| *sent == intent).map(|(_, overdue)| overdue)
     }

@@ -6,12 +6,11 @@ use pointsman_base::show_span;
 
 use super::{Act, DatabaseRole, Jitter, Op, Outcome, Owed, Retry, RetryPolicy, Then};
 
-/// How long an unreachable database node that shall become a reader is tried. Then the rest goes
-/// on, and its demotion is owed. Its region is most likely the one that died: a failover that
-/// waited for it would wait for the end of the disaster.
+/// How long a demotion retries an unreachable database node. After that the demotion becomes an obligation and the
+/// execution continues. The node is most likely in the failed region, so waiting for it would delay the failover until
+/// the outage is over.
 pub(super) const DEFER_AFTER: Duration = Duration::from_secs(10);
-/// This many checks in a row may fail to tell, even when the stage's time is up, before an operator
-/// is asked.
+/// The minimum number of consecutive inconclusive checks before an operator is asked, even if the stage has timed out.
 pub(super) const LOOKS_MIN: u32 = 5;
 /// Retry policy of obligations, which are retried for as long as it takes.
 pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
@@ -25,11 +24,11 @@ pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
 /// What to do when the outcome of a call is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recovery {
-    /// Do it again, under the same idempotency key.
+    /// Repeat the call under the same idempotency key.
     Redo,
-    /// Check whether it was done. If that cannot tell, do it again.
+    /// Check whether the call took effect. If the check is inconclusive, repeat the call.
     LookThenRedo,
-    /// Check whether it was done. If that cannot tell, ask an operator.
+    /// Check whether the call took effect. If the check is inconclusive, ask an operator.
     LookThenAsk,
     /// There is no way to check: ask an operator.
     Ask,
@@ -44,21 +43,21 @@ pub fn recovery(op: &Op) -> Recovery {
         Op::Notify(_) => Recovery::Redo,
         // The hook's contract is to act once for the same key.
         Op::Capacity(_) => Recovery::Redo,
-        // A cluster that was founded has a quorum, and then nothing is done.
+        // A bootstrapped cluster has a quorum, so a second bootstrap does nothing.
         Op::Bootstrap(_) => Recovery::LookThenRedo,
         Op::Database(database) => match database.role {
-            // A fence can be observed, and putting it up twice changes nothing.
+            // A fence can be observed, and fencing twice changes nothing.
             DatabaseRole::Reader | DatabaseRole::Bootstrap => Recovery::LookThenRedo,
-            // A promotion cannot be undone, and by the second one the situation may have changed.
+            // A promotion cannot be undone, and the situation may have changed before a second attempt.
             DatabaseRole::Writer => Recovery::LookThenAsk,
         },
-        // The fence beside the records tells whether it was done, and keeps late calls out.
+        // The zone's fence record shows whether the update was applied, and rejects late calls.
         Op::Update(_) => Recovery::LookThenRedo,
-        // The daemon can always read its own table. Repeating the dial unseen could undo what an
-        // operator has dialled in between.
+        // The daemon can always read its own table. Repeating the dial without a check could overwrite a dial that an
+        // operator has set in between.
         Op::Dial(_) => Recovery::LookThenAsk,
         Op::Exec(exec) => by_hand(exec.observe.is_some(), exec.idempotent),
-        // The agent remembers what became of the call.
+        // The remote agent remembers the outcome of the call.
         Op::Remote(remote) => match recovery(&remote.op) {
             Recovery::Ask => Recovery::LookThenAsk,
             other => other,
@@ -91,7 +90,7 @@ pub(super) struct Case<'a> {
     pub act: Act,
     /// Attempts so far that count against the maximum, this one included.
     pub tries: u32,
-    /// Checks in a row that could not tell, this one not included.
+    /// Consecutive inconclusive checks before this one.
     pub looks: u32,
     /// Time since the first call of the stage.
     pub elapsed: Duration,
@@ -124,7 +123,7 @@ pub(super) fn judge(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng)
 /// Plans another attempt, if attempts and time are left; otherwise the stage fails.
 fn again(case: &Case<'_>, reason: &str, asked: Duration, rng: &mut fastrand::Rng) -> Then {
     if case.lost {
-        // This program's restart cut the attempt short, not the target: it does not count.
+        // A restart of the daemon interrupted the attempt, so the attempt does not count.
         return Then::Again { after: Duration::ZERO };
     }
     if case.tries >= case.retry.max_attempts {
@@ -150,14 +149,14 @@ fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
             "`{}` in {} must become a reader (not reached in {tried}: {reason})",
             database.cluster, database.region
         );
-        // The daemon meets obligations itself: the server may be back before the agent beside it is.
+        // The daemon meets obligations itself, because the server may be back before its local agent is.
         let op = case.op.itself().clone();
         return Then::Defer(Box::new(Owed { region: database.region.clone(), what, op }));
     }
     Then::Again { after: case.retry.wait(case.tries, rng).min(patience) }
 }
 
-/// Judges a check that found the stage not done, or that could not tell.
+/// Judges a check that found the stage not applied, or that was inconclusive.
 fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
     let after = case.retry.wait(case.looks + 1, rng);
     let redo = recovery(case.op) == Recovery::LookThenRedo;
@@ -169,9 +168,9 @@ fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
         _ if case.lost => Then::Look { after: Duration::ZERO },
         _ if case.looks + 1 < LOOKS_MIN => Then::Look { after },
         _ if redo => again(case, &format!("outcome unknown: {}", words(outcome)), Duration::ZERO, rng),
-        // An agent that does not know by now what became of it cannot find out.
+        // If the remote agent does not know the outcome by now, it has no way to find out.
         _ if recovery(case.op.itself()) == Recovery::Ask => Then::Unresolved,
-        // The alternative is to wake an operator: check for as long as there is time.
+        // Keep checking while there is time, because the alternative is to page an operator.
         _ if after < case.left => Then::Look { after },
         _ => Then::Unresolved,
     }

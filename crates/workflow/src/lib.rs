@@ -1,9 +1,13 @@
-//! Flip → execution → calls: what to do, in which order, exactly once.
+//! Workflow files, and the engine that runs their executions.
 //!
-//! [`parse`] turns a file into a [`Workflow`], a workflow and two regions make a [`Plan`], and a plan becomes an
-//! execution in the [`Engine`], which folds the journal's [`Record`]s and tells what to write and whom to call next.
-//! `direction` finds where a plan contradicts itself, `judge` decides what follows from an outcome, `stage`,
-//! `execution` and `obligation` are the state machines, and `view` is what people see.
+//! [`parse`] turns a file into a [`Workflow`]. A workflow and two regions resolve to a [`Plan`], which becomes an
+//! execution in the [`Engine`]. The engine folds the journal's [`Record`]s and returns the records to write and the
+//! calls to make. `judge` decides what follows from an outcome; `stage`, `execution` and `obligation` are the state
+//! machines; `view` is what operators see.
+//!
+//! Invariants: the crate performs no I/O and reads no clock. A call is dispatched only after its intent is durable. A
+//! plan never changes after admission, and replaying a journal never repeats a decision. Records, workflow hashes and
+//! the phrases in `hazard` stay compatible with earlier releases.
 
 mod in_flight;
 mod call;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct CountedLoss {
     /// Name of the cluster.
     pub cluster: String,
-    /// The region that was fenced; `None` if the promotion itself has counted.
+    /// The region that was fenced; `None` if the count comes from the promotion itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     /// The server that was fenced; `None`: all servers of the region.
@@ -27,7 +27,7 @@ pub struct CountedLoss {
 }
 
 impl CountedLoss {
-    /// Whether this count says nothing new. A stage and an obligation may both count at the same server.
+    /// Whether this count duplicates an earlier one. A stage and an obligation may both count at the same server.
     pub fn repeats(&self, earlier: &Self) -> bool {
         fn overlap<T: PartialEq>(one: &Option<T>, other: &Option<T>) -> bool {
             one.is_none() || other.is_none() || one == other

@@ -1,5 +1,5 @@
-//! A workflow as its file says it, checked against the configuration: names are ids, numbers
-//! have their defaults, and the stages stand in an order without cycles.
+//! A parsed workflow that was validated against the configuration: names are resolved to ids, defaults are applied, and
+//! the stages form an acyclic graph.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::{DatabaseRole, Op, Text};
 /// A workflow file that was read and found valid.
 #[derive(Clone, Debug)]
 pub struct Workflow {
-    /// Its name: part of the id of each of its executions.
+    /// The workflow's name, which is part of the id of each execution.
     pub name: String,
     /// Description for operators.
     pub description: Option<String>,
@@ -23,32 +23,31 @@ pub struct Workflow {
     pub timeout: Duration,
     /// In the order of the file. A stage's `needs` are positions in this list.
     pub stages: Vec<Stage>,
-    /// Stages that run once all others are over, however those went.
+    /// Stages that run after all others have ended, whatever their outcome.
     pub finally: Vec<Stage>,
     /// Hash over all of the above except descriptions, and over the order of stages: a file whose
     /// stages were sorted is a different workflow.
     pub hash: String,
-    /// How the region to move to is found when nobody names it.
+    /// How the target region is chosen if the start does not name one.
     pub activate: Target,
-    /// The region to leave when nobody names it.
+    /// The source region if the start does not name one.
     pub deactivate: Option<RegionId>,
     /// The whole file, for messages.
     pub place: SourceSpan,
 }
 
 impl Workflow {
-    /// The clusters whose writer role it moves or takes away. Two executions that change one
-    /// cluster never run at once.
+    /// The clusters whose roles the workflow changes. Two executions that change the same cluster never run at once.
     pub fn clusters(&self) -> BTreeSet<ClusterId> {
         self.stages.iter().filter_map(|stage| stage.spec.cluster()).collect()
     }
 
-    /// The services whose shares it sets.
+    /// The services that the workflow dials.
     pub fn services(&self) -> BTreeSet<ServiceId> {
         self.stages.iter().flat_map(|stage| stage.spec.services()).copied().collect()
     }
 
-    /// The positions of the stages, each after all that it needs.
+    /// The positions of the stages, in dependency order.
     pub(super) fn in_order(&self) -> Vec<usize> {
         let mut order: Vec<usize> = Vec::with_capacity(self.stages.len());
         // The needs form no cycle, so that each round places at least one stage.
@@ -87,7 +86,7 @@ pub enum Form {
     Version1,
 }
 
-/// How the region to move to is found when nobody names it.
+/// How the target region is chosen if the start does not name one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Target {
     /// The configuration names it.
@@ -103,7 +102,7 @@ pub enum Target {
 /// One stage of a workflow file.
 #[derive(Clone, Debug)]
 pub struct Stage {
-    /// Its name: part of the idempotency key of its calls.
+    /// The stage's name, which is part of the idempotency key of its calls.
     pub name: String,
     /// Description for operators.
     pub description: Option<String>,
@@ -113,31 +112,31 @@ pub struct Stage {
     pub policy: StagePolicy,
     /// What the stage does.
     pub spec: Spec,
-    /// The agent that carries it out, if that is not this daemon. May contain `${…}`.
+    /// The remote agent that performs the stage; `None` for the daemon itself. May contain `${…}`.
     pub runs_on: Option<String>,
-    /// When it is needed at all.
+    /// The condition under which the stage runs.
     pub when: Condition,
-    /// What undoes it, if the file says so; otherwise its agent knows, or nothing can.
+    /// The rollback that the file defines. Without one, only the agent's built-in rollback applies, if there is one.
     pub rollback: Option<Spec>,
     /// Where the file defines it.
     pub place: SourceSpan,
 }
 
 impl Stage {
-    /// The name of the stage that undoes it.
+    /// The name of the stage's rollback stage.
     pub(crate) fn undone_by(&self) -> String {
         format!("{}.rollback", self.name)
     }
 }
 
-/// How patient the engine is with a stage, and what it does when the stage fails.
+/// The time limits and retries of a stage, and the effect of its failure.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct StagePolicy {
-    /// From its first call to its end, with every retry and every wait between.
+    /// The time limit from the first call to the end, including all retries and backoffs.
     pub timeout: Duration,
     /// Time limit of one call.
     pub attempt_timeout: Duration,
-    /// How often it is tried, and how long the waits between are.
+    /// The number of attempts and the backoff between them.
     pub retry: RetryPolicy,
     /// What a failure means for the rest of the execution.
     pub on_failure: OnFailure,
@@ -146,7 +145,7 @@ pub struct StagePolicy {
 /// How often to try, and how long to wait between two attempts.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct RetryPolicy {
-    /// Most attempts, the first one included.
+    /// The maximum number of attempts, including the first.
     pub max_attempts: u32,
     /// Wait after the first attempt.
     pub initial_interval: Duration,
@@ -159,8 +158,7 @@ pub struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// The default: exponential with full jitter, because a region that comes back must not be met
-    /// by all clients at once.
+    /// The default: exponential backoff with full jitter, so that retries do not all hit a recovering region at once.
     pub const DEFAULT: Self = Self {
         max_attempts: 5,
         initial_interval: Duration::from_secs(1),
@@ -201,25 +199,25 @@ pub enum Jitter {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFailure {
-    /// The execution ends as failed, once nothing is under way any more.
+    /// The execution fails, once no call is in flight.
     Abort,
-    /// The rest goes on as if it had succeeded; the execution ends with an exception.
+    /// The remaining stages run as if the stage had succeeded, and the execution ends with an exception.
     Continue,
     /// The execution waits for an operator: retry, skip or cancel.
     Pause,
-    /// What the stages have changed is undone, the last change first, and the execution ends as failed. Once a
-    /// database may have another writer, nothing is undone any more: the execution waits for an operator.
+    /// The stages are rolled back in reverse order, and the execution fails. If a database may already have a new
+    /// writer, nothing is rolled back and the execution waits for an operator.
     Rollback,
 }
 
 /// A side of the move, or a region by name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Side {
-    /// The region that is moved to.
+    /// The target region.
     Activated,
-    /// The region that is left.
+    /// The source region.
     Deactivated,
-    /// This one, whatever the move.
+    /// This region, whatever the direction of the move.
     Region(RegionId),
 }
 
@@ -242,12 +240,12 @@ pub enum Spec {
     Database {
         /// The cluster.
         cluster: ClusterId,
-        /// The role that the node shall have.
+        /// The role that the node gets.
         role: DatabaseRole,
         /// Region of the node.
         region: Side,
     },
-    /// Founds a Galera cluster anew.
+    /// Bootstraps a Galera cluster.
     Bootstrap(ClusterId),
     /// Sets the shares of the traffic of one or more services, all at once.
     Dial {
@@ -265,9 +263,9 @@ pub enum Spec {
 pub enum Shares {
     /// One region gets all of it.
     All(Side),
-    /// One region gets so many percent, and the region that is left keeps the rest.
+    /// One region gets this percentage, and the source region keeps the rest.
     Part(Side, u32),
-    /// Percents, which add up to 100.
+    /// Percentages that add up to 100.
     Percent(BTreeMap<RegionId, u32>),
 }
 

@@ -12,7 +12,7 @@ use super::{ExecutionId, Token};
 pub struct Move {
     /// The database or service that is moved.
     pub what: Moved,
-    /// The regions that it moves to.
+    /// The target regions.
     pub to: Vec<String>,
     /// When the move was done; `None` if it was not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -23,7 +23,7 @@ pub struct Move {
     /// The region whose old writer could not be fenced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfenced: Option<String>,
-    /// For how many seconds nobody could write, as the agent reported it.
+    /// For how many seconds writes were unavailable, as the agent reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<String>,
     /// The last promotion that was completed.
@@ -41,7 +41,7 @@ pub enum Moved {
     Service(String),
 }
 
-/// A completed promotion. Of one that release 0.1 has made, only the execution and the region are known.
+/// A completed promotion. For a promotion by release 0.1, only the execution and the region are known.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Promotion {
     /// The execution that made it.

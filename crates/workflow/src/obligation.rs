@@ -1,6 +1,6 @@
-//! Something that could not be done and is still owed: most often, to fence the old writer in a
-//! region that was dead when its database moved. It is retried until it is settled, across
-//! restarts; until then the region must not serve.
+//! An obligation: work that could not be done and must be done later. Most often it is the fence of an old writer whose
+//! region was down when the database moved. An obligation is retried until it is met, also across restarts, and its
+//! region must not serve until then.
 //!
 //! ```text
 //!  opened ──► Idle ──intent──► Running ──applied──► settled
@@ -22,7 +22,7 @@ use super::record::{Answer, Intent, Order, Record, Stamp, Subject, Then};
 use super::stage::Illegal;
 use super::{Act, Call, ExecutionId, Op, Outcome, Owed, Token};
 
-/// Time limit of one call that tries to settle it.
+/// The time limit of one call for an obligation.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, PartialEq, Debug)]
@@ -37,19 +37,19 @@ enum Phase {
 pub(super) struct Obligation {
     pub id: ObligationId,
     pub owed: Owed,
-    /// The execution that left it, and the stage.
+    /// The execution that opened the obligation.
     pub execution: ExecutionId,
     pub stage: String,
     pub since: Timestamp,
-    /// Attempts to settle it so far.
+    /// The number of attempts so far.
     pub attempts: u32,
-    /// The newest text about it.
+    /// The latest status message.
     pub words: String,
     phase: Phase,
-    /// Its target came back while an attempt was under way, so the next attempt does not wait.
+    /// The target came back during an attempt, so the next attempt starts without a backoff.
     hurried: bool,
     pub in_flight: InFlight,
-    /// When it must be looked at again.
+    /// When the obligation must be evaluated again.
     pub look_at: Mono,
 }
 
@@ -79,7 +79,7 @@ impl Obligation {
         self.phase == Phase::Unresolved
     }
 
-    /// When it will be tried again, while nothing is under way.
+    /// When the next attempt starts; `None` during an attempt, or if an operator must decide.
     pub fn next_try(&self) -> Option<Mono> {
         match self.phase {
             Phase::Idle { until, .. } => Some(until),
@@ -141,13 +141,13 @@ impl Obligation {
     fn call(&self, act: Act, token: Token) -> Call {
         let mut op = self.owed.op.clone();
         if let Op::Database(fence) = &mut op {
-            // Nobody can be asked about an obligation, so the agent must be able to tell it from a stage.
+            // An obligation cannot wait for an approval, so the agent must be able to distinguish it from a stage.
             fence.owed.get_or_insert_default();
         }
         Call {
             execution: self.execution.clone(),
-            // Not the key of the stage that left it: a target that remembers idempotency keys must
-            // not take this call for one of that stage.
+            // The key differs from the stage's key, so that a target which remembers idempotency keys does not treat
+            // this call as a repetition.
             stage: format!("{}/owed-{}", self.stage, self.id),
             attempt: self.attempts,
             act,
@@ -161,7 +161,7 @@ impl Obligation {
         }
     }
 
-    /// Retries it now. This is no decision, so nothing goes to the journal.
+    /// Retries the obligation now. This is not a decision, so it is not journaled.
     pub fn nudge(&mut self) {
         match &mut self.phase {
             Phase::Idle { until, .. } => (*until, self.look_at) = (Mono::default(), Mono::default()),

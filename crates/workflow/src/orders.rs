@@ -113,7 +113,7 @@ impl Execution {
                 let not_needed = starts.and_then(|stage| self.not_needed(stage));
                 let stage = self.stage_mut(&order.of)?;
                 stage.order(what, &order.by, at, now)?;
-                // To go on without a stage that is not needed is no exception.
+                // Skipping a stage whose condition does not hold is not an exception.
                 if let Some(why) = not_needed.filter(|_| what == Word::Skip) {
                     stage.words = why;
                     stage.settle(Settled::LeftOut, at);
@@ -167,7 +167,7 @@ impl Stage {
         })
     }
 
-    /// The orders that the stage takes now.
+    /// The orders that the stage accepts now.
     pub fn choices(&self) -> &'static [Word] {
         match self.phase {
             Phase::Waiting => &[Word::Skip],
@@ -182,7 +182,7 @@ impl Stage {
         }
     }
 
-    /// Refuses an order by which one person would decide what takes several.
+    /// Refuses an order with which one person would bypass an approval that needs several persons.
     pub fn takes_others(&self, what: Word, by: &By) -> Result<(), String> {
         let name = &self.plan.name;
         match what {
@@ -196,7 +196,7 @@ impl Stage {
         }
     }
 
-    /// Whether it is an approval by more than one person.
+    /// Whether the stage is an approval that needs more than one person.
     pub fn takes_several(&self) -> bool {
         matches!(&self.plan.op, Op::Approval(approval) if approval.persons > 1)
     }
@@ -231,11 +231,11 @@ impl Stage {
                 self.phase = Phase::Uncertain { apply: *apply, until: now };
             }
             (Word::Approve | Word::Retry | Word::NotApplied, phase) => {
-                // To check again whether to ask approves nothing, and withdraws an earlier approval.
+                // Retrying a stage that asks approves nothing, and withdraws an earlier approval.
                 let anew = what == Word::Retry && matches!(phase, Phase::Asking { .. } | Phase::Declined);
                 self.approved = (self.approved && !anew) || what == Word::Approve;
-                // For a database, "not applied" does not prove that nothing changed: a fence may
-                // stand without a promotion.
+                // For a database, "not applied" does not prove that nothing changed: a server may be fenced without a
+                // promotion.
                 self.touched &= what != Word::NotApplied || self.plan.op.database().is_some();
                 // The stage gets all its attempts and its whole timeout again.
                 (self.tries, self.looks, self.clock) = (0, 0, None);
@@ -257,7 +257,7 @@ impl Stage {
                     && database.role == DatabaseRole::Writer
                     && database.spanning_patroni().is_none()
                 {
-                    // An operator can vouch for the promotion, but nobody has seen the old writers fenced.
+                    // An operator can vouch for the promotion, but the fences of the old writers remain unconfirmed.
                     let others = database.nodes.iter().filter(|node| node.region != database.region);
                     self.unfenced = others.map(|node| vouched_fence(database, &node.region)).collect();
                     self.unfenced.dedup();
@@ -280,7 +280,7 @@ fn vouched_fence(promotion: &DatabaseOp, region: &str) -> Owed {
     Owed { region: region.to_owned(), what, op: Op::Database(fence) }
 }
 
-/// The obstacle, and below it the commands that work instead.
+/// Formats a refusal, followed by the commands that work instead.
 fn lines(words: &str, commands: impl Iterator<Item = String>) -> String {
     std::iter::once(format!("{words}:")).chain(commands).collect::<Vec<_>>().join("\n  ")
 }

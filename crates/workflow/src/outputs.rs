@@ -7,7 +7,7 @@ use pointsman_base::Timestamp;
 use super::call::Shut;
 use super::{DatabaseOp, DatabaseRole, Op, Outcome};
 
-/// Output of a promotion: for how many seconds nobody could write.
+/// Output of a promotion: for how many seconds writes were unavailable.
 pub(super) const GAP: &str = "seconds_without_writer";
 
 /// Output of a promotion: the region whose writer was stopped by its guard.
@@ -19,10 +19,10 @@ pub const PROMOTION: &str = "promotion";
 /// Output of a promotion or a fence: how many transactions of the replaced servers the new writer lacks.
 pub const LOST_TRANSACTIONS: &str = "lost_transactions";
 
-/// Output beside [`LOST_TRANSACTIONS`] if that count is only a lower bound.
+/// Output that accompanies [`LOST_TRANSACTIONS`] if that count is only a lower bound.
 pub const LOST_AT_LEAST: &str = "lost_count_is_lower_bound";
 
-/// Whether a stage with these outputs has put up a fence: they have its position in the log, of PostgreSQL or of MySQL.
+/// Whether a stage with these outputs has fenced a server: the outputs then have the log position of the fence.
 pub(super) fn has_fenced(outputs: &BTreeMap<String, String>) -> bool {
     ["fence_lsn", "fence_gtids"].iter().any(|name| outputs.contains_key(*name))
 }

@@ -1,4 +1,4 @@
-//! The parts of an execution, and which of them has its turn.
+//! The parts of an execution, and which part is active.
 //!
 //! ```text
 //!  stages ──all settled────────────────────────────────► finally ──all settled──► over
@@ -6,8 +6,9 @@
 //!    ├──one fails, `abort`; or cancelled────────────────────┤
 //!    └──one fails, `rollback`──► what undoes the others ────┘
 //! ```
-//! Nothing is undone once a database may have another writer: clients would be sent to one that takes no writes. The
-//! failed stage then waits for an operator, as with `pause`.
+//!
+//! Nothing is rolled back once a database may have a new writer, because clients would be sent to a server that accepts
+//! no writes. The failed stage then waits for an operator, as with `pause`.
 
 use pointsman_base::Timestamp;
 
@@ -44,23 +45,23 @@ impl Execution {
         self.stages.iter().filter(move |stage| wanted(&stage.part))
     }
 
-    /// The stages that the workflow is for.
+    /// The main stages, without rollbacks and `finally`.
     pub fn main(&self) -> impl Iterator<Item = &Stage> {
         self.part(|part| *part == Part::Main)
     }
 
-    /// Whether none of the stages that the workflow is for will do anything more.
+    /// Whether no main stage will do anything more.
     pub fn main_is_over(&self) -> bool {
         let ending = self.ending.is_some();
         self.main().all(|stage| stage.is_settled() || (ending && !stage.is_open()))
     }
 
-    /// Whether its stages are undone, or are about to be.
+    /// Whether the stages are being rolled back, or are about to be.
     pub fn rolls_back(&self) -> bool {
         matches!(self.ending, Some(Ending::Failed { undone: true, .. }))
     }
 
-    /// Whether a stage that undoes another one has anything to do.
+    /// Whether the stage at position `of` must be rolled back.
     fn has_to_undo(&self, of: usize) -> bool {
         self.rolls_back() && self.stages[of].may_have_changed()
     }
@@ -72,7 +73,7 @@ impl Execution {
         })
     }
 
-    /// Whether it is over except for the record that says so.
+    /// Whether the execution has ended, except for its last record.
     pub fn is_over(&self) -> bool {
         self.main_is_over()
             && self.is_undone()
@@ -80,7 +81,7 @@ impl Execution {
             && self.stages.iter().all(|stage| stage.unfenced.is_empty())
     }
 
-    /// Whether the part that a stage belongs to has its turn.
+    /// Whether the part that a stage belongs to is active.
     pub fn has_turn(&self, stage: &Stage) -> bool {
         match stage.part {
             Part::Main => self.ending.is_none(),
@@ -89,10 +90,10 @@ impl Execution {
         }
     }
 
-    /// Whether a stage may begin: its part has its turn, and what comes before it is settled.
+    /// Whether a stage may start: its part is active, and its predecessors are settled.
     pub fn may_start(&self, stage: &Stage) -> bool {
         let after_others = match stage.part {
-            // The last change is undone first, and the next one only then.
+            // Rollback stages run one at a time, the last change first.
             Part::Undoes(_) => {
                 let before = self.part(|part| matches!(part, Part::Undoes(_)));
                 let mut before = before.take_while(|other| other.plan.name != stage.plan.name);
@@ -110,7 +111,7 @@ impl Execution {
         self.has_turn(stage) || stage.is_open()
     }
 
-    /// Whether a stage is shown: one that undoes another only if there is something to undo.
+    /// Whether a stage is shown. A rollback stage is shown only if it has something to roll back.
     pub fn shows(&self, stage: &Stage) -> bool {
         match stage.part {
             Part::Undoes(of) => self.has_to_undo(of),
@@ -133,12 +134,12 @@ impl Execution {
         (!holds).then(|| only.words(|at| self.stages[at].plan.name.clone()))
     }
 
-    /// The stage that may have moved the writer of a database, so that nothing can be undone any more.
+    /// The stage that may have moved the writer of a database, which rules out a rollback.
     pub fn past_return(&self) -> Option<&Stage> {
         self.main().find(|stage| stage.plan.op.database().is_some() && stage.may_have_moved_a_writer())
     }
 
-    /// Whether what a stage has done was undone.
+    /// Whether a stage was rolled back.
     pub fn was_undone(&self, position: usize) -> bool {
         let done =
             |stage: &&Stage| matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));

@@ -1,8 +1,8 @@
-//! Workflow × configuration × two regions → [`Plan`]: what will be done, to which targets.
+//! The plan of an execution: its operations and their targets.
 //!
-//! A plan is made once, when an execution is admitted, and frozen in the journal: every attempt of every process
-//! addresses the same targets. If two processes chose different candidates, a database could get two writers in spite
-//! of fencing tokens, because each token would be checked at another node.
+//! A plan is made once, when an execution is admitted, and stored in the journal, so that every attempt of every
+//! process addresses the same targets. If two processes chose different candidates, a database could get two writers
+//! despite fencing tokens, because each token would be checked at a different node.
 
 use std::time::Duration;
 
@@ -12,28 +12,28 @@ use serde::{Deserialize, Serialize};
 use super::file::template;
 use super::{DatabaseOp, DatabaseRole, ExecutionId, Only, Op, StagePolicy};
 
-/// What an execution will do: resolved, complete, and unchanged until it is over.
+/// The resolved operations of an execution. A plan never changes after admission.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Plan {
     /// The workflow's name.
     pub workflow: String,
     /// Hash of the workflow's file at admission.
     pub hash: String,
-    /// The region that is moved to.
+    /// The target region.
     pub activate: String,
-    /// The region that is left.
+    /// The source region.
     pub deactivate: String,
-    /// How long it may run before it is paused for an operator.
+    /// How long the execution may run before it is paused for an operator.
     pub timeout: Duration,
     /// In the order of the file.
     pub stages: Vec<PlannedStage>,
-    /// What undoes them if one of them fails and its `on_failure` is `rollback`: the last one first.
+    /// The rollback stages, in reverse order. They run if a stage with `on_failure: rollback` fails.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback: Vec<Undo>,
-    /// Stages that run once all others are over; their `needs` are positions in this list.
+    /// Stages that run after all others have ended. Their `needs` are positions in this list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub finally: Vec<PlannedStage>,
-    /// Its part in a whole drill; `None`: it is in earnest.
+    /// The execution's role in a whole drill; `None` if this is not a drill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
 }
@@ -56,12 +56,12 @@ pub enum Drill {
     },
 }
 
-/// What undoes a stage.
+/// The rollback of a stage.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Undo {
     /// Position of the stage that is undone.
     pub of: usize,
-    /// The stage that does it.
+    /// The rollback stage.
     pub stage: PlannedStage,
 }
 
@@ -77,23 +77,23 @@ pub struct PlannedStage {
     pub policy: StagePolicy,
     /// What the stage does.
     pub op: Op,
-    /// Why it is not needed, if that is known already.
+    /// Why the stage is skipped, if that is known at admission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_out: Option<String>,
-    /// When it is needed, if that only shows later.
+    /// The part of the stage's condition that is evaluated during the execution.
     #[serde(default, skip_serializing_if = "Only::is_empty")]
     pub only: Only,
 }
 
 impl PlannedStage {
-    /// A stage that is needed in any case.
+    /// A stage without a condition.
     pub fn new(name: impl Into<String>, needs: Vec<usize>, policy: StagePolicy, op: Op) -> Self {
         Self { name: name.into(), needs, policy, op, left_out: None, only: Only::default() }
     }
 }
 
 impl Plan {
-    /// The stages that change the role of a database, so that they can be told what is known at admission.
+    /// The database operations, so that the caller can add what is known at admission.
     pub fn databases_mut(&mut self) -> impl Iterator<Item = &mut DatabaseOp> {
         self.stages.iter_mut().filter_map(|stage| match stage.op.itself_mut() {
             Op::Database(database) => Some(database),
@@ -101,7 +101,7 @@ impl Plan {
         })
     }
 
-    /// Every stage, with those that undo others and those that come last.
+    /// Every stage, including rollbacks and `finally`.
     pub fn all_stages(&self) -> impl Iterator<Item = &PlannedStage> {
         self.stages.iter().chain(self.rollback.iter().map(|undo| &undo.stage)).chain(&self.finally)
     }
@@ -111,7 +111,7 @@ impl Plan {
         stages.iter_mut().chain(rollback.iter_mut().map(|undo| &mut undo.stage)).chain(finally)
     }
 
-    /// Leaves out the stages that are not needed for a region that is left in this state.
+    /// Skips the stages whose condition excludes this health of the source region.
     pub fn note_health(&mut self, health: Health) {
         let region = self.deactivate.clone();
         for stage in self.all_stages_mut().filter(|stage| stage.left_out.is_none()) {
@@ -120,7 +120,7 @@ impl Plan {
         }
     }
 
-    /// The region that it promotes, or else the one that it moves to.
+    /// The region that the plan promotes, or else its target region.
     pub fn writer_target(&self) -> &str {
         let mut ops = self.stages.iter().filter_map(|stage| stage.op.database());
         ops.find(|op| op.role == DatabaseRole::Writer).map_or(&self.activate, |op| &op.region)
@@ -131,7 +131,7 @@ impl Plan {
         self.stages.iter().filter_map(|stage| Some(stage.op.database()?.cluster.as_str()))
     }
 
-    /// The regions that it uses: the one moved to, and those that get a writer or traffic.
+    /// The regions that the plan uses: the target region, and those that get a writer or traffic.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         let by_stage = self.stages.iter().flat_map(|stage| -> Vec<&str> {
             match stage.op.itself() {

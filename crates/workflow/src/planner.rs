@@ -25,7 +25,7 @@ pub struct Unplannable {
     pub message: String,
     /// How to fix it, if that is known.
     pub help: Option<String>,
-    /// The stage, as a position; `None` when it is the move itself.
+    /// The position of the stage; `None` if the error is about the move itself.
     pub stage: Option<usize>,
 }
 
@@ -41,11 +41,12 @@ impl Unplannable {
 }
 
 impl Workflow {
-    /// Completes the ends of a move. Ends that are named in `wish` come first; a default that is already the other end
-    /// is ignored, so that the same file also moves back. `fit` tells which regions may be moved to.
+    /// Completes the source and the target of a move. Regions that `wish` names take precedence. A default that equals
+    /// the opposite end is ignored, so that the same file can also move back. `fit` returns whether a region may be the
+    /// target.
     ///
     /// # Errors
-    /// When an end cannot be determined, or both are the same region.
+    /// An end cannot be determined, or both ends are the same region.
     pub fn ends(
         &self,
         config: &Config,
@@ -114,7 +115,7 @@ impl Workflow {
         })
     }
 
-    /// What undoes the stages, the last one first. Empty if no failure asks for it.
+    /// The rollback stages, in reverse order. Empty if no stage has `on_failure: rollback`.
     fn rollback(
         &self,
         config: &Config,
@@ -136,7 +137,7 @@ impl Workflow {
                     None => continue,
                 },
             };
-            // Whoever undoes something must know what became of it.
+            // A failed rollback must not go unnoticed.
             let policy = StagePolicy { on_failure: OnFailure::Pause, ..stage.policy };
             undos.push(Undo { of, stage: PlannedStage::new(stage.undone_by(), Vec::new(), policy, op) });
         }
@@ -202,7 +203,7 @@ impl Workflow {
 }
 
 impl Side {
-    /// The region it stands for in a move.
+    /// The region that this side refers to in a move.
     pub fn of(self, ends: Ends) -> RegionId {
         match self {
             Self::Activated => ends.activate,
@@ -247,7 +248,7 @@ fn capacity(
     Ok(Op::Capacity(CapacityOp { region, percent, from }))
 }
 
-/// The workloads of a region's Kubernetes cluster, with what the stage says otherwise.
+/// The workloads of a region's Kubernetes cluster, with the stage's overrides.
 fn workloads(
     region: &Kubernetes,
     stage: &BTreeMap<String, serde_json::Value>,
@@ -404,7 +405,7 @@ fn target(kind: &ClusterKind, endpoint: &Endpoint) -> Option<DatabaseTarget> {
     }
 }
 
-/// What may contain `${…}` can only be checked after that is filled in.
+/// Validates the values that may contain `${…}`, after that is filled in.
 fn check_filled(op: &Op) -> Result<(), Unplannable> {
     if let Op::Update(update) = op
         && !update.knows_region()

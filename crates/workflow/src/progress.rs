@@ -1,4 +1,4 @@
-//! A completed promotion, as the journal records it.
+//! Derives moves and completed promotions from the stages of an execution.
 
 use pointsman_base::Timestamp;
 
@@ -49,7 +49,7 @@ impl ExecutionView {
 }
 
 impl Execution {
-    /// The databases and services that it moves.
+    /// The databases and services that the execution moves.
     pub fn moves(&self) -> Vec<Move> {
         let mut moves: Vec<Move> = Vec::new();
         for (position, stage) in self.main().enumerate() {

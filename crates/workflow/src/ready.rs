@@ -1,5 +1,5 @@
-//! Whether a workflow could be carried out now. Everything it needs is checked continuously, without changing anything,
-//! so that obstacles are known before the outage in which it must run.
+//! Readiness: whether a workflow could run now. Everything that it needs is checked continuously, without changing
+//! anything, so that problems are found before an outage.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub struct Readiness {
     pub postponed: Option<String>,
 }
 
-/// Something that stands in a workflow's way, or makes it slower or less certain.
+/// A problem that would stop a workflow, or make it slower or less reliable.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Finding {
     /// Whether the stage would fail or need an operator; otherwise this is advice.

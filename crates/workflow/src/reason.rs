@@ -1,14 +1,15 @@
 //! Checks whether the reason for which an execution waits still holds.
 //!
 //! ```text
-//!  what is seen ─► is the reason gone? ──yes──► was anything changed? ──no──► it ends by itself
-//!                        │ no                           │ yes: until that is undone, or an operator decides
-//!                        ▼                              ▼
-//!                  the old writer answers again, and its region is lost all the same ─► asked anew
+//! observations ─► is the reason gone? ──yes──► was anything changed? ──no──► it ends automatically
+//!                       │ no                           │ yes: it waits until that is undone, or an operator decides
+//!                       ▼
+//!     the old writer is reachable again, but its region is still lost ─► the stage is retried
 //! ```
-//! The reason of an execution that a flip has started is that flip. One that an operator has started exists because the
-//! operator wanted it at that moment: it ends when its question has settled itself, and it gives way to a later outage.
-//! The operator can start it again if it is still wanted.
+//!
+//! For an execution that a flip started, the reason is that flip. An execution that an operator started reflects a
+//! decision at that moment: it ends when its question becomes obsolete, and it gives way to a later outage. The
+//! operator can start it again if it is still needed.
 
 use std::time::Duration;
 
@@ -22,9 +23,9 @@ use super::seen::{NodeRole, Seen, SeenNode, moment};
 use super::stage::{Phase, Settled, Stage};
 use super::{DatabaseOp, DatabaseRole, Op};
 
-/// How long an old writer must have answered to count as back.
+/// How long an old writer must be reachable to count as back.
 const LASTING: Duration = Duration::from_secs(10);
-/// The same while its region still counts as lost: long enough for the region's health to be measured anew.
+/// Replaces [`LASTING`] while the region still counts as lost, and leaves time to measure the region's health again.
 const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
 
 impl Execution {
@@ -42,8 +43,8 @@ impl Execution {
         }
     }
 
-    /// Refuses an approval if the question has settled itself, and what one person may not decide. This is checked
-    /// before an operator's order goes to the journal, and never afterwards.
+    /// Refuses the approval of an obsolete question, and orders that one person may not give alone. This is checked
+    /// before an order is journaled, and never on replay.
     pub fn still_asks(&self, Order { of, what, by }: &Order) -> Result<(), String> {
         let Subject::Stage { stage: name, .. } = of else { return Ok(()) };
         let Some(stage) = self.position(name).map(|position| &self.stages[position]) else { return Ok(()) };
@@ -57,7 +58,7 @@ impl Execution {
         }
     }
 
-    /// The order that the execution gives itself because of its relief, if it still fits.
+    /// The order that the daemon gives because of `relief`, if that order is still valid.
     pub fn relieve(&self) -> Option<Record> {
         let (of, what, why) = match self.relief.as_ref()? {
             Relief::Ends(why) => (Subject::Execution(self.id.clone()), Word::Cancel, why),
@@ -127,7 +128,8 @@ impl Execution {
         }
     }
 
-    /// Why it gives way: after an operator started it, a region was lost for which another workflow must run.
+    /// Why the execution gives way: after an operator started it, a region was lost for which another workflow must
+    /// run.
     fn gives_way(&self, seen: &Seen) -> Option<String> {
         let (Cause::Person(_), Some((workflow, region))) = (&self.cause, &self.in_the_way_of) else {
             return None;
@@ -140,7 +142,7 @@ impl Execution {
         ))
     }
 
-    /// Whether everything is as if this stage had never been tried. Added capacity, a message and a wait do no harm.
+    /// Whether the stage has left no change behind. Added capacity, notifications and waits are harmless.
     fn is_as_before(&self, stage: &Stage, seen: &Seen, now: Mono) -> bool {
         match stage.plan.op.itself() {
             Op::Approval(_) | Op::Capacity(_) | Op::Notify(_) | Op::Wait(_) => true,
@@ -161,7 +163,7 @@ impl Execution {
         }
     }
 
-    /// The region that still takes the writes of a database, if nothing was moved.
+    /// The region that still accepts the writes of a database, if nothing was moved.
     fn still_writes(&self, database: &DatabaseOp, seen: &Seen, now: Mono) -> Option<String> {
         still_writes(seen, &database.cluster, self.promotion(&database.cluster).map(|(_, to)| to), now)
     }
@@ -176,8 +178,8 @@ impl Execution {
         })
     }
 
-    /// An old writer that has answered again since this stage asked what to do without it: a description with the time,
-    /// and since when this process has observed it.
+    /// Finds an old writer that has become reachable since this stage asked for approval to continue without it.
+    /// Returns a description, and since when this process has observed the writer.
     fn answers_again(&self, stage: &Stage, seen: &Seen) -> Option<(String, Mono)> {
         let (Op::Database(op), Phase::Asking { .. } | Phase::Declined) =
             (stage.plan.op.itself(), &stage.phase)
@@ -192,8 +194,8 @@ impl Execution {
         Some((format!("the database in {region} has been reachable again since {since}"), node.seen))
     }
 
-    /// A region is lost, but its old writer answers: it can be fenced, and no operator need be asked. This does not
-    /// apply if an operator has declined.
+    /// Retries a stage whose region is lost but whose old writer is reachable: the writer can be fenced, so no approval
+    /// is needed. This does not apply if an operator has declined.
     fn asks_anew(&self, seen: &Seen, now: Mono) -> Option<Relief> {
         let Cause::Flip { region, .. } = &self.cause else { return None };
         let lost = seen.regions.get(region).is_some_and(|region| !region.wavers);
@@ -218,8 +220,8 @@ impl Execution {
     }
 }
 
-/// The region that takes the writes of a database, if no other region does and the region to move to is still a
-/// standby: then nothing has been moved.
+/// The region that accepts the writes of a database, if no other region does and the target region is still a standby.
+/// In that case nothing has been moved.
 pub(super) fn still_writes(seen: &Seen, cluster: &str, to: Option<&str>, now: Mono) -> Option<String> {
     let nodes = &seen.databases.get(cluster)?;
     let mut writers = nodes.writers();

@@ -1,11 +1,10 @@
-//! What the journal records about executions: the only thing that outlives the process.
+//! The journal records of executions, which are the only state that outlives the process.
 //!
-//! A record states a fact and the decision taken on it; replaying records never decides anew. So a
-//! later version of the program, other random numbers or a slower clock cannot change what an old
-//! journal means.
+//! A record states a fact and the decision that was taken on it, and replay never decides again. A later release, other
+//! random numbers or a slower clock therefore cannot change the meaning of an old journal.
 //!
-//! Records of one execution form a *thread*, opened by its first record. At a restart, threads that
-//! are still open are read back in full, and of a closed one only the last record.
+//! The records of one execution form a *thread*, which its first record opens. A restart reads open threads in full,
+//! and only the last record of each closed thread.
 
 use std::fmt;
 use std::time::Duration;
@@ -40,7 +39,7 @@ pub enum Record {
     Order(Order),
     /// A timeout has passed.
     Expired(Expired),
-    /// Something is owed that no awaited answer has reported.
+    /// An obligation that no awaited answer has reported.
     Owes(Box<Owes>),
     /// An execution has ended. Closes its thread.
     Settled(Box<ExecutionView>),
@@ -53,8 +52,8 @@ pub struct Started {
     pub cause: Cause,
     /// What it will do, with every target chosen.
     pub plan: Plan,
-    /// Random part of its id. A store that was lost or restored counts its indices anew, and a
-    /// target that remembers idempotency keys must not take this execution for an older one.
+    /// The random part of the id. A lost or restored store reuses journal indices, and a target that remembers
+    /// idempotency keys must not confuse this execution with an older one.
     pub tag: String,
 }
 
@@ -94,7 +93,7 @@ pub struct Intent {
     pub act: Act,
     /// Number of the attempt, from 1; a check has the number of the attempt that it asks about.
     pub attempt: u32,
-    /// The newest text about an obligation, whose earlier records are not read back. Empty for stages.
+    /// The latest status message of an obligation, whose earlier records are not replayed. Empty for stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub heard: String,
 }
@@ -119,30 +118,30 @@ pub struct Answer {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Then {
-    /// It is done.
+    /// The operation is done.
     Done,
-    /// It is tried again.
+    /// Retry the operation.
     Again {
         /// After this long, counted from now or from a restart.
         after: Duration,
     },
-    /// A check whether it was done.
+    /// Check whether the operation took effect.
     Look {
         /// After this long, counted from now or from a restart.
         after: Duration,
     },
     /// An operator must answer the agent's question.
     Ask,
-    /// Only an operator can tell whether it was done.
+    /// Only an operator can determine whether the operation took effect.
     Unresolved,
     /// Another owner controls the target now.
     Fenced,
-    /// It is not tried again.
+    /// The stage fails.
     Fail {
         /// Reason shown to operators.
         why: String,
     },
-    /// It counts as settled, and is owed as an obligation.
+    /// The stage counts as settled, and its operation becomes an obligation.
     Defer(Box<Owed>),
 }
 
@@ -164,11 +163,11 @@ pub struct Expired {
     pub of: Subject,
 }
 
-/// Something is owed that no awaited answer has reported: the answer came after the call was given
-/// up, or an operator has vouched for a promotion whose fences nobody has seen.
+/// An obligation that no awaited answer has reported: the answer arrived after the call was abandoned, or an operator
+/// has vouched for a promotion whose fences are unconfirmed.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Owes {
-    /// The stage that owes it.
+    /// The stage that opened the obligation.
     pub of: Subject,
     /// What is owed.
     pub owed: Owed,
@@ -236,7 +235,7 @@ impl Record {
     /// Reads a record back. `None` if its kind belongs to another part of the program.
     ///
     /// # Errors
-    /// When its JSON is not what this program writes.
+    /// When its JSON is not what Pointsman writes.
     pub fn read(kind: &str, body: &str) -> Option<Result<Self, String>> {
         let read = match kind.strip_prefix(Self::PREFIX)? {
             "started" => serde_json::from_str(body).map(Self::Started),

@@ -1,8 +1,8 @@
-//! What the daemon itself observes about the regions, database nodes and services that executions
-//! deal with, whatever agents have reported.
+//! What the daemon itself observes about the regions, database nodes and services of executions, independently of what
+//! agents have reported.
 //!
-//! A question to an operator rests on the situation in which it was asked. Observations show
-//! whether that still holds, and who can write right now.
+//! A question to an operator depends on the situation in which it was asked. Observations show whether that situation
+//! still holds, and where applications can write now.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ pub struct SeenRegion {
 pub struct SeenDatabase {
     /// The node in each region.
     pub nodes: BTreeMap<String, SeenNode>,
-    /// Since when no node takes the writes of applications, as far as nodes answer.
+    /// Since when no reachable node has accepted the writes of applications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nobody_since: Option<Timestamp>,
     /// When the nodes were last asked.
@@ -49,17 +49,17 @@ pub struct SeenDatabase {
 /// Observations about one database node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SeenNode {
-    /// What the node is to applications.
+    /// The node's role for applications.
     pub role: NodeRole,
-    /// Since when it has been that.
+    /// Since when the node has had that role.
     pub since: Timestamp,
-    /// Since when this process has observed it to be that.
+    /// Since when this process has observed that role.
     #[serde(skip)]
     pub seen: Mono,
 }
 
-/// What a node is to applications. Of several nodes in a region the highest role counts, in this order: a silent one may
-/// be the writer, whatever the standbys beside it say.
+/// A node's role for applications. If a region has several nodes, the variant that is listed last counts: a node that
+/// does not respond may be the writer, whatever the standbys report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeRole {
@@ -73,7 +73,7 @@ pub enum NodeRole {
     Fenced,
     /// It is a primary, but refuses applications' writes or leaves them waiting.
     Stuck,
-    /// It takes applications' writes.
+    /// It accepts applications' writes.
     Writer,
 }
 
@@ -97,7 +97,7 @@ impl NodeRole {
 }
 
 impl SeenDatabase {
-    /// The regions whose nodes take writes, with those nodes.
+    /// The regions whose nodes accept writes, with those nodes.
     pub fn writers(&self) -> impl Iterator<Item = (&str, &SeenNode)> {
         let nodes = self.nodes.iter().map(|(region, node)| (region.as_str(), node));
         nodes.filter(|(_, node)| node.role == NodeRole::Writer)

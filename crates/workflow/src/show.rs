@@ -100,7 +100,7 @@ impl Execution {
             Decision { stage: None, what: format!("paused ({hold})"), choices, commands, hazards: Vec::new() }
         });
         let ending = self.ending.is_some() || self.main_is_over();
-        // Of the stages that are left behind, only one whose outcome is unknown still needs an order.
+        // In a part that is no longer active, only a stage with an unknown outcome still needs an order.
         let stages = self.stages.iter().filter(|stage| stage.waits_for_operator() && self.concerns(stage));
         let stages = stages.map(|stage| {
             let mut choices: Vec<Word> = stage.choices().to_vec();

@@ -10,8 +10,8 @@
 //!      │     fails ◄──────┘ │                 ▼                  │ │
 //!      │       │            │              Declined ──approve────┘ │
 //!      │       ▼            └── unknown ─► Uncertain ◄─┐           │
-//!      │    failing                         │          │ cannot tell
-//!      │     ├ continue, abort              └ look ─► Looking ─────┤ not applied
+//!      │    failing                         │          │ inconclusive
+//!      │     ├ continue, abort              └ check ► Looking ─────┤ not applied
 //!      │     └ pause ─► Failed ─ retry ─► Backoff      │ │         │
 //!      │                  │ skip                       │ └─► Unresolved ── resolve not applied
 //!      ▼                  ▼                            ▼          │
@@ -39,26 +39,26 @@ use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStag
 pub(super) enum Phase {
     /// Not begun yet.
     Waiting,
-    /// A call to act is under way, or is about to be made.
+    /// A call to act is in flight, or is about to be made.
     Running { intent: Token },
     /// The last attempt did nothing; the next one starts at `until`.
     Backoff { until: Mono },
     /// The attempt whose intent has the index `apply` may have taken effect; the next check starts
     /// at `until`.
     Uncertain { apply: u64, until: Mono },
-    /// A call to check whether it was done is under way.
+    /// A check of the outcome is in flight.
     Looking { apply: u64, intent: Token },
-    /// Only an operator can tell whether it was done.
+    /// Only an operator can determine whether the stage took effect.
     Unresolved { apply: u64 },
-    /// The agent needs an operator's approval to go on.
+    /// The agent needs an operator's approval to continue.
     Asking { question: String },
     /// An operator has declined, and must decide what to do instead.
     Declined,
     /// Another owner controls the target now.
     Fenced,
-    /// Given up; an operator must decide how to go on.
+    /// The stage has failed, and an operator must decide how to continue.
     Failed,
-    /// The stage is over.
+    /// The stage has ended.
     Settled(Settled),
 }
 
@@ -71,15 +71,15 @@ pub(super) enum Settled {
     Vouched,
     /// Skipped by an operator.
     Skipped,
-    /// Not done, and owed as an obligation.
+    /// Not done, and turned into an obligation.
     Deferred,
     /// Given up after a failure.
     Failed,
-    /// Its condition does not hold, so that nobody misses it.
+    /// Skipped because its condition does not hold. This is not an exception.
     LeftOut,
 }
 
-/// A record that contradicts the state. This program never writes one, so a journal that holds one
+/// A record that contradicts the state. Pointsman never writes one, so a journal that holds one
 /// is not to be trusted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
@@ -95,7 +95,7 @@ pub(super) struct Stage {
     pub attempts: u32,
     /// Of those, the ones that count against `max_attempts`.
     pub tries: u32,
-    /// Checks in a row that could not tell.
+    /// Consecutive inconclusive checks.
     pub looks: u32,
     /// Whether an operator has approved the agent's question.
     pub approved: bool,
@@ -113,7 +113,7 @@ pub(super) struct Stage {
     pub began: Option<Timestamp>,
     /// When it ended.
     pub ended: Option<Timestamp>,
-    /// The newest text about the stage.
+    /// The latest status message.
     pub words: String,
     pub outputs: BTreeMap<String, String>,
     /// Obligations that the stage has left and that have no record of their own yet.
@@ -124,11 +124,11 @@ pub(super) struct Stage {
     pub left_unfenced: Option<String>,
     /// Applications that an attempt has shut out of their database and that were not let in again.
     pub shut: Option<Shut>,
-    /// It was given up, but may still take effect.
+    /// The stage was given up, but may still take effect.
     pub doubtful: bool,
     /// Since when it has waited for an operator.
     pub waits_since: Option<Timestamp>,
-    /// Why the stage's question has settled itself, if it has. Only this process knows it.
+    /// Why the stage's question is obsolete, if it is. This is not journaled.
     pub settled_itself: Option<String>,
     /// What this process knows beyond the journal; gone after a restart.
     pub in_flight: InFlight,
@@ -164,7 +164,7 @@ impl Stage {
         }
     }
 
-    // ── what it is ──
+    // ── queries ──
 
     /// Whether stages that need it may start.
     pub fn is_settled(&self) -> bool {
@@ -204,7 +204,7 @@ impl Stage {
         matches!(self.phase, Phase::Declined | Phase::Fenced | Phase::Failed)
     }
 
-    /// Whether an operator must decide before this stage can go on.
+    /// Whether an operator must decide before this stage can continue.
     pub fn waits_for_operator(&self) -> bool {
         self.holds_all() || matches!(self.phase, Phase::Asking { .. } | Phase::Unresolved { .. })
     }
@@ -255,7 +255,7 @@ impl Stage {
         let then = judge::judge(&case, outcome, rng);
         let looked_enough = act == Act::Observe && !lost && self.looks + 1 >= judge::LOOKS_MIN;
         let then = match then {
-            // Further checks only serve to spare an operator, and this stage never waits for one.
+            // Further checks would only avoid paging an operator, and this stage never waits for one.
             Then::Look { .. } if looked_enough && self.plan.policy.on_failure == OnFailure::Continue => {
                 Then::Unresolved
             }
@@ -264,8 +264,7 @@ impl Stage {
         self.without_waiting(then, judge::words(outcome))
     }
 
-    /// For `on_failure: continue`, where nobody waits for the stage: what would need an operator
-    /// gives it up instead.
+    /// With `on_failure: continue` a stage never waits for an operator, so a decision that needs one becomes a failure.
     fn without_waiting(&self, then: Then, heard: &str) -> Then {
         if self.plan.policy.on_failure != OnFailure::Continue {
             return then;
@@ -275,7 +274,7 @@ impl Stage {
                 Then::Fail { why: format!("it is unknown whether the stage took effect: {heard}") }
             }
             Then::Fenced => Then::Fail { why: format!("someone else owns its target now: {heard}") },
-            // The question is all that an approval is for.
+            // An approval stage exists only to ask.
             Then::Ask if matches!(self.plan.op, Op::Approval(_)) => then,
             Then::Ask => Then::Fail {
                 why: format!("it asked for a decision, and `on_failure: continue` waits for none: {heard}"),
@@ -284,9 +283,9 @@ impl Stage {
         }
     }
 
-    /// The record that gives up a stage which waits for an operator although `on_failure` is
-    /// `continue`. An earlier version let such stages wait. An approval waits until its time is up, and for
-    /// good once it is declined.
+    /// The record that gives up a stage which waits for an operator although `on_failure` is `continue`, as it can in
+    /// the journal of an earlier release. An approval is exempt: it waits until its timeout, and indefinitely once it
+    /// is declined.
     pub fn give_up(&self, of: Subject) -> Option<Record> {
         if self.plan.policy.on_failure != OnFailure::Continue || matches!(self.plan.op, Op::Approval(_)) {
             return None;
@@ -305,7 +304,7 @@ impl Stage {
         }
     }
 
-    // ── what becomes of it ──
+    // ── applying records ──
 
     /// Applies the intent of a call.
     pub fn intend(
@@ -363,8 +362,8 @@ impl Stage {
             (_, Then::Ask) => false,
             (Outcome::Unreachable { .. }, Then::Defer(_)) => true,
             (_, Then::Defer(_)) => false,
-            // `judge` sees to the rest: it gives up an unknown outcome only if repeating is safe or
-            // nobody waits for the stage.
+            // `judge` guarantees the rest: it gives up an unknown outcome only if repeating is safe or nothing waits
+            // for the stage.
             _ => true,
         };
         if !fits {
@@ -380,8 +379,8 @@ impl Stage {
         judge::words(&answer.outcome).clone_into(&mut self.words);
         let reached = !matches!(answer.outcome, Outcome::Unreachable { .. }) && !answer.lost;
         self.contacted |= reached;
-        // An attempt that this program's restart cut short does not count, nor one that reached no
-        // target and may be deferred.
+        // An attempt does not count if a restart interrupted it, or if it reached no target and the stage can be
+        // deferred.
         let free = answer.lost || (!reached && deferrable(&self.plan.op));
         if act == Act::Apply && free {
             self.tries = self.tries.saturating_sub(1);
@@ -404,9 +403,9 @@ impl Stage {
                 self.touched || has_fenced(outputs)
             }
             (Outcome::Applied { .. } | Outcome::Unknown { .. }, _) => true,
-            // The fence may stand although the promotion has not happened.
+            // A server may be fenced although the promotion has not happened.
             (Outcome::NotApplied { .. }, Op::Database(_)) => true,
-            // A check speaks for all attempts so far, an attempt only for itself.
+            // A check covers all earlier attempts; an attempt covers only itself.
             (Outcome::NotApplied { .. }, _) => self.touched && act == Act::Apply,
             (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => self.touched,
         };
@@ -447,7 +446,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Whether its time can run out now: between two attempts, or while people are asked for an approval.
+    /// Whether the stage can time out now: between two attempts, or while an approval stage asks.
     pub fn can_expire(&self) -> bool {
         match self.phase {
             Phase::Backoff { .. } => true,
@@ -456,7 +455,7 @@ impl Stage {
         }
     }
 
-    /// The stage's time is up.
+    /// Applies the stage's timeout.
     pub fn expire(&mut self, at: Timestamp) -> Result<(), Illegal> {
         if !self.can_expire() {
             return Err(self.illegal("its time cannot be up"));
@@ -518,10 +517,10 @@ impl Stage {
 /// The part of an execution that a stage belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Part {
-    /// What the workflow is for.
+    /// The workflow's `stages`.
     Main,
     /// Undoes the stage at this position.
     Undoes(usize),
-    /// Comes last, however the others went.
+    /// Runs last, whatever the outcome of the other stages.
     Finally,
 }

@@ -1,7 +1,7 @@
-//! An execution as a trace of OpenTelemetry: a span for the whole, and one for each stage.
+//! An execution as an OpenTelemetry trace: one span for the execution, and one for each stage.
 //!
-//! The ids follow from the execution's id. So whoever carries out a stage can be told its span before it is over, also
-//! after a restart, and nothing more has to be kept.
+//! The ids are derived from the execution's id. An agent can therefore be given its span while the stage runs, also
+//! after a restart, without any stored state.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{ExecutionId, ExecutionView, StageState, StageView, State};
 
-/// The context of a stage, for who carries it out (W3C Trace Context, `traceparent`).
+/// The trace context of a stage, for its agent (W3C Trace Context, `traceparent`).
 pub fn traceparent(execution: &ExecutionId, stage: &str) -> String {
     format!("00-{}-{}-01", trace_id(execution), span_id(execution, stage))
 }
@@ -25,7 +25,7 @@ fn span_id(execution: &ExecutionId, stage: &str) -> String {
     format!("{:016x}", stable_hash(format!("span {stage} of {execution}").as_bytes()))
 }
 
-/// An execution that is over, as the body of a request to a collector (OTLP over HTTP, JSON).
+/// A finished execution as the body of a request to a collector (OTLP over HTTP, JSON).
 pub fn spans(view: &ExecutionView, site: &str) -> Value {
     let ended = view.ended.unwrap_or(view.started);
     let mut attributes = vec![
@@ -90,7 +90,7 @@ fn span(
     })
 }
 
-/// 1: as it should be, 2: an error.
+/// The status code is 1 for success and 2 for an error.
 fn status(failed: Option<&str>) -> Value {
     match failed {
         Some(why) => json!({"code": 2, "message": why}),

@@ -16,21 +16,21 @@ use super::{CountedLoss, Drill, ExecutionId, Hazard};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// Something is under way, or will start without an operator.
+    /// A stage is running, or will start without an operator.
     Running,
     /// It waits for an operator, or until new work is allowed again.
     Paused,
-    /// A stage failed; it ends once nothing is under way.
+    /// A stage failed. The execution ends once no call is in flight.
     Failing,
-    /// An operator cancelled it; it ends once nothing is under way.
+    /// An operator cancelled the execution. It ends once no call is in flight.
     Cancelling,
-    /// Over: everything was done.
+    /// Ended: every stage was done.
     Succeeded,
-    /// Over: some stage was skipped, is owed, or failed without stopping the rest.
+    /// Ended: a stage was skipped or deferred, or failed without stopping the others.
     SucceededWithExceptions,
-    /// Over: a stage failed.
+    /// Ended: a stage failed.
     Failed,
-    /// Over: an operator cancelled it.
+    /// Ended: the execution was cancelled.
     Cancelled,
 }
 
@@ -49,7 +49,7 @@ impl State {
         }
     }
 
-    /// Whether it is over.
+    /// Whether the execution has ended.
     pub fn is_over(self) -> bool {
         matches!(self, Self::Succeeded | Self::SucceededWithExceptions | Self::Failed | Self::Cancelled)
     }
@@ -69,16 +69,17 @@ pub struct ExecutionView {
     pub owner: Option<String>,
     /// Why it was started.
     pub cause: Cause,
-    /// The region that is moved to.
+    /// The target region.
     pub activate: String,
-    /// The region that is left.
+    /// The source region.
     pub deactivate: String,
     /// The state of the execution.
     pub state: State,
-    /// Who can write now, or who gets the traffic; since when nobody can; and which command leads back.
+    /// Where applications can write or where clients are sent, since when writes have been unavailable, and the command
+    /// that recovers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub headline: String,
-    /// Reason for the state, where that is not plain.
+    /// The reason for the state, unless it is obvious.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
     /// Why it stays open although the reason for its start is gone.
@@ -129,15 +130,15 @@ pub struct Decision {
 pub enum StageState {
     /// Not begun yet.
     Waiting,
-    /// A call is under way.
+    /// A call is in flight.
     Running,
     /// Waits for the next attempt.
     BackingOff,
     /// An attempt may have taken effect, and will be checked.
     Uncertain,
-    /// That check is under way.
+    /// The outcome is being checked.
     Looking,
-    /// Only an operator can tell whether it was done.
+    /// Only an operator can determine whether the stage took effect.
     Unresolved,
     /// Waits for an approval.
     Asking,
@@ -153,7 +154,7 @@ pub enum StageState {
     Vouched,
     /// Skipped by an operator, or because of its condition.
     Skipped,
-    /// Not done, and owed as an obligation.
+    /// Not done, and turned into an obligation.
     Deferred,
     /// A state that a later release has introduced.
     #[serde(other)]
@@ -200,7 +201,7 @@ pub struct StageView {
     pub state: StageState,
     /// How often it was tried.
     pub attempts: u32,
-    /// The newest text about it.
+    /// The latest status message.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
     /// Stages that must be settled before it begins, and are not yet.
@@ -225,22 +226,22 @@ pub struct StageView {
 pub struct ObligationView {
     /// Number of the obligation.
     pub id: ObligationId,
-    /// Region that is kept out until the obligation is settled; with `within`, the name of a server.
+    /// The region that is quarantined until the obligation is met; with `within`, the name of a server.
     pub region: String,
-    /// The region of that server, if it is the new writer's. This region is not kept out.
+    /// The region of that server, if it is the new writer's region. That region is not quarantined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within: Option<String>,
-    /// What is owed.
+    /// A description of the obligation.
     pub what: String,
-    /// The execution that left it.
+    /// The execution that opened the obligation.
     pub execution: ExecutionId,
-    /// The stage that left it.
+    /// The stage that opened the obligation.
     pub stage: String,
     /// When the obligation was opened.
     pub since: Timestamp,
     /// Attempts to settle it so far.
     pub attempts: u32,
-    /// The newest text about it.
+    /// The latest status message.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
     /// When it is tried again.
@@ -252,14 +253,14 @@ pub struct ObligationView {
 }
 
 impl ObligationView {
-    /// The region in which something is owed.
+    /// The region in which the obligation must be met.
     pub fn place(&self) -> &str {
         self.within.as_deref().unwrap_or(&self.region)
     }
 }
 
 impl ExecutionView {
-    /// Says that the execution is over, since when and why.
+    /// Describes when and why the execution ended.
     pub(super) fn end_words(&self) -> String {
         let ended = self.ended.map_or_else(String::new, |ended| format!(" since {}", moment(ended)));
         let why = self.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));

@@ -1,7 +1,7 @@
-//! The daemon's side: hands a call to whichever agent takes it first.
+//! The daemon's side: offers a call to whichever agent takes it first.
 //!
-//! Etcd alone says what became of a call. So a command may get lost in Kafka, come late or twice: before the daemon
-//! calls it not applied, it closes the request, and no agent acts on that any more.
+//! Only etcd determines the outcome of a call, so Kafka may lose, delay or duplicate a command. Before the daemon
+//! reports a call as not applied, it closes the request, and no agent acts on a closed request.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::topic::Topic;
 use crate::remote::Order;
 use crate::unknown;
 
-/// Time that is left to close a request which nobody has answered.
+/// The time that is reserved for closing an unanswered request.
 const CLOSE_MAX: Duration = Duration::from_millis(500);
 /// Time until a message is sent again after an error.
 const AGAIN: Duration = Duration::from_millis(200);
@@ -31,9 +31,9 @@ struct Asking<'a> {
     net: &'a Net,
     bus: &'a Bus,
     message: Message,
-    /// When the agent has to be done.
+    /// The agent's deadline.
     until: Timestamp,
-    /// What was last in the way of the call, until its message has arrived.
+    /// The last error that blocked the call. It is cleared when the message is delivered.
     obstacle: Mutex<Option<String>>,
 }
 
@@ -72,12 +72,12 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
 }
 
 impl Asking<'_> {
-    /// Notes what is in the way now, and returns what was before.
+    /// Stores the current error, and returns the previous one.
     fn met(&self, obstacle: Option<String>) -> Option<String> {
         std::mem::replace(&mut self.obstacle.lock().unwrap_or_else(PoisonError::into_inner), obstacle)
     }
 
-    /// The outcome while no agent can have heard of the call.
+    /// The outcome of a call that no agent can have started.
     fn unbegun(&self, why: &str) -> Outcome {
         match self.act {
             Act::Apply => Outcome::Unreachable { reason: why.to_owned(), shut: None },
@@ -85,8 +85,8 @@ impl Asking<'_> {
         }
     }
 
-    /// Makes this the newest call of its stage, which keeps all earlier ones out. `Err`: the outcome, if no agent is
-    /// needed for it.
+    /// Makes this the newest call of its stage, which supersedes all earlier calls. Returns `Err` with the outcome if
+    /// no agent is needed.
     async fn begin(&self) -> Result<(Keys, Opened), Outcome> {
         let mut keys = Keys::connect(&self.bus.etcd).await.map_err(|why| self.unbegun(&why))?;
         loop {
@@ -168,7 +168,7 @@ impl Asking<'_> {
         }
     }
 
-    /// Closes the request, so that no agent begins it any more, and tells what became of the call.
+    /// Closes the request, so that no agent can start it any more, and returns the outcome of the call.
     async fn close(&self, keys: &mut Keys) -> Outcome {
         loop {
             if let Ok(seen) = keys.read(&self.call).await {

@@ -8,10 +8,10 @@ use ring::digest;
 
 use crate::remote::Order;
 
-/// What our commands are called.
+/// The CloudEvents type of a command.
 const KIND: &str = "pointsman.call.v1";
 
-/// A message of the topic, apart from its place there.
+/// A message of the topic, without its partition and offset.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Message {
     pub key: Vec<u8>,
@@ -24,7 +24,7 @@ pub(super) struct Message {
 pub(super) struct Command {
     pub order: Order,
     pub digest: String,
-    /// When the agent has to be done.
+    /// The agent's deadline.
     pub expires: Timestamp,
 }
 
@@ -56,10 +56,10 @@ impl Message {
         hex(digest::digest(&digest::SHA256, &self.body).as_ref())
     }
 
-    /// The command in it.
+    /// Parses the command in the message.
     ///
     /// # Errors
-    /// Why it is none that this program understands.
+    /// The message is not a valid command.
     pub fn read(&self) -> Result<Command, String> {
         let kind = self.headers.get("ce_type").map(|kind| String::from_utf8_lossy(kind));
         match kind.as_deref() {

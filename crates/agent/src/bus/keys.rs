@@ -26,14 +26,14 @@ use super::semaphore::{Concluded, Kept, Request, Seen, Started};
 const KEPT: Duration = Duration::from_secs(61 * 24 * 3600);
 /// Calls share a lease for this long.
 const LEASE_SHARED: Duration = Duration::from_secs(24 * 3600);
-/// An agent that is silent for this long counts as gone.
+/// An agent that does not renew its lease for this long counts as gone.
 const SILENT_MAX: Duration = Duration::from_secs(5);
 /// Time until the next attempt after etcd has not answered.
 const AGAIN: Duration = Duration::from_millis(200);
-/// A watch that has told nothing for so long may be broken.
+/// A watch that delivers no event for this long may be broken.
 const WATCH_MAX: Duration = Duration::from_secs(10);
 
-/// A connection to etcd. Clones share it until one of them is mended.
+/// A connection to etcd. Clones share the connection until one of them reconnects.
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
     options: EtcdStore,
@@ -61,7 +61,7 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Waits until it has expired in spite of that.
+    /// Waits until the lease has expired despite the renewals.
     pub async fn lost(&mut self) {
         self.renewing.join_next().await;
     }
@@ -149,7 +149,7 @@ impl Keys {
         self.transact(self.unchanged(call, seen), vec![put]).await.map(|revision| revision.is_some())
     }
 
-    /// Takes the lock to carry out a call. Returns the revision of that; `None`: something has changed.
+    /// Takes the lock for performing a call, and returns the revision of that write; `None` if the keys have changed.
     pub async fn start(
         &self,
         call: &str,
@@ -163,7 +163,8 @@ impl Keys {
         self.transact(when, vec![lock, self.put(call, "started", started, kept_by(seen))]).await
     }
 
-    /// Writes what came of a call that was started at this revision. `false`: another agent has started since.
+    /// Writes the outcome of a call that was started at this revision. Returns `false` if another agent has started
+    /// since.
     pub async fn conclude(
         &self,
         call: &str,

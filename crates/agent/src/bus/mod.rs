@@ -1,10 +1,13 @@
-//! Agents that get their calls over Kafka. Several may share a topic; whoever is first carries a call out.
+//! Agents that receive their calls over Kafka. Several agents may share a topic, and the first to take a call performs
+//! it.
 //!
 //! ```text
 //!  daemon ── request ──► etcd ◄── lock, started, result ── agents    (`semaphore`, `keys`)
 //!    └────── command ──► Kafka ──────────────────────────────┘       (`command`, `topic`)
 //! ```
-//! Kafka only wakes the agents. What may still be done, who does it, and what came of it is decided in etcd.
+//!
+//! Kafka only wakes the agents. etcd decides whether a call may still be performed, which agent performs it, and what
+//! its outcome is.
 
 mod client;
 mod command;

@@ -1,5 +1,5 @@
-//! Whether the agents of a topic could act. All of them are asked, since any may get the call; and by way of etcd, so that
-//! the topic holds calls alone.
+//! Tests whether the agents of a topic are ready. All agents are asked, because any of them may get the call. The
+//! questions go through etcd, so that the topic holds only calls.
 //!
 //! ```text
 //! PREFIX agents/TOPIC/NAME         an agent is there (its lease)                  agent
@@ -21,18 +21,18 @@ use super::keys::{Keys, Lease};
 use super::topic::Topic;
 use crate::remote::Worker;
 
-/// Time that is kept to take a question back.
+/// The time that is reserved for withdrawing a question.
 const CLOSE_MAX: Duration = Duration::from_millis(500);
 
-/// What an agent says of itself.
+/// An agent's registration.
 #[derive(Serialize, Deserialize)]
 struct Presence {
-    /// An agent of one's own need not answer questions.
+    /// A custom agent need not answer readiness questions.
     #[serde(default)]
     answers: bool,
 }
 
-/// The daemon's side: what is in the way of an operation.
+/// The daemon's side: the problems that would stop an operation.
 pub(crate) async fn ready(net: &Net, op: &RemoteOp, bus: &Bus, deadline: Deadline) -> Vec<Finding> {
     let found = deadline.bound(async {
         Topic::connect(net, &bus.kafka).await?;
@@ -76,7 +76,7 @@ async fn ask(keys: &Keys, topic: &str, op: &Op, until: Deadline) -> Result<Vec<F
     Ok(each.collect())
 }
 
-/// The agent's side: says that it is there for as long as the lease lasts.
+/// The agent's side: registers the agent for as long as the lease lasts.
 pub(super) async fn register(keys: &Keys, topic: &str, name: &str, lease: &Lease) -> Result<(), String> {
     keys.publish(&format!("agents/{topic}/{name}"), &Presence { answers: true }, lease.id).await
 }

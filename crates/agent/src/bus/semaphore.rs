@@ -1,16 +1,16 @@
-//! The semaphore of a stage: what etcd keeps of it, and what daemon and agents conclude from that.
+//! The semaphore of a stage: its keys in etcd, and what the daemon and the agents conclude from them.
 
 use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Outcome, Retry};
 use serde::{Deserialize, Serialize};
 
-/// The newest call. Whoever writes it with a higher token keeps all earlier calls out.
+/// The newest call. A request with a higher token supersedes all earlier calls.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Request {
     pub token: Token,
-    /// When the agent has to be done.
+    /// The agent's deadline.
     pub deadline: Timestamp,
-    /// SHA-256 of the command, so that nobody can pass off another one by writing to Kafka alone.
+    /// SHA-256 of the command, so that write access to Kafka alone is not enough to substitute another command.
     pub digest: String,
     /// Whether an agent may still act on it.
     pub open: bool,
@@ -18,16 +18,16 @@ pub(super) struct Request {
     pub lease: i64,
 }
 
-/// The last call that an agent has begun to carry out. It stays when the agent is gone.
+/// The last call that an agent has started. The key outlives the agent.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Started {
     pub agent: String,
     pub token: Token,
-    /// When all that belongs to it must have ended.
+    /// When the call and everything that it started must have ended.
     pub until: Timestamp,
 }
 
-/// What came of a call.
+/// The outcome of a call.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Concluded {
     pub agent: String,
@@ -49,7 +49,7 @@ pub(super) struct Seen {
     pub request: Option<Kept<Request>>,
     pub started: Option<Kept<Started>>,
     pub result: Option<Kept<Concluded>>,
-    /// Whether the agent that has started is at work. Its lock is bound to a lease that it renews.
+    /// Whether the agent that started the call is still running it. Its lock is bound to a lease that it renews.
     pub locked: bool,
 }
 
@@ -58,32 +58,33 @@ pub(super) struct Seen {
 pub(super) enum Opened {
     /// The answer is known.
     Answer(Outcome),
-    /// An agent is at work, and its result will be the answer.
+    /// An agent is running the call, and its result will be the answer.
     Wait,
-    /// An agent has to be told.
+    /// The command must be sent to the agents.
     Send,
 }
 
-/// A command, as far as it matters for who carries it out.
+/// The parts of a command that decide which agent performs it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked<'a> {
     pub token: Token,
     pub act: Act,
     pub digest: &'a str,
-    /// Whether an earlier call does no harm if it goes on unseen; see [`pointsman_workflow::Op::refuses_old_tokens`].
+    /// Whether an earlier call is harmless if it continues unnoticed; see
+    /// [`pointsman_workflow::Op::refuses_old_tokens`].
     pub overtakes: bool,
 }
 
 /// What an agent does about a command.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Turn {
-    /// Carry it out.
+    /// Perform the call.
     Act,
-    /// Look what became of an earlier call.
+    /// Check the outcome of an earlier call.
     Look,
-    /// Decide at this time: until then another agent may be at work unseen.
+    /// Decide at this time. Until then another agent may still be running the call without a lock.
     Wait(Timestamp),
-    /// Nothing, because its time is up.
+    /// Nothing, because the call has expired.
     Late,
     /// Nothing, for this reason.
     Leave(&'static str),
@@ -102,8 +103,8 @@ impl Seen {
         self.result.as_ref().map(|result| &result.value)
     }
 
-    /// What came of the last call that was begun: its own result, or what somebody has found out later. Who has found
-    /// out nothing leaves it open whether that call is over.
+    /// The outcome of the last call that was started: its own result, or the result of a later check. An inconclusive
+    /// check does not show that the call has ended.
     fn became(&self) -> Option<&Outcome> {
         let (started, result) = (self.started()?, self.result()?);
         let tells = match result.outcome {
@@ -113,7 +114,7 @@ impl Seen {
         tells.then_some(&result.outcome)
     }
 
-    /// The result, if the stage is done. It stays done, whichever call that was.
+    /// The result, if the stage was applied. A stage stays applied, whichever call applied it.
     fn applied(&self) -> Option<&Outcome> {
         self.result()
             .map(|result| &result.outcome)
@@ -193,7 +194,7 @@ impl Seen {
         if now >= request.deadline {
             return Turn::Late;
         }
-        // Another agent's lock is gone, but that only says that it has lost etcd.
+        // Another agent's lock is gone, but that shows only that the agent has lost its connection to etcd.
         let unseen = self
             .started()
             .filter(|other| !overtakes && self.became().is_none() && other.agent != me && now < other.until);
@@ -256,7 +257,7 @@ mod tests {
             self
         }
 
-        /// Call 5 was begun by an agent, which may be at work until second 50.
+        /// An agent started call 5, and may be running it until second 50.
         fn begun(self, agent: &str, locked: bool) -> Self {
             let started = Started { agent: agent.to_owned(), token: token(5), until: at(50) };
             Self { started: kept(started), locked, ..self }
@@ -287,7 +288,7 @@ mod tests {
         let table = [
             (Seen::default(), ["send", "not_applied"]),
             (asked(7), ["stale", "stale"]),
-            // Call 5 has come to nobody. From now on it comes too late.
+            // Call 5 has reached no agent. From now on it is too late.
             (asked(5), ["send", "not_applied"]),
             (asked(5).begun(OTHER, true), ["wait", "wait"]),
             (asked(5).begun(OTHER, false), ["send", "send"]),
@@ -316,7 +317,7 @@ mod tests {
             (asked(6).begun(OTHER, false).ended(6, lost()), Some("unknown")),
             // An agent that has lost etcd for a while ends what was given up.
             (asked(6).begun(OTHER, false).ended(5, applied()), Some("applied")),
-            // A check that waits for the agent at work.
+            // A check that waits for the agent which is running the call.
             (asked(6).begun(OTHER, true).closed(), None),
             (asked(6).begun(OTHER, false).closed(), Some("unknown")),
             (asked(6).begun(OTHER, false).closed().ended(5, failed()), Some("not_applied")),
@@ -356,12 +357,12 @@ mod tests {
             (asked(6).ended(6, failed()), ["leave", "leave"]),
             (asked(6).ended(5, applied()), ["leave", "leave"]),
             (asked(6).begun(OTHER, true), ["leave", "leave"]),
-            // Whoever has begun an earlier call knows whether it is over. The others wait until it must be.
+            // The agent that started an earlier call knows whether it has ended. Other agents wait for its deadline.
             (asked(6).begun(ME, false), ["act", "look"]),
             (asked(6).begun(OTHER, false), ["wait", "wait"]),
             (asked(6).begun(OTHER, false).ended(5, failed()), ["act", "look"]),
             (asked(6).begun(OTHER, false).ended(5, lost()), ["act", "look"]),
-            // Somebody has looked, and could not tell.
+            // A check was inconclusive.
             (asked(6).begun(OTHER, false).ended(5, lost()).ended(4, lost()), ["wait", "wait"]),
         ];
         for (seen, expected) in table {

@@ -1,7 +1,7 @@
-//! The agent's side: takes commands from all partitions of a topic, and carries out those that no other agent has taken.
+//! The agent's side: reads commands from all partitions of a topic, and performs those that no other agent has taken.
 //!
-//! Every agent reads every command. Who carries it out is decided in etcd, and so is whether that may still happen; what
-//! this agent itself has begun or done is in its ledger as well, which outlives the process.
+//! Every agent reads every command. etcd decides which agent performs a command, and whether it may still be performed.
+//! The agent also records its own calls in its ledger, which outlives the process.
 
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
@@ -27,9 +27,9 @@ use super::semaphore::{Asked, Concluded, Seen, Started, Turn};
 use super::topic::{Found, From, Reader, Topic};
 use crate::remote::{Order, Worker};
 
-/// How old a command may be when an agent starts: older ones have expired, as no call takes as long.
+/// The maximum age of the commands that an agent reads when it starts. Older commands have expired.
 const OLDEST: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Time between two looks for new partitions, and until the next attempt when Kafka does not answer.
+/// The time between two checks for new partitions.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 const AGAIN: Duration = Duration::from_millis(500);
 
@@ -46,7 +46,7 @@ pub struct Taker {
 }
 
 impl Taker {
-    /// An agent with this directory for what it must remember; its name is kept there, too.
+    /// Opens an agent that keeps its ledger and its name in this directory.
     ///
     /// # Errors
     /// The directory cannot be used, or another agent uses it.
@@ -74,7 +74,7 @@ impl Taker {
         &self.name
     }
 
-    /// Takes calls for as long as all its parts work.
+    /// Takes calls until one of the agent's tasks fails.
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::select! {
@@ -85,7 +85,7 @@ impl Taker {
         })
     }
 
-    /// Tells daemons that this agent is there.
+    /// Keeps this agent registered in etcd.
     async fn register(&self) {
         let mut told = Told::default();
         loop {
@@ -108,7 +108,7 @@ impl Taker {
         }
     }
 
-    /// Tells daemons that ask whether this agent could act.
+    /// Answers the readiness questions of daemons.
     async fn tell_readiness(&self) {
         let mut keys = self.keys().await;
         loop {
@@ -141,7 +141,7 @@ impl Taker {
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                // It ends only if it is broken.
+                // A reader ends only if it has failed.
                 Some(_) = readers.join_next() => return,
             }
         }
@@ -189,7 +189,7 @@ impl Taker {
 
     // ── commands ──
 
-    /// Decides about a command. What takes time goes on beside this, so that the next command need not wait.
+    /// Decides what to do with a command. Slow work runs in a separate task, so that the next command need not wait.
     async fn take(self: Arc<Self>, command: Command) {
         let mut keys = self.keys().await;
         loop {
@@ -207,7 +207,7 @@ impl Taker {
         }
     }
 
-    /// `false`: it has to be decided again.
+    /// Returns `false` if the keys have changed and the decision must be repeated.
     async fn decide(self: &Arc<Self>, keys: &Keys, command: &Command) -> Result<bool, String> {
         let (call, order) = (command.call(), &command.order);
         let (seen, now) = (keys.read(&call).await?, Clock.now().wall);
@@ -226,7 +226,7 @@ impl Taker {
             }
             Turn::Look => drop(tokio::spawn(Arc::clone(self).look(keys.clone(), command.clone(), seen))),
             Turn::Act => {
-                // It may know more of an earlier call than etcd does.
+                // The ledger may know more about an earlier call than etcd does.
                 if let Some(outcome) = self.worker.foresee(order).await {
                     return keys.answer(&call, &seen, &self.concluded(command, outcome)).await;
                 }
@@ -246,7 +246,7 @@ impl Taker {
         Ok(true)
     }
 
-    /// The same at a later time.
+    /// Calls `take` at a later time.
     fn take_at(
         self: Arc<Self>,
         time: Timestamp,
@@ -264,7 +264,7 @@ impl Taker {
         let (word, words) = outcome.words();
         info!(event = "agent.outcome", %call, outcome = word, "{call}: {word}: {words}");
         let result = self.concluded(&command, outcome);
-        // Nobody else can know it, so it is told however long that takes.
+        // Only this agent knows the outcome, so it retries until etcd has stored it.
         loop {
             match keys.conclude(&call, &seen, revision, &result).await {
                 Ok(true) => break,
@@ -320,14 +320,14 @@ impl Taker {
     }
 }
 
-/// The order with the time that is left of it.
+/// The order, with its timeout reduced to the remaining time.
 fn in_time(command: &Command, now: Timestamp) -> Order {
     let left = command.expires.duration_since(now).as_secs_f64().max(0.0);
     let timeout_seconds = command.order.timeout_seconds.min(left);
     Order { timeout_seconds, ..command.order.clone() }
 }
 
-/// Tells once that something fails, and that it works again.
+/// Logs a failure once, and logs the recovery.
 #[derive(Default)]
 struct Told(bool);
 

@@ -21,7 +21,7 @@ const REQUEST_MAX: Duration = Duration::from_secs(5);
 const RETRIES_MAX: Duration = Duration::from_millis(300);
 /// How long a broker waits for a message before it says that there is none.
 const QUIET_MAX: Duration = Duration::from_secs(1);
-/// Most octets of messages that are read at once.
+/// The maximum number of octets in one fetch.
 const READ_MAX: i32 = 4 << 20;
 
 /// A connection to the brokers of a topic.
@@ -32,7 +32,7 @@ pub(super) struct Topic {
     pub partitions: Vec<i32>,
 }
 
-/// What was found at one place of a partition: a message, or why there is none to be read.
+/// The message at one offset of a partition, or the reason why it is unreadable.
 pub(super) struct Found {
     pub offset: i64,
     pub message: Result<Message, String>,
@@ -41,9 +41,9 @@ pub(super) struct Found {
 /// Where to begin to read a partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum From {
-    /// With the messages that were written then.
+    /// At the first message that was written at or after this time.
     Time(Timestamp),
-    /// At this place.
+    /// At this offset.
     Offset(i64),
 }
 
@@ -133,7 +133,7 @@ impl Topic {
             let next = match from {
                 From::Offset(next) => next,
                 From::Time(time) => match offset(OffsetAt::Timestamp(moment(time))).await? {
-                    // There is none as young.
+                    // No message is that recent.
                     ..0 => offset(OffsetAt::Latest).await?,
                     next => next,
                 },
@@ -149,8 +149,8 @@ impl Reader {
     pub async fn next(&mut self) -> Result<Vec<Found>, String> {
         let mut fetched = self.fetch(READ_MAX).await?;
         if fetched.as_ref().is_err_and(is_unreadable) {
-            // One batch that cannot be read spoils the answer for those before it. With a limit that none fits into, the
-            // first one comes alone.
+            // One unreadable batch fails the whole fetch. With a limit that no batch fits into, the broker returns only
+            // the first batch.
             fetched = self.fetch(1).await?;
         }
         match fetched {
@@ -166,7 +166,7 @@ impl Reader {
                 self.next = found.last().map_or(self.next, |last| last.offset + 1);
                 Ok(found)
             }
-            // Old messages were deleted, or the topic was made anew.
+            // Old messages were deleted, or the topic was recreated.
             Err(Error::ServerError { protocol_error: ProtocolError::OffsetOutOfRange, .. }) => {
                 let first = self.client.get_offset(OffsetAt::Earliest);
                 self.next = bound(async { first.await.map_err(|why| words(&why)) }).await?;
@@ -183,24 +183,24 @@ impl Reader {
 
     async fn fetch(&self, octets: i32) -> Result<Result<(Vec<RecordAndOffset>, i64), Error>, String> {
         let wait = i32::try_from(QUIET_MAX.as_millis()).unwrap_or(i32::MAX);
-        // The library takes the limit as the first number beyond it.
+        // The library treats the limit as exclusive.
         bound(async { Ok(self.client.fetch_records(self.next, 1..octets + 1, wait).await) }).await
     }
 }
 
-/// Whether the fault lies in the messages, such as a compression that is unknown here.
+/// Whether the messages themselves are at fault, for example because of an unsupported compression.
 fn is_unreadable(why: &Error) -> bool {
     match why {
         Error::Request(why) => {
             matches!(why, RequestError::ReadError(_) | RequestError::ReadVersionedError(_))
         }
-        // The library has the same error for what brokers say of themselves.
+        // The library uses the same error for invalid broker metadata.
         Error::InvalidResponse(why) => why.to_lowercase().contains("timestamp"),
         _ => false,
     }
 }
 
-/// The library waits for a silent broker for as long as TCP does.
+/// Adds a timeout, because the library waits for an unresponsive broker for as long as TCP does.
 async fn bound<T>(asked: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let answer = tokio::time::timeout(REQUEST_MAX, asked).await;
     answer.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(|why| format!("Kafka: {why}"))

@@ -1,4 +1,4 @@
-//! Tests the agents of a topic, by messages that come twice, late, changed, or that nobody has asked for.
+//! Tests the agents of a topic with messages that are duplicated, late, modified or unrequested.
 
 use std::time::Duration;
 
@@ -28,14 +28,14 @@ struct Trial {
     keys: Keys,
     topic: Topic,
     op: Op,
-    /// Tells this trial's calls from those of earlier ones.
+    /// Distinguishes this trial's calls from those of earlier trials.
     execution: ExecutionId,
 }
 
-/// Has the agents of a topic carry out `op`, and tells whether they keep the rules.
+/// Makes the agents of a topic perform `op`, and reports whether they follow the protocol.
 ///
 /// # Errors
-/// Kafka or etcd cannot be reached, or no agent takes a call.
+/// Kafka or etcd is unreachable, or no agent takes a call.
 pub fn try_agents<'a>(
     bus: &'a Bus,
     op: Op,
@@ -161,7 +161,7 @@ impl Trial {
         self.keys.request(&self.call(stage), &seen, &request).await.map(drop)
     }
 
-    /// All that etcd has of a call once there is a result; `None`: there is none in time.
+    /// Waits for a result, and returns all keys of the call; `None` after a timeout.
     async fn answered(&self, stage: &str) -> Result<Option<Seen>, String> {
         let deadline = Clock.deadline(CALL_MAX);
         loop {

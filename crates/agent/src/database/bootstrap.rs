@@ -1,9 +1,9 @@
-//! Founds a Galera cluster anew that has lost its quorum.
+//! Bootstraps a Galera cluster that has lost its quorum.
 //!
-//! The members that remain are not primary: they refuse queries, and nobody can write. One of them is told to form a
-//! primary component, which those that it is connected to join. That is right only if no other primary component exists,
-//! or could come back: so every member must be seen to be stopped, or to be without one. What a stopped member has
-//! committed beyond the others is lost, and nobody can ask it; so an operator has to approve, each time.
+//! The remaining members are not primary: they refuse queries and writes. The agent makes one of them form a new
+//! primary component, which the connected members join. That is safe only if no other primary component exists or can
+//! come back, so every member must be observed as stopped or as not primary. Commits that only a stopped member has are
+//! lost and cannot be counted, so every bootstrap needs an approval.
 
 use std::collections::BTreeMap;
 
@@ -20,16 +20,16 @@ const STATUS: &str = "SHOW GLOBAL STATUS WHERE Variable_name IN ('wsrep_cluster_
     'wsrep_last_committed', 'wsrep_ready')";
 const BOOTSTRAP: &str = "SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'";
 
-/// What a member says of itself.
+/// The state that a member reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum State {
     /// It belongs to a primary component.
     Primary,
-    /// It does not, and accepts no writes. The cluster that it belongs to, and the last transaction that it has.
+    /// It is not primary, and accepts no writes. Holds the UUID of its cluster and its last transaction.
     Without { cluster: String, committed: u64 },
     /// Its machine answers, and no server runs there.
     Stopped,
-    /// It cannot be asked, or its answer settles nothing; why.
+    /// It cannot be queried, or its answer is inconclusive. Holds the reason.
     Unknown(String),
 }
 
@@ -38,9 +38,9 @@ enum State {
 enum Next {
     /// The cluster has a quorum.
     Nothing,
-    /// The member at this position can found it anew; those at the others are stopped.
+    /// The member at the first position can bootstrap the cluster. The members at the other positions are stopped.
     Found(usize, Vec<usize>),
-    /// The member at this position is in the way, and why.
+    /// The member at this position prevents a bootstrap, for this reason.
     Not(usize, String),
 }
 
@@ -111,7 +111,7 @@ fn question(op: &BootstrapOp, first: usize, stopped: &[usize]) -> String {
     format!("`{}` has no quorum. Bootstrap it at {}? {lost}", op.cluster, place(op, first))
 }
 
-/// What is in the way of founding the cluster anew, should it ever be needed: the login, at least.
+/// The problems that would stop a future bootstrap, such as a failing login.
 pub(crate) async fn ready(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<Finding> {
     let states = look(net, op, deadline).await;
     let troubles = states.iter().enumerate().filter_map(|(member, state)| match state {

@@ -16,7 +16,7 @@ use super::survey::Survey;
 use super::task::Task;
 use crate::{not_applied, unknown};
 
-/// How much later than its deadline an attempt is aborted if a step does not keep to it.
+/// How long after its deadline an attempt is aborted if a step overruns.
 const GRACE: Duration = Duration::from_millis(500);
 /// Time between two observations while the attempt waits.
 const OBSERVE_EVERY: Duration = Duration::from_millis(150);
@@ -187,7 +187,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
                 true => self.survey.retry(Depth::Defects).await,
                 false => self.survey.refresh(Depth::Defects).await,
             }
-            // A fence was on the server's disk before the standby could replay it, and outlasts its session.
+            // A fence is on the server's disk before the standby can replay it, so it holds even if the session ends.
             for (id, state) in &self.fenced {
                 self.survey.assume(*id, state);
             }
@@ -314,7 +314,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             ));
         }
         let is_nothing = counted.as_ref().is_ok_and(|counted| counted.is_nothing());
-        // The operator must hear that a server on a timeline of its own cannot be rewound, whatever it holds.
+        // The operator must learn that a server on its own timeline cannot be rewound, whatever commits it holds.
         let has_branched = self.survey.snapshot().state(id).is_some_and(|state| {
             matches!(state.log, promotion::Log::Wal { timeline, .. } if cut.timeline.is_some_and(|at| at < timeline))
         });

@@ -1,10 +1,10 @@
 //! Gives the writer role of a database to a region, or takes it away.
 //!
-//! Nothing is decided here. [`survey`] observes the servers, [`pointsman_promotion::assess`] decides, and [`driver`]
-//! performs the steps through the [`server::Server`] of the product.
+//! This module decides nothing. [`survey`] observes the servers, [`pointsman_promotion::assess`] decides, and
+//! [`driver`] performs the steps through the product's [`server::Server`].
 //!
-//! Every step is idempotent. A later attempt finds what an earlier one has done and continues from there; an attempt
-//! with a newer token first ends the sessions of an older one.
+//! Every step is idempotent. A later attempt finds what an earlier attempt has done and continues from there. An
+//! attempt with a newer token first ends the sessions of an older attempt.
 
 mod bootstrap;
 mod driver;

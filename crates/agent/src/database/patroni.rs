@@ -1,8 +1,8 @@
 //! Patroni's REST API.
 //!
-//! With a cluster in each region (`standby_cluster`), the server that holds the region's leader key stands for the
-//! region. To promote it is to tell its Patroni that it follows no other cluster any more. A region without a leader can
-//! get a writer at any time, so it counts as unreachable.
+//! With a cluster in each region (`standby_cluster`), the server that holds the region's leader key represents the
+//! region. Pointsman promotes that server by removing `standby_cluster` from Patroni's configuration. A region without
+//! a leader can get a writer at any time, so it counts as unreachable.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// The longest configuration that is read.
 const CONFIGURATION_BYTES_MAX: usize = 256 * 1024;
 
-/// Which servers stand for their regions.
+/// Which servers represent their regions.
 pub(super) struct Leadership {
     /// For each server, whether another one of its region leads.
     pub passive: Vec<bool>,
@@ -95,7 +95,7 @@ async fn inspect(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, state:
     let defect = match configuration(task, rest, node).await {
         Err(outcome) => {
             let retry = if let Outcome::NotApplied { retry, .. } = outcome { retry } else { Retry::Backoff };
-            // Unless Patroni says otherwise, it may have been told to promote this server.
+            // Unless Patroni says otherwise, it may have been asked to promote this server.
             state.chosen |= !rest.spans_regions && retry != Retry::Never;
             Defect { retry, ..Defect::new(concern, outcome.words().1.to_owned()) }
         }
@@ -116,7 +116,7 @@ async fn inspect(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, state:
     state.defects.push(defect);
 }
 
-/// The members as the first of these servers knows them whose Patroni can tell.
+/// The members, as reported by the first of these servers whose Patroni responds.
 async fn members(task: Task<'_>, rest: &PatroniRest, nodes: &[&DatabaseNode]) -> Result<Members, String> {
     let mut why = "no server answers".to_owned();
     for node in nodes {
@@ -170,7 +170,7 @@ async fn leads(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Resul
     Ok(answer.status == StatusCode::OK)
 }
 
-/// Patroni's dynamic configuration, as far as it says what becomes of a region.
+/// The parts of Patroni's dynamic configuration that decide the role of a region.
 #[derive(Deserialize, Debug)]
 struct Configuration {
     #[serde(default)]
@@ -188,7 +188,7 @@ impl Configuration {
     }
 }
 
-/// Reads the configuration by a change that changes nothing: so the right to change it is tested as well.
+/// Reads the configuration with an empty change, which also tests the permission to change it.
 async fn configuration(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Step<Configuration> {
     let region = &node.region;
     let answer = change(task, rest, node, r#"{"pointsman": null}"#).await;
@@ -202,7 +202,7 @@ async fn configuration(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) 
     })
 }
 
-/// Tells a region's Patroni that it follows no other cluster any more.
+/// Makes a region's Patroni stop following another cluster.
 pub(super) async fn promote(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Step<()> {
     change(task, rest, node, r#"{"standby_cluster": null}"#).await.map(|_| ())
 }
@@ -289,7 +289,7 @@ mod tests {
         regions.iter().enumerate().map(node).collect()
     }
 
-    /// Hosts that are looked at, and regions without a leader.
+    /// The hosts that are inspected, and the regions without a leader.
     fn picked(says: &[Option<bool>]) -> (Vec<String>, Vec<String>) {
         let nodes = nodes(&["east", "east", "west", "west"]);
         let Leadership { passive, leaderless } = among(&nodes, says);
@@ -303,11 +303,11 @@ mod tests {
         let (yes, no) = (Some(true), Some(false));
         let strings = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
         assert_eq!(picked(&[yes, no, no, yes]), (strings(&["db0", "db3"]), vec![]));
-        // A leader that answers counts, whoever else is silent.
+        // A leader that answers counts, even if other servers do not respond.
         assert_eq!(picked(&[None, yes, no, yes]), (strings(&["db1", "db3"]), vec![]));
-        // Without a leader every server is looked at: one may still be a primary.
+        // Without a leader every server is inspected, because one may still be a primary.
         assert_eq!(picked(&[no, None, yes, no]), (strings(&["db0", "db1", "db2"]), strings(&["east"])));
-        // Where no Patroni answers, the servers themselves tell whether they do.
+        // Where no Patroni answers, the database servers are asked directly.
         assert_eq!(picked(&[None, None, yes, no]), (strings(&["db0", "db1", "db2"]), vec![]));
     }
 

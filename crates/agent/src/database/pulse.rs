@@ -1,5 +1,5 @@
-//! Tells whether messages arrive on a standby's connection. One attempt may be too short to see one, so the first
-//! observation is kept for the later attempts of a stage.
+//! Detects whether messages arrive on a standby's connection. One attempt may be too short to see a message, so the
+//! first observation is kept for the later attempts of a stage.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,7 +10,7 @@ use pointsman_promotion::{ServerId, Stream};
 
 /// How long after its timeout a standby may take to close a silent connection.
 const CLOSES_WITHIN: Duration = Duration::from_secs(2);
-/// Most connections that are remembered.
+/// The maximum number of connections that are remembered.
 const REMEMBERED_MAX: usize = 1000;
 
 /// One observation of a connection.

@@ -30,7 +30,7 @@ pub(super) struct Report<'a> {
     barred: BTreeMap<&'a str, bool>,
     /// Every server has answered, so `shut` is complete.
     pub saw_all: bool,
-    /// What came of the attempt to give the role back.
+    /// The result of the attempt to give the role back.
     given_back: Option<Result<String, String>>,
     proof: Option<String>,
     pub remarks: Vec<String>,
@@ -88,7 +88,8 @@ impl<'a> Report<'a> {
         self.output("timeline", &state.timeline());
     }
 
-    /// Adds the way out to the failure of a fence: a writer that answers and cannot be fenced blocks every attempt.
+    /// Adds a workaround to the failure of a fence, because a reachable writer that cannot be fenced blocks every
+    /// attempt.
     pub fn unfenceable(&self, id: ServerId, outcome: Outcome) -> Outcome {
         let (Outcome::NotApplied { reason, retry, .. }, DatabaseRole::Writer) = (&outcome, self.task.op.role)
         else {

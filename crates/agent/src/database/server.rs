@@ -21,7 +21,7 @@ pub(super) trait Server: Sized {
     /// Reads role, log, record and replication.
     async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer>;
 
-    /// Finds what is wrong with privileges, settings and sessions. `state` is the result of [`Server::look`].
+    /// Finds problems with privileges, settings and sessions. `state` is the result of [`Server::read_state`].
     async fn inspect(&mut self, task: Task<'_>, state: &State, depth: Depth)
     -> Result<Vec<Defect>, NoAnswer>;
 
@@ -48,7 +48,7 @@ pub(super) trait Server: Sized {
     /// Ends a standby's replication, and returns what it had. `requested` is true while that may take effect.
     async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> Step<TookOver>;
 
-    /// What a primary has now, for one whose promotion was not seen.
+    /// The current transactions of a primary whose promotion this attempt did not observe.
     async fn cut(&mut self, task: Task<'_>) -> Step<TookOver>;
 
     /// Records that the server is the writer, and lets applications write. Returns the roles that may log in again.
@@ -60,7 +60,7 @@ pub(super) trait Server: Sized {
     /// Counts the server's commits beyond `cut`.
     async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer>;
 
-    /// Makes a server that has nothing of its own follow the writer, or says how to. Returns a description.
+    /// Makes a server that has no commits of its own follow the writer, or explains how to. Returns a description.
     async fn follow(&mut self, task: Task<'_>, writer: (&DatabaseNode, &State)) -> Option<String>;
 
     /// The statements with which an operator removes a fence that has shut out these roles.
@@ -71,7 +71,7 @@ pub(super) trait Server: Sized {
 #[derive(Debug)]
 pub(super) struct NoAnswer {
     pub failure: Failure,
-    /// The server is there, and may accept a session soon.
+    /// The server is running, and may accept a session soon.
     pub soon: bool,
 }
 

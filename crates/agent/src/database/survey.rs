@@ -96,7 +96,7 @@ impl<'a, S: Server> Survey<'a, S> {
         Ok(state)
     }
 
-    /// Lets a server that has stopped answering count with an earlier state.
+    /// Substitutes an earlier state for a server that has stopped responding.
     pub fn assume(&mut self, id: ServerId, state: &State) {
         if self.snapshot.state(id).is_none() {
             self.snapshot.servers[id] = promotion::Server::Answers(State { stream: None, ..state.clone() });

@@ -1,4 +1,4 @@
-//! The process beside a server: keeps the lease, and ends when the server must be stopped.
+//! The guard process on a server's host: keeps the lease, and exits when the server must be stopped.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::server::{GuardedServer, Role};
 use super::trust::{Doubt, Permission, Trust};
 use super::{ALLOWED, BARRED, Record, Stored, all, below, delete, key, now, put, reading};
 
-/// How often to look at the server's role, and to tell systemd that this process runs.
+/// How often to check the server's role and to notify systemd's watchdog.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How often the sites are asked while the lease is not renewed. They take some seconds to notice that etcd is lost.
 const ASK_EVERY: Duration = Duration::from_millis(500);
@@ -29,14 +29,14 @@ const DOUBT_EVERY: Duration = Duration::from_secs(1);
 /// a snapshot could bring it back.
 const ALLOWED_FOR: Duration = Duration::from_secs(30);
 
-/// What a guard needs to know.
+/// The settings of a guard.
 #[derive(Clone, Debug)]
 pub struct Guard {
-    /// Where the sites agree.
+    /// The shared store of the sites.
     pub store: EtcdStore,
     /// The cluster that the server belongs to.
     pub cluster: String,
-    /// The region that it lies in.
+    /// The server's region.
     pub region: String,
     /// This guard's name, if the region has several servers.
     pub name: String,
@@ -53,20 +53,20 @@ pub struct Guard {
 /// What the guard has been granted.
 #[derive(Clone, PartialEq, Debug, Default)]
 struct Held {
-    /// Until when a writer may run, by [`now`]; `None`: nobody has allowed it yet.
+    /// Until when a writer may run, on the clock of [`now`]; `None` if no permission was granted yet.
     until: Option<Duration>,
     /// The latest `until` that there has been.
     latest: Duration,
-    /// What has given the role away.
+    /// The execution and stage that moved the writer to another region.
     barred: Option<String>,
-    /// Why etcd cannot be believed that nothing has.
+    /// Why the absence of a bar in etcd cannot be trusted.
     doubt: Option<Doubt>,
-    /// Why the last try to renew it has failed.
+    /// Why the last renewal failed.
     trouble: Option<String>,
 }
 
 impl Held {
-    /// The same, with a writer that may run at least until then.
+    /// A copy in which a writer may run at least until `until`.
     fn extended(&self, until: Duration) -> Self {
         Self { until: self.until.max(Some(until)), latest: self.latest.max(until), ..self.clone() }
     }
@@ -84,18 +84,18 @@ struct Renewal {
 /// What to do about the server.
 #[derive(PartialEq, Eq, Debug)]
 enum Verdict {
-    /// It may run.
+    /// The server may run.
     Runs,
-    /// It may not, and why.
+    /// The server must not run, for this reason.
     Not(String),
 }
 
 impl Guard {
-    /// Keeps the lease until the server must stop, or this process is told to end. `tell` gets the state in words, and
-    /// whether the server may start; it is called at least as often as systemd's watchdog needs.
+    /// Keeps the lease until the server must stop or this process gets SIGTERM. `notify` receives whether the server
+    /// may start, and a status message. It is called at least as often as systemd's watchdog requires.
     ///
     /// # Errors
-    /// Why the server must stop.
+    /// The reason why the server must stop.
     pub async fn keep(self, tell: impl Fn(bool, &str)) -> Result<(), String> {
         let (report, held) = watch::channel(Held::default());
         let role = self.server.clone().watch().await;
@@ -125,8 +125,8 @@ impl Guard {
             }
         }
         renewing.abort();
-        // The guard may be about to be removed: without its record a promotion asks an operator again. The lease ends by
-        // itself, since the server may still be stopping.
+        // The guard may be about to be uninstalled, and without its record a promotion asks an operator again. The
+        // lease is left to expire, because the server may still be stopping.
         let below = below(&self.store.prefix, &self.cluster, &self.region);
         let record = key(format!("{below}guard/{}", self.name));
         let client = Client::connect(&self.store).await;
@@ -174,13 +174,13 @@ impl Guard {
         }
     }
 
-    /// While a renewal is overdue, lets a writer go on if no site promotes anybody. It never waits for etcd, which may
-    /// hang for as long as the writer has left.
+    /// While a renewal is overdue, lets a writer continue if no site can promote. This never waits for etcd, which may
+    /// hang for all of the writer's remaining time.
     async fn ask_sites(&self, report: &watch::Sender<Held>) {
         loop {
             tokio::time::sleep(ASK_EVERY).await;
             let sent = now();
-            // Only what is allowed already may go on.
+            // Only an existing permission may be extended.
             let is_due =
                 |until: Duration| sent < until && until + self.beat() + ASK_EVERY < sent + self.lease;
             if report.borrow().until.is_some_and(is_due) && self.nobody_promotes().await {
@@ -193,8 +193,8 @@ impl Guard {
         }
     }
 
-    /// Renews the lease, or takes a new one, if a writer may run. The lease of a barred server is not renewed, since
-    /// whoever gives the role away waits for its end.
+    /// Renews the lease, or takes a new one, if a writer may run. The lease of a barred server is not renewed, because
+    /// the promotion waits for it to expire.
     async fn renew_once(
         &self,
         lease: &mut Option<i64>,
@@ -215,11 +215,13 @@ impl Guard {
                 changes.push(put(guard, record, 0));
             }
             if writes && permitted && !stored.leases.contains_key(&self.name) {
-                // etcd has lost the lease, and a promotion must not take the server for stopped while it is stopping.
+                // etcd has lost the lease, and a promotion must not assume that the server has stopped while it is
+                // still stopping.
                 let id = client.grant(self.lease).await?;
                 changes.push(put(own, id.to_string(), id));
             } else if lease.is_some_and(is_own) && !writes {
-                // A standby needs none. That of an earlier process stays: its server may still be stopping.
+                // A standby needs no lease. The lease of an earlier process stays, because its server may still be
+                // stopping.
                 changes.push(delete(key(own)));
             }
             if !changes.is_empty() {
@@ -238,14 +240,14 @@ impl Guard {
             Some(id) => id,
             None => *lease.insert(client.grant(self.lease).await?),
         };
-        // The keys are written again only if they are not as they should be: all sites read each write.
+        // The keys are rewritten only if they are wrong, because all sites read each write.
         if is_own(id) && stored.guards.contains_key(&self.name) {
             return Ok(Permission::Granted);
         }
         let done = client.transact(all([
             put(guard, record, 0),
             put(own, id.to_string(), id),
-            // Who bars this region reads the leases after that, so one of the two sees the other.
+            // A promotion reads the leases after it writes the bar, so at least one side sees the other.
             Operation::Get(key(format!("{below}{BARRED}"))),
         ]));
         let done = done.await?;
@@ -257,7 +259,7 @@ impl Guard {
         Ok(new_bar.map_or(Permission::Granted, |bar| Permission::Barred(bar.by)))
     }
 
-    /// Whether every site says that it cannot reach etcd, so that it promotes nobody.
+    /// Whether every site reports that it cannot reach etcd, and so cannot promote.
     async fn nobody_promotes(&self) -> bool {
         let mut asking = JoinSet::new();
         for site in &self.sites {
@@ -273,7 +275,7 @@ impl Guard {
     }
 }
 
-/// Decides about the server. `by`: when it would have stopped, if that began now.
+/// Decides whether the server may run. `by`: when the server would have stopped if the stop began now.
 fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
     if !role.writes(held.latest) {
         return Verdict::Runs;

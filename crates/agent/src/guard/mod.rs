@@ -1,19 +1,20 @@
-//! Guards of writers: a process beside each database server keeps a lease in the sites' etcd, and ends when it may not
-//! write any more. systemd stops the server together with it.
+//! Guards of writers: a process on each database host keeps a lease in the sites' etcd, and exits when its server may
+//! no longer accept writes. systemd then stops the server.
 //!
 //! ```text
 //!  guard (`keeper`) ──renews── …/lease/NAME ──ends with the guard──► a promotion waits until it is gone (`passage`)
 //!        └───────────reads──── …/barred ◄──written before that── the new writer is elsewhere
 //! ```
-//! So a writer that nobody can reach is proven to be stopped: either its guard has stopped it because it could not renew
-//! the lease, or systemd has because the guard died or hung. All of that happens before the lease ends. While
-//! `barred` is there, the server starts as a standby only, which needs no lease.
 //!
-//! If etcd is lost as a whole nobody can renew anything. Then a writer goes on while every site tells its guard that it
-//! cannot reach etcd either: without that, no site promotes anybody. A site that is back waits for as long as such an
-//! answer counts before it promotes past a guard.
+//! This proves that an unreachable writer has stopped: either its guard stopped it because the lease could not be
+//! renewed, or systemd stopped it because the guard died or hung. Both happen before the lease expires. While `barred`
+//! exists, the server starts only as a standby, which needs no lease.
 //!
-//! If etcd goes backwards, leases and bars are lost. The leading site writes the bars again (`rebuild`). Until then no
+//! If etcd is lost completely, no lease can be renewed. A writer then continues for as long as every site reports to
+//! the guard that it cannot reach etcd either, because no site promotes without etcd. A site that reconnects waits
+//! until such a report has expired before it promotes past a guard.
+//!
+//! If etcd goes backwards, leases and bars are lost. The leader site writes the bars again (`rebuild`). Until then no
 //! guard lets a stopped writer start (`trust`), and a promotion waits for a full lease.
 
 mod keeper;
@@ -35,12 +36,12 @@ pub use passage::Guards;
 pub use rebuild::Bars;
 pub use server::GuardedServer;
 
-/// How much slower than etcd's clock a guard's clock may run: one part in so many.
+/// A guard's clock may run slower than etcd's clock by at most 1/`CLOCK_RATE`.
 const CLOCK_RATE: u32 = 10;
 /// Time that a promotion waits in addition.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// What a guard says of itself for as long as it is installed.
+/// A guard's registration, which exists for as long as the guard is installed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Record {
     /// Length of its lease, in seconds.
@@ -63,9 +64,9 @@ struct Stored {
 /// Forbids a region to have the writer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Bar {
-    /// The execution and the stage that have given the role away.
+    /// The execution and the stage that moved the writer to another region.
     by: String,
-    /// It was written after a rollback, when nobody could tell whether the cluster has guards.
+    /// The bar was written after a rollback of etcd, when it was unknown whether the cluster has guards.
     rebuilt: bool,
     /// The revision at which it was written.
     revision: i64,
@@ -121,17 +122,17 @@ impl Stored {
 const BARRED: &str = "barred";
 const ALLOWED: &str = "allowed";
 
-/// What all keys about the guards of a cluster in a region begin with.
+/// The prefix of all keys about the guards of a cluster in a region.
 fn below(prefix: &str, cluster: &str, region: &str) -> String {
     format!("{}{region}/", of_cluster(prefix, cluster))
 }
 
-/// The same for all regions.
+/// The prefix of all keys about the guards of a cluster.
 fn of_cluster(prefix: &str, cluster: &str) -> String {
     format!("{prefix}guards/{cluster}/")
 }
 
-/// Time since the machine was started. Unlike the monotonic clock it goes on while the machine sleeps.
+/// The time since boot. Unlike the monotonic clock, it advances while the machine is suspended.
 fn now() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())

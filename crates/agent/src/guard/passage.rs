@@ -1,4 +1,4 @@
-//! What a promotion asks of guards: that a writer which nobody can reach has been stopped.
+//! The promotion's side of guards: ensures that an unreachable writer has been stopped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use pointsman_workflow::Retry;
 use super::{ALLOWED, BARRED, Bar, CLOCK_RATE, MARGIN, Stored, all, below, delete, key, of_cluster, put};
 use crate::{Step, not_applied};
 
-/// How often to look whether a lease has ended.
+/// How often to check whether a lease has expired.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Where guards keep their leases. The default: nowhere, so that there are none.
+/// The store in which guards keep their leases. The default has no store, and so no guards.
 #[derive(Clone, Debug, Default)]
 pub struct Guards(Option<Arc<Shared>>);
 
@@ -59,8 +59,8 @@ impl Guards {
         shared.read(cluster, region).await.is_ok_and(|stored| stored.guards.len() >= servers)
     }
 
-    /// Forbids a region to have the writer, and waits until the one that it may have must have been stopped. `by`: the
-    /// stage that gives the role away.
+    /// Forbids a region to have the writer, and waits until any writer there must have stopped. `by`: the stage that
+    /// moves the writer.
     pub(crate) async fn close(&self, cluster: &str, region: &str, by: &str, until: Deadline) -> Step<()> {
         let Some(shared) = &self.0 else { return Ok(()) };
         let lost = |why: String| {
@@ -172,9 +172,9 @@ impl Shared {
         self.doubted.store(now, Ordering::Release);
     }
 
-    /// How long a promotion waits after the end of a guard's lease: for what the guard's clock may be slower, and until
-    /// nothing counts any more that this site has told a guard while it was cut off from etcd, and no lease that a
-    /// rollback may have removed. `None`: the site is cut off.
+    /// How long a promotion waits after a guard's lease has expired. The wait covers the drift of the guard's clock,
+    /// any report that this site gave a guard while it was cut off from etcd, and any lease that a rollback of etcd may
+    /// have removed. `None` if the site is cut off.
     fn rests_for(&self, lease: Duration) -> Option<Duration> {
         let joined = Duration::from_millis(self.joined.load(Ordering::Acquire));
         let since = joined.max(Duration::from_millis(self.doubted.load(Ordering::Acquire)));

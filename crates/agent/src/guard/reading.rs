@@ -1,4 +1,4 @@
-//! Reads everything that a guard decides by, in one transaction.
+//! Reads all inputs of a guard's decision in one transaction.
 
 use pointsman_io::etcd::messages::{Found, Operation, Result as StepResult};
 use pointsman_io::etcd::{Client, below as beginning_with};
@@ -47,7 +47,7 @@ pub(super) async fn read(
     Ok((stored, reading))
 }
 
-/// What the sites' keys and their values say against the store.
+/// The reason for doubting the store that follows from the sites' keys, if there is one.
 fn doubt(keys: &[(&str, &str)]) -> Option<Doubt> {
     let has = |wanted: &str| keys.iter().any(|(key, _)| *key == wanted);
     let reports = || keys.iter().filter(|(key, _)| key.starts_with(SITES)).map(|(_, text)| *text);

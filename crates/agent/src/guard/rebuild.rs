@@ -11,13 +11,14 @@ use pointsman_log::info;
 use super::passage::{Guards, Shared};
 use super::{BARRED, Bar, all, below, delete, key, of_cluster, put};
 
-/// The bars of one cluster, as the leading site has read them.
+/// The bars of one cluster, as the leader site has read them.
 #[derive(Debug)]
 pub struct Bars<'a> {
     shared: &'a Shared,
     client: Client,
     cluster: &'a str,
-    /// The key `leader` is unchanged. A site that has lost the lead may not know the last promotion.
+    /// The condition that the key `leader` is unchanged. A site that has lost leadership may not know the last
+    /// promotion.
     leads: Compare,
     by_region: BTreeMap<String, Bar>,
 }

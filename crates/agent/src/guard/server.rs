@@ -1,4 +1,4 @@
-//! Tells whether the guarded server may accept writes.
+//! Determines whether the guarded server may accept writes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 /// Time limit of one question.
 const ASK_MAX: Duration = Duration::from_secs(2);
 
-/// The server that a guard runs beside.
+/// The server that a guard protects.
 #[derive(Clone, Debug)]
 pub enum GuardedServer {
     /// PostgreSQL, with its data directory.
@@ -32,13 +32,13 @@ pub(super) enum Role {
     Reader,
     /// It was a reader, or did not run, at this time, and has not answered since.
     ReaderAt(Duration),
-    /// It runs, and does not tell; why.
+    /// The server runs, but does not report its role, for this reason.
     Unknown(String),
 }
 
 impl Role {
-    /// Whether the server may accept writes. `leased_until`: the end of the last lease that the guard has had. Nobody is
-    /// promoted whose guard has none.
+    /// Whether the server may accept writes. `leased_until`: the end of the guard's last lease. A server whose guard
+    /// has no lease is never promoted.
     pub fn writes(&self, leased_until: Duration) -> bool {
         match self {
             Self::Writer | Self::Unknown(_) => true,
@@ -64,7 +64,7 @@ impl Role {
 }
 
 impl GuardedServer {
-    /// Finds the server's role, and goes on doing so for as long as anybody listens.
+    /// Determines the server's role, and keeps updating it for as long as a receiver exists.
     pub(super) async fn watch(self) -> watch::Receiver<Role> {
         let (net, mut session) = (Net::new(), None);
         let (report, role) = watch::channel(self.role(&net, &mut session, None).await);

@@ -68,7 +68,7 @@ pub(super) struct Position {
 pub(super) struct Reading {
     pub position: Position,
     pub bar: Option<Bar>,
-    /// What the sites' keys say against the store.
+    /// The reason for doubt that follows from the sites' keys.
     pub doubt: Option<Doubt>,
     /// An operator has just allowed this region to have the writer.
     pub overridden: bool,
@@ -78,7 +78,7 @@ pub(super) struct Reading {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Permission {
     Granted,
-    /// This execution and stage have given the role away.
+    /// This execution and stage moved the writer to another region.
     Barred(String),
     Withheld(Doubt),
 }
@@ -91,7 +91,7 @@ pub(super) struct Trust {
     position: Position,
     /// Since when every read has succeeded and given no reason for doubt.
     clean_since: Option<Duration>,
-    /// What has set the bar that ends the current permission.
+    /// The execution and stage whose bar ends the current permission.
     obeyed: Option<String>,
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline:
     }
     let (server, text) = (server.build(), message.formatted());
     let words = |why: &dyn std::fmt::Display| format!("{} for `{}`: {why}", mail.server, op.channel);
-    // An envelope for each: one address that is refused would stop the mail for all.
+    // One envelope for each recipient, because one refused address would otherwise stop the mail for all.
     let (mut taken, mut refused, mut again) = (false, Vec::new(), false);
     for to in message.envelope().to() {
         let envelope = Envelope::new(message.envelope().from().cloned(), vec![to.clone()]);

@@ -1,6 +1,6 @@
-//! Sends a message to people: through a webhook, Slack, PagerDuty or mail; and traces to their collector.
+//! Sends notifications through a webhook, Slack, PagerDuty or mail, and traces to their collector.
 //!
-//! It may be sent twice. Each form has a key that stays the same, so that the receiver can show it once.
+//! A message may be sent twice. Each format has a stable key, so that the receiver can deduplicate it.
 
 mod mail;
 
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::web::{headers, post_json, text, unexpected, url};
 use super::{Step, applied, unknown};
 
-/// The longest summary that PagerDuty takes, in characters.
+/// The maximum length of a PagerDuty summary, in characters.
 const SUMMARY_MAX: usize = 1024;
 
 pub(super) async fn perform(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Outcome {
@@ -85,7 +85,7 @@ async fn post(
     }
 }
 
-/// The text with those characters written out that would begin a link or a mention.
+/// Escapes the characters that would start a link or a mention.
 fn slack_text(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

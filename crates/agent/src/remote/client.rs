@@ -37,7 +37,7 @@ pub(crate) async fn perform(
     }
 }
 
-/// A check that reached nobody says nothing about the call that it asks about.
+/// A check that did not reach the agent says nothing about the original call.
 fn settled(outcome: Outcome, act: Act) -> Outcome {
     match (outcome, act) {
         (Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }, Act::Observe) => {
@@ -47,7 +47,7 @@ fn settled(outcome: Outcome, act: Act) -> Outcome {
     }
 }
 
-/// What the agent finds in the way of an operation.
+/// The problems that the agent finds with an operation.
 pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: Deadline) -> Vec<Finding> {
     let order = serde_json::json!(&*op.op);
     let stops = |why: &str| vec![Finding::stops(format!("agent `{}`: {why}", op.agent))];
@@ -58,7 +58,7 @@ pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: 
                 Err(why) => stops(&format!("its answer cannot be understood: {why}")),
             }
         }
-        // An agent of one's own need not know this question.
+        // A custom agent need not implement this endpoint.
         Ok(answer) if answer.status.as_u16() == 404 => Vec::new(),
         Ok(answer) => stops(unexpected(&answer, 1).words().1),
         Err(Outcome::Unreachable { reason, .. } | Outcome::Unknown { reason, .. }) => {

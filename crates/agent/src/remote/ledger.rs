@@ -1,5 +1,4 @@
-//! What an agent remembers of each stage: the newest token that it has seen, and what came of the call. It outlives the
-//! process.
+//! An agent's durable record of each stage: the newest token that it has seen, and the outcome of the call.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -10,7 +9,7 @@ use pointsman_base::{Timestamp, Token, stable_hash};
 use pointsman_workflow::{Act, Outcome, Retry};
 use serde::{Deserialize, Serialize};
 
-/// Stages that nobody has asked about for so long are forgotten: no execution takes as long.
+/// Stages that are not accessed for this long are forgotten. No execution takes that long.
 const KEPT: Duration = Duration::from_secs(60 * 24 * 3600);
 
 /// What is remembered of a stage.
@@ -26,28 +25,28 @@ pub(super) struct Entry {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum State {
-    /// A call was begun, and must have ended at this time.
+    /// A call was started, and must have ended by this time.
     Begun(Timestamp),
-    /// The last call has ended like this.
+    /// The last call ended with this outcome.
     Ended(Outcome),
-    /// Somebody has asked about a call that never came.
+    /// A check asked about a call that never arrived.
     NeverCame,
 }
 
 /// What to do about a call.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Next {
-    /// Carry it out.
+    /// Perform the call.
     Act,
-    /// Look whether it has happened, by the operation's own means.
+    /// Check whether the call took effect, with the operation's own check.
     Look,
-    /// Wait for the call that is under way.
+    /// Wait for the running call.
     Join,
-    /// What became of it is known.
+    /// The outcome is known.
     Answer(Outcome),
 }
 
-/// Decides what to do about a call. `under_way`: this process is at the stage now. `now`: the time, if a program can
+/// Decides what to do with a call. `under_way`: this process is running the stage. `now`: the time, if a program can
 /// have outlived the agent that started it.
 pub(super) fn next(
     known: Option<&Entry>,
@@ -73,7 +72,7 @@ pub(super) fn next(
         (Act::Apply, _) if under_way && token == *newest => Next::Join,
         (Act::Observe, _) if under_way => unknown("it is still running"),
         (Act::Apply, _) if under_way => unknown("an earlier call is still running"),
-        // Once means once, whoever asks again.
+        // An applied stage is never repeated, whatever the token.
         (_, State::Ended(done @ Outcome::Applied { .. })) => Next::Answer(done.clone()),
         (Act::Apply, State::Ended(outcome)) if token == *newest => Next::Answer(outcome.clone()),
         (_, State::Begun(until)) if now.is_some_and(|now| now < *until) => {
@@ -88,7 +87,7 @@ pub(super) fn next(
     }
 }
 
-/// The directory in which an agent keeps what it remembers, with a file for each stage.
+/// The directory of an agent's ledger, with one file for each stage.
 #[derive(Debug)]
 pub(super) struct Ledger(PathBuf);
 
@@ -165,7 +164,8 @@ mod tests {
         let unknown = || Outcome::Unknown { reason: "?".to_owned(), shut: None };
         let now = Timestamp::UNIX_EPOCH + Duration::from_secs(100);
         let (over, later) = (now - Duration::from_secs(1), now + Duration::from_secs(1));
-        // Known, under way here → a call with an older, the same and a newer token; a check with a newer one.
+        // The ledger's entry and whether the stage is running → the decisions for a call with an older, the same and a
+        // newer token, and for a check with a newer token.
         let table = [
             (None, false, ["act", "act", "act", "not_applied"]),
             (Some(State::Begun(over)), true, ["stale", "join", "unknown", "unknown"]),

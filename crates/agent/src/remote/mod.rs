@@ -1,12 +1,13 @@
 //! Agents on other machines.
 //!
 //! ```text
-//!  daemon ──POST /v1/calls──► agent ──► what it is told    (`client`, `wire`)
-//!                               │
-//!                               └─ remembers for each stage: the newest token, and what came of it    (`ledger`)
+//! daemon ──POST /v1/calls──► agent ──► the operation    (`client`, `wire`)
+//!                              │
+//!                              └─ records for each stage the newest token and the outcome    (`ledger`)
 //! ```
-//! That memory is what makes a stage happen once. A repeated call gets the first one's outcome, a check learns what
-//! became of a call whose answer was lost, and a call that arrives after such a check is refused.
+//!
+//! The ledger makes a stage take effect at most once. A repeated call gets the outcome of the first call, a check
+//! learns the outcome of a call whose answer was lost, and a call that arrives after such a check is refused.
 
 mod client;
 mod ledger;

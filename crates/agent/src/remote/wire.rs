@@ -1,4 +1,4 @@
-//! What daemon and agent tell each other, as JSON.
+//! The JSON messages between the daemon and a remote agent.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Call, ExecutionId, Hazard, Op, with_phrases};
 use serde::{Deserialize, Serialize};
 
-/// How long call and answer may be on their way.
+/// The time that is reserved for transmitting the call and its answer.
 const ON_THE_WAY: Duration = Duration::from_secs(1);
 
 /// A call, as an agent on another machine gets it.
@@ -14,13 +14,13 @@ const ON_THE_WAY: Duration = Duration::from_secs(1);
 pub struct Order {
     /// The execution that the call belongs to.
     pub execution: ExecutionId,
-    /// The stage. Together with the execution, it is the key under which the agent remembers what came of it.
+    /// The stage. Together with the execution, it is the key under which the agent records the outcome.
     pub stage: String,
     /// Number of the attempt, from 1.
     pub attempt: u32,
-    /// Whether to act, or to tell what became of an earlier call.
+    /// Whether to act, or to report the outcome of an earlier call.
     pub act: Act,
-    /// Grows with each call: whoever has seen a higher one refuses a lower one.
+    /// The fencing token, which grows with each call. An agent that has seen a higher token refuses a lower one.
     pub token: Token,
     /// How long the agent may take.
     pub timeout_seconds: f64,
@@ -48,7 +48,7 @@ impl Order {
             attempt: call.attempt,
             act: call.act,
             token: call.token,
-            // The answer has to be here in time.
+            // The answer must reach the daemon before the call's timeout.
             timeout_seconds: call.timeout.saturating_sub(ON_THE_WAY).max(call.timeout / 2).as_secs_f64(),
             began: call.began,
             approved: call.approved,

@@ -1,4 +1,4 @@
-//! The agent's side: carries out calls, and remembers what came of them.
+//! The agent's side: performs calls, and records their outcomes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,19 +14,19 @@ use super::ledger::{Entry, Ledger, Next, State, next};
 use super::wire::Order;
 use crate::Agents;
 
-/// An agent that carries out what daemons tell it.
+/// An agent that performs the calls of daemons.
 #[derive(Debug)]
 pub struct Worker {
     agents: Agents,
     ledger: Ledger,
-    /// Whether programs may go on if this process is killed. systemd ends them with it.
+    /// Whether programs may keep running if this process is killed. Under systemd they are ended with it.
     leaves_orphans: bool,
-    /// Stages that are under way, and where their outcomes will show.
+    /// The running stages, each with the channel for its outcome.
     under_way: Mutex<BTreeMap<String, watch::Receiver<Option<Outcome>>>>,
 }
 
 impl Worker {
-    /// An agent with this directory for what it must remember.
+    /// Opens an agent that keeps its ledger in this directory.
     ///
     /// # Errors
     /// The directory cannot be used.
@@ -36,12 +36,12 @@ impl Worker {
         Ok(Arc::new(Self { agents, ledger, leaves_orphans, under_way: Mutex::default() }))
     }
 
-    /// What is in the way of an operation.
+    /// The problems that would stop an operation.
     pub async fn ready(&self, op: &Op) -> Vec<Finding> {
         self.agents.ready(op).await
     }
 
-    /// Carries out a call, or tells what became of it. It goes on if the caller is gone.
+    /// Performs a call, or reports its outcome. The call continues if the caller disconnects.
     pub async fn take(self: &Arc<Self>, order: Order) -> Outcome {
         let mut call = order.call();
         let key = call.idempotency_key();
@@ -97,11 +97,11 @@ impl Worker {
         }
     }
 
-    /// Lets an earlier call of the same stage end, within this one's time. The daemon would otherwise use up its attempts
-    /// on hearing that something is still at work.
+    /// Waits, within this call's timeout, until an earlier call of the same stage has ended. Otherwise the daemon would
+    /// use up its attempts while the earlier call is still running.
     async fn wait_for_earlier(&self, call: &mut Call) {
         let (key, deadline) = (call.idempotency_key(), Clock.deadline(call.timeout));
-        // Half of the time is kept for what there may be to do afterwards.
+        // Half of the time is reserved for the call itself.
         let patience = deadline.within(call.timeout / 2);
         let earlier = self.under_way.lock().await.get(&key).cloned();
         if let Some(mut earlier) = earlier.filter(|outcome| outcome.borrow().is_none()) {
@@ -130,7 +130,7 @@ impl Worker {
     ) -> io::Result<(Option<Entry>, Next)> {
         let known = self.ledger.read(&call.idempotency_key())?;
         let next = match (next(known.as_ref(), (call.token, call.act), under_way, now), &known) {
-            // With no way to look, the operator who is asked needs to know how the call ended.
+            // The operation has no check, so the operator needs to know how the call ended.
             (Next::Look, Some(Entry { state: State::Ended(outcome), .. }))
                 if recovery(&call.op) == Recovery::Ask =>
             {
@@ -158,7 +158,7 @@ impl Worker {
         }
     }
 
-    /// Notes that another agent has begun a stage, and can no longer be at work on it.
+    /// Records that another agent has started a stage, and can no longer be running it.
     pub(crate) async fn learn(&self, key: &str, token: Token) -> io::Result<()> {
         let _alone = self.under_way.lock().await;
         if self.ledger.read(key)?.is_some_and(|known| known.token >= token) {
@@ -170,7 +170,7 @@ impl Worker {
 
     async fn remember(&self, key: &str, token: Token, outcome: &Outcome) -> io::Result<()> {
         let _alone = self.under_way.lock().await;
-        // Somebody may have asked about it meanwhile, with a newer token.
+        // A check with a newer token may have arrived in the meantime.
         let newest = self.ledger.read(key)?.map_or(token, |known| known.token.max(token));
         let state = State::Ended(outcome.clone());
         self.ledger.write(&Entry { key: key.to_owned(), token: newest, state })
@@ -181,7 +181,7 @@ fn ended() -> Outcome {
     Outcome::Unknown { reason: "the agent is stopping".to_owned(), shut: None }
 }
 
-/// Without a memory, a call could happen twice.
+/// The outcome if the ledger is unusable. Without the ledger, a call could take effect twice.
 fn forgetful(why: &io::Error, act: Act) -> Outcome {
     let reason = format!("the agent cannot use its directory, so it performs no calls: {why}");
     match act {
@@ -190,8 +190,8 @@ fn forgetful(why: &io::Error, act: Act) -> Outcome {
     }
 }
 
-/// A check that has found neither that a call was applied nor that it was not leaves its outcome unknown. Any other outcome
-/// would be remembered as that of the call, and taken for "not applied" later.
+/// Turns an inconclusive check into an unknown outcome. Any other outcome would be recorded as that of the call, and
+/// later treated as "not applied".
 fn conclusive(outcome: Outcome, act: Act) -> Outcome {
     match (&outcome, act) {
         (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) | (_, Act::Apply) => outcome,

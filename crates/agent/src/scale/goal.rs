@@ -54,7 +54,7 @@ struct Target {
 pub(super) fn goals(wanted: &Workloads, percent: u32, autoscalers: &Value) -> Result<Vec<Goal>, String> {
     let items = autoscalers.as_array().into_iter().flatten();
     let scalers = items.filter_map(|item| Scaler::deserialize(item).ok());
-    // Other kinds, such as Argo's rollouts, have a place of their own in the API.
+    // Other kinds, such as Argo's rollouts, have a different API path.
     let scalers: Vec<(String, Scaler)> = scalers
         .filter(|scaler| matches!(&*scaler.spec.scale_target_ref.kind, "Deployment" | "StatefulSet"))
         .map(|scaler| {
@@ -82,7 +82,7 @@ pub(super) fn goals(wanted: &Workloads, percent: u32, autoscalers: &Value) -> Re
         }
         true => {
             let goal = |(name, scaler): &(String, Scaler)| {
-                // Beyond its maximum an autoscaler is raised only by whom the configuration names.
+                // An autoscaler's maximum is raised only for workloads that the configuration names.
                 let pods = part(scaler.spec.max_replicas).min(scaler.spec.max_replicas);
                 Goal { name: name.clone(), pods, autoscaler: Some(bound(scaler, pods)) }
             };

@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use self::goal::{Goal, goals, pending};
 use super::{Step, applied, not_applied};
 
-/// Time between two looks at the pods.
+/// The time between two checks of the pods.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Time that is left to find out why pods are missing.
+/// The time that is reserved for finding out why pods are missing.
 const REASONS_TIME: Duration = Duration::from_secs(3);
 /// How often a change is tried again because somebody else changed the same object.
 const CONFLICTS_MAX: u32 = 10;
@@ -47,7 +47,7 @@ pub(super) async fn perform(
             let sizes = [sizes, passed_over].concat().join(", ");
             applied(format!("{} is at {} % of its capacity: {sizes} ({done})", op.region, op.percent))
         }
-        // The next attempt finds the new numbers, so only this one can tell the old ones.
+        // The next attempt sees only the new numbers, so this attempt must report the old ones.
         Err(Outcome::NotApplied { reason, retry, .. }) if !done.is_empty() => {
             not_applied(format!("{reason}; changed so far: {}", done.join(", ")), retry)
         }
@@ -55,7 +55,7 @@ pub(super) async fn perform(
     }
 }
 
-/// Whether the workloads could be scaled now: the API tries each change and leaves everything as it is.
+/// Tests whether the workloads could be scaled now, with a dry run of each change.
 pub(super) async fn ready(net: &Net, op: &CapacityOp, wanted: &Workloads, deadline: Deadline) -> Step<()> {
     let cluster = Cluster::open(net, wanted, deadline).await?;
     for goal in cluster.goals(wanted, op.percent).await?.0 {
@@ -84,7 +84,7 @@ impl<'n> Cluster<'n> {
         Ok(Self { net, api, namespace, deadline })
     }
 
-    /// The workloads to scale, and words about those that have an autoscaler and are passed over.
+    /// The workloads to scale, and descriptions of the autoscaled workloads that are skipped.
     async fn goals(&self, wanted: &Workloads, percent: u32) -> Step<(Vec<Goal>, Vec<String>)> {
         let path = format!("/apis/autoscaling/v2/namespaces/{}/horizontalpodautoscalers", self.namespace);
         let list = self.get(&path, "the autoscalers").await?;
@@ -96,7 +96,7 @@ impl<'n> Cluster<'n> {
         let (mut goals, mut passed_over) = (Vec::new(), Vec::new());
         for goal in found {
             match self.api.get(self.net, &self.path(&goal.name), self.deadline).await {
-                // Its autoscaler leaves it alone, too.
+                // An autoscaler also ignores a workload with zero replicas.
                 Ok(workload) if workload["spec"]["replicas"] == 0 => {
                     passed_over.push(format!("{} is switched off", goal.name));
                 }
@@ -121,7 +121,7 @@ impl<'n> Cluster<'n> {
 
     fn outcome(&self, what: &str, trouble: &Trouble) -> Outcome {
         let retry = match trouble {
-            // Rights that are missing, and workloads that do not exist, are still missing a second later.
+            // Missing permissions and missing workloads do not go away on a retry.
             Trouble::Refused { status: 403 | 404 | 422, .. } => Retry::Never,
             Trouble::Refused { .. } | Trouble::Away(_) => Retry::Backoff,
         };
@@ -134,7 +134,7 @@ impl<'n> Cluster<'n> {
         format!("/apis/apps/v1/namespaces/{}/{kind}s/{name}", self.namespace)
     }
 
-    /// Gives a workload its pods, and returns what has changed. With `try_only` nothing does.
+    /// Scales a workload, and returns the changes. `try_only` makes it a dry run.
     async fn scale(&self, goal: &Goal, try_only: bool) -> Step<Vec<String>> {
         let mut changes = Vec::new();
         if let Some(scaler) = &goal.autoscaler {
@@ -181,7 +181,7 @@ impl<'n> Cluster<'n> {
             if spec.is_empty() {
                 return Ok(changes);
             }
-            // Whoever has changed the object since may have raised it further.
+            // A concurrent change may have raised the value further, so the version must match.
             let version = &object["metadata"]["resourceVersion"];
             let change = json!({"metadata": {"resourceVersion": version}, "spec": spec});
             match self.api.merge(self.net, path, &change, try_only, self.deadline).await {
@@ -204,7 +204,7 @@ impl<'n> Cluster<'n> {
             for (goal, known) in missing {
                 let workload = match self.get(&self.path(&goal.name), &goal.name).await {
                     Ok(workload) => workload,
-                    // Pods go on starting while the API is away.
+                    // Pods keep starting while the API is unavailable.
                     Err(Outcome::NotApplied { retry: Retry::Backoff, .. }) if !is_last => {
                         still.push((goal, known));
                         continue;

@@ -53,7 +53,7 @@ async fn read_key(key: &UpdateKey, deadline: Deadline) -> Step<Arc<Key>> {
     Ok(Arc::new(Key::new(name(&key.name)?, key.algorithm, &octets)))
 }
 
-/// The fence as it stands on the server.
+/// The current fence record on the server.
 struct Standing {
     name: Name,
     /// The data of the TXT record; `None` if there is none.
@@ -84,7 +84,7 @@ async fn standing(op: &UpdateOp, server: SocketAddr, deadline: Deadline) -> Step
     Ok(Standing { name, rdata, fence: fence.unwrap_or_default() })
 }
 
-/// Whether the fence is another one than before, as far as that can be told.
+/// Whether the fence record is known to have changed.
 async fn has_changed(op: &UpdateOp, server: SocketAddr, before: &Standing, deadline: Deadline) -> bool {
     standing(op, server, deadline).await.is_ok_and(|now| now.rdata != before.rdata)
 }
@@ -111,7 +111,7 @@ pub(super) async fn apply(
     Ok(applied(format!("{} has the records of {} ({server})", op.zone, op.region)))
 }
 
-/// Signs an update, and has the server carry it out.
+/// Signs an update and sends it to the server.
 async fn send(
     Update(mut message): Update,
     op: &UpdateOp,
@@ -195,7 +195,7 @@ impl Update {
     }
 }
 
-/// Appends a record. In an update its class says what is meant.
+/// Appends a record. In an update, the class selects the operation.
 fn push(out: &mut Vec<u8>, owner: &[u8], rtype: RecordType, class: u16, ttl: u32, rdata: &[u8]) {
     out.extend_from_slice(owner);
     out.extend([rtype.0, class].map(u16::to_be_bytes).as_flattened());

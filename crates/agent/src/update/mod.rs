@@ -1,8 +1,8 @@
-//! Gives a zone that is served elsewhere the records of a region: by a dynamic update, or in Amazon Route 53.
+//! Sets a region's records in a zone that is served elsewhere, through a dynamic update or Amazon Route 53.
 //!
-//! A TXT record beside them, the fence, says which call has set them last. A change goes through only if the fence is
-//! still the one that was read before, so that a call that comes late changes nothing; and whoever looks after a lost
-//! answer sees there whether it was done.
+//! A TXT record in the zone, the fence, names the call that set the records last. A change succeeds only if the fence
+//! is unchanged since it was read, so a late call changes nothing. After a lost answer, the fence shows whether the
+//! change was applied.
 
 mod dynamic;
 mod route53;
@@ -44,7 +44,7 @@ pub(super) async fn ready(net: &Net, op: &UpdateOp, deadline: Deadline) -> Step<
     }
 }
 
-/// The zone and the records that the region moved to has there.
+/// Parses the records of the target region.
 fn records(op: &UpdateOp) -> Result<Zone, String> {
     let apex = Name::parse(&op.zone).map_err(|why| format!("`{}`: {why}", op.zone))?;
     let lines = op.records.get(&op.region).into_iter().flatten();
@@ -62,7 +62,7 @@ struct Fence {
 }
 
 impl Fence {
-    /// Reads the text of the record; `None` if it is no fence.
+    /// Parses the text of the record; `None` if it is not a fence.
     fn read(text: &str) -> Option<Self> {
         let (token, key) = text.split_once(' ')?;
         let (epoch, index) = token.split_once('.')?;
@@ -77,8 +77,8 @@ impl Fence {
         text
     }
 
-    /// Ends a call that a newer one has overtaken. All stages share the fence of a zone, so that those of one daemon
-    /// overtake each other whenever they run side by side: such a stage tries again, with a newer token.
+    /// Ends a call that a newer call has overtaken. All stages share the fence of a zone, so concurrent stages of one
+    /// daemon overtake each other. Such a stage is retried with a newer token.
     fn admit(&self, call: &Call, op: &UpdateOp) -> Step<()> {
         if self.token <= call.token {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Computes the next steps, and takes in whether the store has written a batch.
+//! Computes the engine's next actions, and handles the store's result for a batch.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -14,8 +14,8 @@ use crate::obligation::Obligation;
 use crate::record::{Order, Owes, Record, Stamp, Subject};
 use crate::{ExecutionId, Jitter, Op, RetryPolicy, Token};
 
-/// Most records in one batch: enough to share a sync among thousands, few enough that the first of
-/// them is not kept waiting for the last.
+/// The maximum number of records in a batch: large enough to share one sync among many records, and small enough that
+/// the first record is not delayed for long.
 pub(super) const BATCH_MAX: usize = 1024;
 /// How long to wait before a failed store is tried again.
 const STORE_RETRY: RetryPolicy = RetryPolicy {
@@ -25,15 +25,15 @@ const STORE_RETRY: RetryPolicy = RetryPolicy {
     max_interval: Duration::from_secs(5),
     jitter: Jitter::None,
 };
-/// Wake time of something that has nothing scheduled.
+/// The wake time of an execution or obligation that has nothing scheduled.
 const NEVER: Mono = Mono(Duration::MAX);
 
-/// How many octets a record takes in a batch, if these are limited.
+/// The size of a record in octets; 0 if batches have no size limit, which avoids serialising the record.
 fn octets_of(record: &Record, limit: usize) -> usize {
     if limit == usize::MAX { 0 } else { record.body().len() }
 }
 
-/// The last record of an execution says which site has run it.
+/// Adds the name of the site to the last record of an execution.
 fn owned(mut record: Record, owner: &Option<String>) -> Record {
     if let Record::Settled(view) = &mut record {
         view.owner.clone_from(owner);
@@ -42,7 +42,7 @@ fn owned(mut record: Record, owner: &Option<String>) -> Record {
 }
 
 impl Engine {
-    /// The steps that the engine's owner is to take now.
+    /// The actions that the engine's owner must take now.
     pub fn advance(&mut self, now: Now, gate: &Gate, rng: &mut fastrand::Rng) -> Vec<Step> {
         let mono = now.mono;
         self.hold(gate, mono);
@@ -51,8 +51,7 @@ impl Engine {
         self.advanced = mono;
         let open = self.held.is_none();
         let may_append = self.batch.is_none() && self.may_append(mono);
-        // A failed store is tried again with whatever is due next; once it takes a batch, normal
-        // work resumes.
+        // A failed store is retried with the next records that are due. Normal work resumes once it accepts a batch.
         let plan = open || (may_append && gate.reason().is_none());
         let mut steps = Vec::new();
         let mut batch = Vec::new();
@@ -71,8 +70,8 @@ impl Engine {
             }
             _ => None,
         };
-        // An execution ends only after those of its obligations that will never be due: its own
-        // state is the evidence that they are not.
+        // An execution ends only after its obligations that will never be due are closed, because the execution's state
+        // is the evidence for closing them.
         let waits_for: BTreeSet<ExecutionId> = self
             .obligations
             .values()
@@ -83,7 +82,7 @@ impl Engine {
         let mut around = Around { now: mono, epoch: self.epoch, inherited, plan, open, armed, rng };
         let (records_max, octets_max) = self.batch_max;
         let mut octets: usize = batch.iter().map(|(_, _, record)| octets_of(record, octets_max)).sum();
-        // What does not fit is computed again for the next batch.
+        // Records that do not fit are computed again for the next batch.
         let mut fitting = |batch: &[(_, _, Record)], records: Vec<Record>| {
             let (room, mut is_first) = (records_max.saturating_sub(batch.len()), batch.is_empty());
             let fits = |record: &Record| {
@@ -143,10 +142,10 @@ impl Engine {
         steps
     }
 
-    /// Takes in that the batch is durable; `first` is the journal index of its first record.
+    /// Applies the batch, which is now durable. `first` is the journal index of its first record.
     ///
     /// # Errors
-    /// When a record contradicts the state: from then on this engine does nothing.
+    /// A record contradicts the state. The engine then stops permanently.
     pub fn stored(&mut self, first: u64, now: Mono) -> Result<Vec<Done>, Implausible> {
         self.store = StoreHealth::Fine;
         let mut done = Vec::new();
@@ -173,9 +172,8 @@ impl Engine {
         Ok(done)
     }
 
-    /// Takes in that nothing of the batch is durable, nor will be. Computed records are computed
-    /// again after a while; starts and orders are dropped, and their receipts returned so that they
-    /// can be refused.
+    /// Handles a batch that was not written and never will be. Computed records are computed again after a backoff.
+    /// Starts and orders are dropped, and their receipts are returned so that the caller can refuse them.
     pub fn store_failed(&mut self, why: &str, now: Mono, rng: &mut fastrand::Rng) -> Vec<Receipt> {
         let failures = match &self.store {
             StoreHealth::Fine => 1,
@@ -186,8 +184,8 @@ impl Engine {
         let mut receipts = Vec::new();
         for (receipt, _, record) in self.batch.take().unwrap_or_default() {
             receipts.extend(receipt);
-            // What a vouched promotion owes is computed again from its stage; a late answer comes
-            // only once, so what it left owed must be kept.
+            // The obligations of a vouched promotion are computed again from its stage. A late answer arrives only
+            // once, so its obligations must be kept.
             if let Record::Owes(owes) = record
                 && !self.still_says(&owes)
             {
@@ -201,8 +199,7 @@ impl Engine {
         receipts
     }
 
-    /// When [`Engine::advance`] must be called again if nothing comes in before; `None` if nothing
-    /// is scheduled.
+    /// When [`Engine::advance`] must be called again if no input arrives earlier; `None` if nothing is scheduled.
     pub fn wake(&self) -> Option<Mono> {
         if self.fault.is_some() {
             return None;
@@ -211,7 +208,7 @@ impl Engine {
         let looks = looks.chain(self.obligations.values().map(|obligation| obligation.look_at));
         let asked = (!self.asked.is_empty() || !self.late.is_empty()).then_some(Mono::default());
         if self.batch.is_some() || self.mute {
-            // Whatever is due already waits for the store; only later times count.
+            // Work that is already due waits for the store, so only future times count.
             return looks.filter(|at| *at > Mono::default() && *at < NEVER).min();
         }
         match &self.store {
@@ -228,7 +225,7 @@ impl Engine {
         rested && self.fault.is_none() && !self.mute
     }
 
-    /// Notes whether new work is allowed. Time in which it is not does not count against any timeout.
+    /// Tracks whether new work is allowed. Time during which it is not allowed counts against no timeout.
     fn hold(&mut self, gate: &Gate, now: Mono) {
         match (self.closed(gate), self.held.take()) {
             (Some(why), held) => {
@@ -260,8 +257,8 @@ impl Engine {
         self.obligations.values_mut().for_each(|obligation| obligation.look_at = Mono::default());
     }
 
-    /// Moves requests into the batch: all starts, and one order for each execution or obligation,
-    /// so that each order is checked against the state that the ones before it have left.
+    /// Moves requests into the batch: all starts, but only one order for each execution or obligation. Each order is
+    /// thus validated against the state that earlier orders have produced.
     fn take_asked(
         &mut self,
         batch: &mut Vec<(Option<Receipt>, Timestamp, Record)>,

@@ -10,9 +10,9 @@ use crate::{DatabaseNode, ExecutionId, ObligationId, Owed, Promotion, Token};
 /// The open execution that holds a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder<'a> {
-    /// Its id.
+    /// The id of the execution.
     pub id: &'a ExecutionId,
-    /// It proceeds without an operator.
+    /// Whether the execution proceeds without an operator.
     pub runs: bool,
     /// A stage is changing roles in the cluster, or its obligations are not recorded yet.
     pub changes_roles: bool,
@@ -66,14 +66,15 @@ impl Engine {
             || self.late.iter().any(|owes| covers(&owes.owed, cluster, node))
     }
 
-    /// Retries the obligations that cover a server now, because it answers again.
+    /// Retries the obligations that cover a server now, because the server is reachable again.
     pub fn retry_fences(&mut self, cluster: &str, node: &DatabaseNode) {
         for open in self.obligations.values_mut().filter(|open| covers(&open.owed, cluster, node)) {
             open.nudge();
         }
     }
 
-    /// Opens an obligation on behalf of a stage, which may have ended. It exists once its record is durable.
+    /// Opens an obligation on behalf of a stage, which may have ended. The obligation exists once its record is
+    /// durable.
     pub fn owe(&mut self, of: Subject, owed: Owed) {
         let owes = Owes { of, owed };
         if !self.late.contains(&owes) {
@@ -96,7 +97,7 @@ impl Engine {
         let (cluster, promotion) = (restores_in(owed)?, owed.fence()?.promotion);
         let is_last = self.last_promotion(cluster).is_none_or(|last| last.token == promotion);
         Some(match self.restorable.get(cluster) {
-            // The servers have not been probed since this engine began.
+            // The servers have not been probed since this engine started.
             None => Due::Later,
             Some(allowed) if allowed.is_none() || *allowed != promotion || !is_last => {
                 Due::Never(format!("the fence in `{cluster}` may not be restored at present"))
@@ -121,12 +122,12 @@ fn covers(owed: &Owed, cluster: &str, node: &DatabaseNode) -> bool {
 }
 
 impl Owed {
-    /// The region of the server, if that is the new writer's region. Such an obligation quarantines no region.
+    /// The server's region, if it is also the new writer's region. Such an obligation quarantines no region.
     pub fn within(&self) -> Option<&str> {
         self.fence()?.within.as_deref()
     }
 
-    /// Whether it keeps a region from serving.
+    /// Whether the obligation keeps this region from serving.
     pub fn quarantines(&self, region: &str) -> bool {
         self.region == region && self.within().is_none()
     }

@@ -1,4 +1,4 @@
-//! Disarming: no database is touched while the engine's state may be older than what the databases remember.
+//! Disarming: no database is changed while the engine's state may be older than the fence records in the databases.
 
 use pointsman_base::Mono;
 
@@ -6,7 +6,7 @@ use super::{Engine, Mark};
 use crate::{DatabaseRole, ExecutionId, ObligationId, Op};
 
 impl Engine {
-    /// Sets the reason why no database may be touched; `None` allows it again.
+    /// Sets the reason why no database may be changed; `None` arms the engine again.
     pub fn disarm(&mut self, why: Option<String>) {
         if self.disarmed != why {
             self.disarmed = why;
@@ -27,18 +27,18 @@ impl Engine {
         }
     }
 
-    /// Continues with tokens of a higher epoch. Calls under way are treated as those of an earlier process.
+    /// Continues with tokens of a higher epoch. Calls in flight are treated as calls of an earlier process.
     pub fn raise(&mut self, epoch: u64) {
         self.epoch = self.epoch.max(epoch);
         self.touch_all();
     }
 
-    /// Notes that a workflow has run for a flip of a region, whatever the journal says.
+    /// Records that a workflow has run for a flip of a region, even if the journal does not show that.
     pub fn has_run(&mut self, mark: Mark) {
         self.mark(mark);
     }
 
-    /// Ids of the executions that are not over.
+    /// The ids of the open executions.
     pub fn open(&self) -> Vec<ExecutionId> {
         self.executions.values().map(|execution| execution.id.clone()).collect()
     }

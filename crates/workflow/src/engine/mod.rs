@@ -1,4 +1,4 @@
-//! All executions and obligations: a fold over the journal, and what is to be done next.
+//! The engine: folds the journal into executions and obligations, and computes the next actions.
 //!
 //! ```text
 //!   flips, orders ─► start, order ─┐                        ┌─► Append ─► store ─► stored ─┐
@@ -6,11 +6,13 @@
 //!   timers ────────────────────────┘           ▲            └─► Perform ─► agents          │
 //!                                              └────────── fold of what is durable ◄───────┘
 //! ```
-//! The rules that make it safe:
-//! - No state is built on a record before it is durable: state changes in [`Engine::stored`] alone.
-//! - No call is handed out before its intent is durable, and each intent is handed out once.
-//! - At most one batch is with the store, so every batch rests on all the ones before it.
-//! - What is to be done is computed from the state; a restart computes the same.
+//!
+//! Invariants:
+//!
+//! - No state depends on a record that is not durable: state changes only in [`Engine::stored`].
+//! - No call is dispatched before its intent is durable, and each intent is dispatched once.
+//! - The store has at most one batch at a time, so every batch builds on all earlier batches.
+//! - The next actions are computed from the state, so a restart computes the same actions.
 
 mod advance;
 mod databases;
@@ -40,9 +42,9 @@ pub use databases::Holder;
 pub use terms::{Claimed, Done, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal, Step};
 pub use waits::{DialStep, WaitId};
 
-/// Most executions that may be open at once.
+/// The maximum number of open executions.
 pub const EXECUTIONS_MAX: usize = 20_000;
-/// Finished executions that are still shown. The store keeps as many.
+/// The number of finished executions that the engine and the store keep.
 pub const SETTLED_MAX: usize = 10_000;
 
 /// All executions and obligations.
@@ -53,7 +55,7 @@ pub struct Engine {
     settled: BTreeMap<u64, ExecutionView>,
     obligations: BTreeMap<ObligationId, Obligation>,
     ran: BTreeMap<(String, String), u64>,
-    /// Workflows and clusters that are taken, each with the execution that holds it.
+    /// The workflows and clusters that are in use, each with the execution that holds it.
     claims: BTreeMap<Claimed, Claim>,
     /// The last completed promotion of each cluster.
     promotions: BTreeMap<String, Promotion>,
@@ -65,9 +67,9 @@ pub struct Engine {
     /// Why no database role may be changed, if the engine's own state is the reason.
     disarmed: Option<String>,
     disarmed_since: Option<Mono>,
-    /// Obligations that late answers left or the daemon asked for, and that are not in the journal yet.
+    /// Obligations from late answers or from the daemon that are not in the journal yet.
     late: Vec<Owes>,
-    /// Starts and orders that the store has not been given yet, in order of arrival.
+    /// Starts and orders that have not been sent to the store yet, in order of arrival.
     asked: VecDeque<(Receipt, Record)>,
     receipts: u64,
     /// Number of accepted executions that are not durable yet.
@@ -77,17 +79,18 @@ pub struct Engine {
     store: StoreHealth,
     /// Why new work is not allowed, and since when.
     held: Option<(String, Mono)>,
-    /// The owner has reported that the store fails, so nothing can be recorded.
+    /// The owner has reported that the store is failing, so nothing can be recorded.
     mute: bool,
     /// When [`Engine::advance`] was last called.
     advanced: Mono,
-    /// The journal contradicts this engine's state: nothing is done any more.
+    /// Set if the journal contradicts the state. The engine then does nothing more.
     fault: Option<Implausible>,
-    /// When this process took over from one that may still be alive; `None` if the one before is surely gone.
+    /// When this process took over from one that may still be alive; `None` if the previous process has certainly
+    /// ended.
     inherited: Option<Mono>,
     /// Name of the site that runs this engine, if there are several.
     owner: Option<String>,
-    /// Most records in one batch, and most octets of them.
+    /// The maximum size of a batch, in records and in octets.
     batch_max: (usize, usize),
 }
 
@@ -96,7 +99,7 @@ pub struct Engine {
 enum Claim {
     /// An execution of this workflow that is not durable yet.
     Starting(String),
-    /// An execution that is not over.
+    /// An open execution.
     Execution(ExecutionId),
 }
 
@@ -138,12 +141,11 @@ impl Engine {
         }
     }
 
-    /// Rebuilds an engine from what the store has kept: the marks, and in order all records of open
-    /// threads and the last record of each closed one. Waits start anew, so that nothing happens
-    /// too early.
+    /// Rebuilds an engine from the store: the marks and, in order, all records of open threads and the last record of
+    /// each closed thread. Backoffs and timeouts restart, so that nothing happens too early.
     ///
     /// # Errors
-    /// When the records contradict each other.
+    /// The records contradict each other.
     pub fn restore(
         epoch: u64,
         marks: impl IntoIterator<Item = Mark>,
@@ -165,32 +167,31 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Limits each batch to so many records and octets. The first record of a batch may be larger.
+    /// Limits the size of each batch. A batch of a single record may exceed `octets`.
     pub fn limit_batches(&mut self, records: usize, octets: usize) {
         self.batch_max = (records, octets);
     }
 
-    /// Names the site that runs this engine, for those who ask about an execution.
+    /// Sets the name of the site that runs this engine, which views of executions show.
     pub fn run_by(&mut self, site: &str) {
         self.owner = Some(site.to_owned());
     }
 
-    /// Notes that the process before this one may still be alive, with calls under way. Where the target itself does
-    /// not refuse them, such a call counts as lost only when its time is over.
+    /// Records that the previous process may still be alive, with calls in flight. Unless the target itself refuses old
+    /// tokens, such a call counts as lost only after its timeout.
     pub fn inherits(&mut self, now: Mono) {
         self.inherited = Some(now);
     }
 
-    // ── what comes in ──
+    // ── inputs ──
 
-    /// Admits an execution. It exists once its record is durable.
+    /// Admits an execution. The execution exists once its record is durable.
     ///
-    /// For a flip, the owner may and should call this again for as long as the flip stands: it is
-    /// refused once the execution exists, and a request that was lost to a failing store is
-    /// forgotten.
+    /// For a flip, the owner should repeat this call for as long as the flip holds: the engine refuses it once the
+    /// execution exists, and forgets a request that a failing store has lost.
     ///
     /// # Errors
-    /// Why it may not start.
+    /// The reason why the execution may not start.
     pub fn start(
         &mut self,
         plan: Plan,
@@ -236,10 +237,10 @@ impl Engine {
         }
     }
 
-    /// Takes an operator's order. It takes effect once its record is durable.
+    /// Accepts an operator's order. The order takes effect once its record is durable.
     ///
     /// # Errors
-    /// Why the order is refused.
+    /// The reason why the order is refused.
     pub fn order(&mut self, of: Subject, what: Word, by: By) -> Result<Receipt, Refusal> {
         if let Some(fault) = &self.fault {
             return Err(Refusal::Closed(fault.to_string()));
@@ -250,7 +251,7 @@ impl Engine {
         Ok(self.ask(Record::Order(order)))
     }
 
-    /// Takes the outcome of a call. It counts once it is durable.
+    /// Accepts the outcome of a call. The outcome takes effect once it is durable.
     pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> Heard {
         let outcome = clipped(outcome);
         let intent = call.token.index;
@@ -272,7 +273,7 @@ impl Engine {
             execution.look_at = Mono::default();
             return Heard::Taken;
         }
-        // Too late for the stage, but what the call has left undone is owed all the same.
+        // The answer is too late for the stage, but its obligations must still be met.
         if let Outcome::Applied { owed: Some(owed), also_owed, .. } = outcome
             && stage.awaits(intent).is_none()
             && stage.in_flight.take_given_up(intent)
@@ -285,7 +286,7 @@ impl Engine {
         Heard::Late
     }
 
-    // ── inside ──
+    // ── internals ──
 
     fn ask(&mut self, record: Record) -> Receipt {
         self.receipts += 1;
@@ -305,7 +306,7 @@ impl Engine {
         }
     }
 
-    /// The stage that an order is for, if it names only the execution and just one stage can be meant.
+    /// Resolves an order that names only the execution to the single stage that it can apply to.
     fn meant(&self, of: Subject, what: Word) -> Result<Subject, Refusal> {
         let Subject::Execution(id) = &of else { return Ok(of) };
         let execution = id.number().and_then(|number| self.executions.get(&number));
@@ -338,7 +339,7 @@ impl Engine {
         }
     }
 
-    /// Tells the executions that keep a plan from starting that a region has been lost meanwhile.
+    /// Marks the executions that block a plan, so that they can give way to the failover of `region`.
     fn wants_way(&mut self, plan: &Plan, region: &str) {
         for what in claimed(plan) {
             let Some(Claim::Execution(id)) = self.claims.get(&what) else { continue };
@@ -348,8 +349,8 @@ impl Engine {
         }
     }
 
-    /// Whether nothing is in the way of a plan: no execution of the same workflow or on the same
-    /// cluster, and no obligation of a region that it would use.
+    /// Checks that nothing blocks a plan: no execution of the same workflow or on the same cluster, and no obligation
+    /// of a region that the plan uses.
     fn free(&self, plan: &Plan) -> Result<(), Refusal> {
         for what in claimed(plan) {
             let (execution, number) = match self.claims.get(&what) {
@@ -371,18 +372,17 @@ impl Engine {
     }
 }
 
-/// Letters and digits that nobody mistakes for each other.
+/// Letters and digits that are hard to confuse.
 const TAG_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
 
-/// The workflow and the clusters that an execution of a plan holds until it is over.
+/// The workflow and the clusters that an execution of a plan holds until it ends.
 fn claimed(plan: &Plan) -> Vec<Claimed> {
     let clusters: BTreeSet<&str> = plan.clusters().collect();
     let clusters = clusters.into_iter().map(|cluster| Claimed::Cluster(cluster.to_owned()));
     std::iter::once(Claimed::Workflow(plan.workflow.clone())).chain(clusters).collect()
 }
 
-/// The execution or obligation that an order is about: each takes one order per batch. `None` for
-/// other records.
+/// The execution or obligation that an order is about. Each gets at most one order per batch. `None` for other records.
 fn whole(record: &Record) -> Option<Subject> {
     match record {
         Record::Order(order) => Some(match &order.of {

@@ -12,20 +12,20 @@ use crate::seen::Seen;
 use crate::stage::{Phase, Settled};
 use crate::{Moved, Op, StageState};
 
-/// When an owed fence is to be put up. Fencing a writer is right only if another one is or will be promoted.
+/// When an owed fence is due. A writer may be fenced only if another server is or will be promoted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Due {
-    /// The fence is to be put up now.
+    /// The fence is due now.
     Now,
-    /// The promotion that the fence belongs to has not happened yet: fencing the only writer would help nobody.
+    /// The promotion has not happened yet, so the fence would stop the only writer.
     Later,
     /// No other region has become the writer, and none will. Holds the reason.
     Never(String),
 }
 
 impl Engine {
-    /// Whether [`Engine::look`] has anything to compare: an execution that waits for an operator or is ending, or an
-    /// obligation.
+    /// Whether the engine needs observations: there is an obligation, or an execution that is ending or waits for an
+    /// operator.
     pub fn wants_to_see(&self) -> bool {
         !self.watched.is_empty() || !self.obligations.is_empty()
     }
@@ -41,7 +41,7 @@ impl Engine {
         dials.flat_map(|dial| dial.services())
     }
 
-    /// Services that open executions have yet to dial, drills apart.
+    /// Services that open executions have yet to dial, except in drills.
     pub fn dials_ahead(&self) -> impl Iterator<Item = &str> {
         let ahead = self.executions.values().flat_map(Execution::main).filter(|stage| !stage.is_settled());
         let dials = ahead.filter_map(|stage| match &stage.plan.op {
@@ -64,7 +64,7 @@ impl Engine {
         self.seen = seen;
     }
 
-    /// Watches an execution while it is ending or waits for an operator, and no longer than that.
+    /// Watches an execution for exactly as long as it is ending or waits for an operator.
     pub(super) fn watch(&mut self, number: u64) {
         let wants = |execution: &Execution| execution.ending.is_some() || execution.waits_for_operator();
         match self.executions.get(&number).is_some_and(wants) {
@@ -87,7 +87,7 @@ impl Engine {
         }
         let Op::Database(fence) = &open.owed.op else { return Due::Now };
         let Some(left) = self.left(open, &fence.cluster) else { return Due::Now };
-        // Another region takes writes, whoever promoted it: the old writer must be fenced.
+        // Another region accepts writes, so the old writer must be fenced, regardless of who promoted the new one.
         let nodes = self.seen.databases.get(&fence.cluster);
         if nodes.is_some_and(|nodes| nodes.writers().any(|(region, _)| region != fence.region)) {
             return Due::Now;
@@ -102,8 +102,8 @@ impl Engine {
         if nodes.is_some() { Due::Later } else { Due::Now }
     }
 
-    /// The execution that left this fence owed while its promotion has not happened. `None` if it has happened, none
-    /// was planned, or nothing is known about it any more.
+    /// The execution that deferred this fence, if its promotion has not happened. `None` if the promotion has happened,
+    /// none was planned, or the execution is no longer known.
     fn left(&self, open: &Obligation, cluster: &str) -> Option<Left> {
         let number = open.execution.number()?;
         if let Some(execution) = self.executions.get(&number) {
@@ -125,10 +125,10 @@ impl Engine {
     }
 }
 
-/// An execution that has left a fence owed and, as far as is known, has not promoted another writer.
+/// An execution that has deferred a fence and is not known to have promoted another writer.
 struct Left {
     over: bool,
     may_have_moved: bool,
-    /// Region that was to become the writer.
+    /// The region that was meant to get the writer.
     to: Option<String>,
 }

@@ -23,12 +23,12 @@ impl Engine {
         execution.view(Some((now, self.held().or(disarmed))))
     }
 
-    /// Whether a workflow has an execution that is not over. One whose start is not written yet does not count.
+    /// Whether a workflow has an open execution. A start that is not durable yet does not count.
     pub fn has_open(&self, workflow: &str) -> bool {
         matches!(self.claims.get(&Claimed::Workflow(workflow.to_owned())), Some(Claim::Execution(_)))
     }
 
-    /// Executions that are not over, oldest first.
+    /// The open executions, oldest first.
     pub fn executions(&self, now: Now) -> impl Iterator<Item = ExecutionView> {
         self.executions.values().map(move |execution| self.view(execution, now))
     }
@@ -40,15 +40,15 @@ impl Engine {
         views.filter(|view| !view.decisions.is_empty()).collect()
     }
 
-    /// Executions that are over, oldest first.
+    /// The finished executions, oldest first.
     pub fn settled(&self) -> impl DoubleEndedIterator<Item = &ExecutionView> {
         self.settled.values()
     }
 
-    /// One execution, by its id, by its id without the tag (`petstore-failover-417`), or by the
-    /// workflow's name for its newest.
+    /// Finds an execution by its id, by its id without the tag (`petstore-failover-417`), or by the workflow's name,
+    /// which selects the newest execution.
     pub fn execution(&self, name: &str, now: Now) -> Option<ExecutionView> {
-        // A whole id needs no search.
+        // A complete id needs no search.
         if let Some(number) = ExecutionId(name.to_owned()).number() {
             let open = self.executions.get(&number).map(|execution| self.view(execution, now));
             let found = open.or_else(|| self.settled.get(&number).cloned());
@@ -67,7 +67,7 @@ impl Engine {
         self.settled.values().rev().find(|view| fits(&view.id, &view.workflow)).cloned()
     }
 
-    /// Open executions whose workflow has this ending in its name and that move to this region.
+    /// Open executions that move to this region, and whose workflow name ends with `ending`.
     pub fn drills(&self, ending: &str, region: &str) -> Vec<ExecutionId> {
         let drills = self.executions.values().filter(|execution| {
             execution.plan.workflow.ends_with(ending) && execution.plan.activate == region
@@ -85,13 +85,13 @@ impl Engine {
         })
     }
 
-    /// The plan of an execution that is not over.
+    /// The plan of an open execution.
     pub fn plan(&self, id: &ExecutionId) -> Option<&Plan> {
         let execution = id.number().and_then(|number| self.executions.get(&number));
         execution.filter(|execution| execution.id == *id).map(|execution| &execution.plan)
     }
 
-    /// Whether an execution of a workflow is not over.
+    /// Whether an execution of a workflow is open or starting.
     pub fn runs(&self, workflow: &str) -> bool {
         self.claims.contains_key(&Claimed::Workflow(workflow.to_owned()))
     }
@@ -123,12 +123,12 @@ impl Engine {
         }
     }
 
-    /// How many executions are not over.
+    /// The number of open executions.
     pub fn len(&self) -> usize {
         self.executions.len()
     }
 
-    /// Whether all executions are over.
+    /// Whether no execution is open.
     pub fn is_empty(&self) -> bool {
         self.executions.is_empty()
     }

@@ -11,7 +11,7 @@ use crate::cause::{By, Cause};
 use crate::record::{Record, Started, Thread};
 use crate::{Call, ExecutionId, Outcome};
 
-/// Longest text of an agent that is kept, in bytes: all of it goes to the journal.
+/// The maximum length in bytes of an agent's text, which is stored in the journal.
 const WORDS_MAX: usize = 4096;
 const OUTPUTS_MAX: usize = 64;
 
@@ -26,7 +26,7 @@ pub enum Gate {
     Mode(Mode),
     /// The store cannot be written to, so nothing can be recorded.
     StoreFailing(String),
-    /// This site is cut off: its next decision might be wrong, and it could not tell.
+    /// This site is cut off, so it could make a wrong decision without noticing.
     Blind(String),
     /// Another site runs the workflows, or none does.
     Elsewhere(String),
@@ -50,17 +50,17 @@ impl Gate {
     }
 }
 
-/// What the engine's owner is to do.
+/// An action that the engine's owner must take.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Step {
-    /// Write these records, all or none, then call [`Engine::stored`](super::Engine::stored) or
-    /// [`Engine::store_failed`](super::Engine::store_failed). The list may be empty: that only tests whether a failed
-    /// store accepts writes again.
+    /// Write these records atomically, then call [`Engine::stored`](super::Engine::stored) or
+    /// [`Engine::store_failed`](super::Engine::store_failed). An empty list only tests whether a failed store accepts
+    /// writes again.
     Append(Vec<Entry>),
     /// Have an agent perform this call (the daemon itself performs `dial`), then call
     /// [`Engine::outcome`](super::Engine::outcome).
     Perform(Box<Call>),
-    /// Tell the caller who holds this receipt that the request is refused.
+    /// Notify the holder of this receipt that the request is refused.
     Refuse(Receipt, Refusal),
 }
 
@@ -75,7 +75,7 @@ pub struct Entry {
     pub body: String,
     /// How the record belongs to threads, which decides what is read back at a restart.
     pub threads: Vec<Thread>,
-    /// A value that the store keeps beside the journal for good.
+    /// A value that the store keeps permanently, outside the journal.
     pub mark: Option<Mark>,
 }
 
@@ -95,7 +95,7 @@ impl Mark {
     /// Prefix of all keys.
     pub const PREFIX: &str = "workflow.ran/";
 
-    /// Key under which the store keeps it.
+    /// The key under which the store keeps the mark.
     pub fn key(&self) -> String {
         format!("{}{}/{}", Self::PREFIX, self.workflow, self.region)
     }
@@ -120,12 +120,12 @@ pub struct Done {
     pub execution: Option<ExecutionId>,
 }
 
-/// What an execution holds until it is over.
+/// A resource that an execution holds until it ends.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Claimed {
-    /// Its workflow.
+    /// The execution's workflow.
     Workflow(String),
-    /// A cluster whose roles it changes.
+    /// A cluster whose roles the execution changes.
     Cluster(String),
 }
 
@@ -157,7 +157,7 @@ pub enum Refusal {
         if *waits { "waits for an operator's decision" } else { "is not over" }
     )]
     Busy {
-        /// The workflow or cluster that is taken.
+        /// The workflow or cluster that is in use.
         what: Claimed,
         /// The other execution, or its workflow's name while it has no id yet.
         execution: String,
@@ -169,7 +169,7 @@ pub enum Refusal {
     Owes {
         /// The region.
         region: String,
-        /// What is owed.
+        /// A description of the obligation.
         what: String,
         /// Number of the obligation.
         obligation: ObligationId,
@@ -183,7 +183,7 @@ pub enum Refusal {
     /// No open execution has this name.
     #[error("there is no open execution `{0}`")]
     NoSuchExecution(String),
-    /// The execution is over. Holds how it ended.
+    /// The execution has ended. Holds a description of its end.
     #[error("{0}")]
     Over(String),
     /// No open obligation has this number.
@@ -192,7 +192,7 @@ pub enum Refusal {
     /// The order does not fit the current state. Holds the reason.
     #[error("{0}")]
     Unfit(String),
-    /// The store could not write it. Holds the reason.
+    /// The store could not write the request. Holds the reason.
     #[error("the request could not be stored: {0}")]
     NotStored(String),
 }
@@ -200,9 +200,9 @@ pub enum Refusal {
 /// Whether a call's outcome was still awaited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Heard {
-    /// It was awaited.
+    /// The outcome was awaited.
     Taken,
-    /// Nothing awaits it: it is a repetition, or answers a call that was given up.
+    /// The outcome is a duplicate, or belongs to a call that was abandoned.
     Late,
 }
 
@@ -229,7 +229,7 @@ pub(super) fn entry(at: Timestamp, record: &Record) -> Entry {
     Entry { at, kind: record.kind(), body: record.body(), threads: record.threads(), mark }
 }
 
-/// Cuts an agent's texts and outputs to a length that a person would read: all of it goes to the journal.
+/// Truncates an agent's texts and outputs, because they are stored in the journal.
 pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
     let clip = |text: &mut String| {
         if text.len() > WORDS_MAX {

@@ -1,4 +1,4 @@
-//! Ends `wait` stages before their time. They change nothing, so that their calls may be broken off at any moment.
+//! Ends `wait` stages early. A wait changes nothing, so its call can be aborted at any time.
 
 use pointsman_base::Mono;
 
@@ -6,23 +6,23 @@ use super::Engine;
 use crate::stage::Phase;
 use crate::{Call, DialOp, Op, Outcome, WaitOp};
 
-/// A step of a dial whose wait is under way.
+/// A step of a dial whose wait is running.
 #[derive(Clone, Copy, Debug)]
 pub struct DialStep<'a> {
-    /// Which wait it is.
+    /// Identifies the wait.
     pub intent: WaitId,
     /// The shares of the step.
     pub dial: &'a DialOp,
-    /// The region that is left.
+    /// The source region.
     pub from: &'a str,
 }
 
-/// A wait that is under way: the number of its execution, the position of its stage, and the index of its intent.
+/// A running wait: the number of its execution, the position of its stage, and the index of its intent.
 #[derive(Clone, Copy, Debug)]
 pub struct WaitId(u64, usize, u64);
 
 impl Engine {
-    /// The steps that wait at present.
+    /// The dial steps whose wait is running.
     pub fn steps(&self) -> impl Iterator<Item = DialStep<'_>> {
         self.executions.iter().flat_map(|(number, execution)| {
             execution.stages.windows(2).enumerate().filter_map(|(position, pair)| {
@@ -40,7 +40,7 @@ impl Engine {
         })
     }
 
-    /// Takes an outcome for a wait in place of that of its call.
+    /// Ends a wait with this outcome instead of the outcome of its call.
     pub fn end_wait(&mut self, WaitId(number, position, intent): WaitId, outcome: &Outcome) {
         if let Some(execution) = self.executions.get_mut(&number) {
             execution.stages[position].in_flight.hear(intent, outcome);
@@ -48,8 +48,7 @@ impl Engine {
         }
     }
 
-    /// Whether a call is a wait whose end does not matter any more: it has another outcome, or its execution has left
-    /// it behind.
+    /// Whether a call is a wait whose result no longer matters: it has another outcome, or its execution has moved on.
     pub fn waits_in_vain(&self, call: &Call) -> bool {
         let matters = || {
             let execution = self.executions.get(&call.execution.number()?)?;

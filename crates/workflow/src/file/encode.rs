@@ -8,7 +8,7 @@ use pointsman_config::yaml::{Node, Value};
 pub(super) enum Place {
     /// The mapping or list of stages. Its keys are names that the user chose.
     Stages,
-    /// Prose, or a name that is looked up in the configuration.
+    /// Free text, or a name that is looked up in the configuration.
     Text,
     /// A program's argument or variable, a host name, a file path or a DNS record. These have no quoting.
     Word,
@@ -22,7 +22,7 @@ pub(super) enum Place {
     Promql,
 }
 
-/// Who gives a value.
+/// Who supplied a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Trust {
     /// An operator, or a caller whose value matches the parameter's own pattern.
@@ -49,7 +49,7 @@ const WORD_KEYS: [&str; 14] = [
 ];
 
 impl Place {
-    /// The place of `value`, which stands under `key` in `parent`, a mapping at this place.
+    /// The place of `value`, which is the value of `key` in the mapping `parent` at this place.
     pub(super) fn below(self, parent: &Node, key: &str, value: &Node) -> Self {
         match (self, key) {
             (Self::Stages, _) => Self::Text,
@@ -70,7 +70,7 @@ impl Place {
         if self == Self::Stages { Self::Text } else { self }
     }
 
-    /// The format of a body, by its `content-type` header or else by what it looks like.
+    /// The format of a body, from its `content-type` header or else from its content.
     fn of_body(spec: &Node, body: &Node) -> Self {
         let text = |node: &Node| text(&node.value).to_ascii_lowercase();
         let kind = spec.get("headers").and_then(|headers| {
@@ -89,10 +89,10 @@ impl Place {
         }
     }
 
-    /// The value as it must be written here after the text `before`.
+    /// Encodes a value for this place, after the text `before`.
     ///
     /// # Errors
-    /// The value cannot stand here. The text continues a sentence about the parameter.
+    /// The value is not allowed here. The error continues a sentence that starts with the parameter's name.
     pub(super) fn encode(self, before: &str, value: &str, trust: Trust) -> Result<String, String> {
         match self {
             Self::Stages | Self::Text => Ok(value.to_owned()),
@@ -112,7 +112,7 @@ impl Place {
             Self::Json => {
                 Err("is used outside quotes in a JSON body, so it must be one JSON value".to_owned())
             }
-            // The value is the whole body, which the file leaves to whoever starts it.
+            // The value is the whole body, so the file leaves its structure to the caller.
             Self::Xml | Self::Form if before.is_empty() => Ok(value.to_owned()),
             Self::Xml => Ok(xml(value)),
             Self::Form => Ok(percent(value, b"")),
@@ -141,7 +141,7 @@ fn word(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
 }
 
 fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
-    // The value is in place of whole pairs, which an operator may give.
+    // The value replaces whole `key=value` pairs, which an operator may supply.
     if before.ends_with(['?', '&']) && trust == Trust::Operator {
         return Ok(percent(value, b"&,/:=@"));
     }
@@ -167,7 +167,7 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
 /// Percent-encodes all but the unreserved characters (RFC 3986 §2.3) and those that are `kept`.
 fn percent(value: &str, kept: &[u8]) -> String {
     let out = pointsman_base::percent_encoded(value, &[b"~", kept].concat());
-    // These stand for names, which need no encoding, and are filled in later.
+    // These placeholders are filled in later, with names that need no encoding.
     super::template::WORDS
         .iter()
         .fold(out, |out, word| out.replace(&format!("%24%7B{word}%7D"), &format!("${{{word}}}")))
@@ -205,7 +205,7 @@ fn open_quote(text: &str, quotes: &[char]) -> Option<char> {
     open
 }
 
-/// The value as a text contains it.
+/// The value as it is inserted into a text.
 pub(super) fn text(value: &Value) -> String {
     match value {
         Value::Int(value) => value.to_string(),

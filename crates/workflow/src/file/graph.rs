@@ -9,8 +9,8 @@ use super::{Draft, Parser};
 use crate::Stage;
 
 impl Parser<'_> {
-    /// Resolves the names in `needs` to positions. `None` if the stages do not form a graph without cycles.
-    /// `main`: the names of all stages that are not under `finally`; `last`: these are.
+    /// Resolves the names in `needs` to positions. Returns `None` if the stages do not form an acyclic graph. `main`
+    /// has the names of all stages outside `finally`; `last` is set if `drafts` are the stages of `finally`.
     pub(super) fn graph(
         &mut self,
         drafts: Vec<Draft>,
@@ -75,7 +75,8 @@ impl Parser<'_> {
                     needs[position].push(need);
                 }
             }
-            // Whether a stage has failed shows once it is over, and whether it was good once that is verified.
+            // A stage must wait for the stages whose failure it tests, and for the verification of the stages that it
+            // needs.
             let mut after = if last { Vec::new() } else { failed[position].clone() };
             let verified = needs[position].iter().map(|need| need + 1);
             after.extend(verified.filter(|at| drafts.get(*at).is_some_and(|draft| draft.verifies)));
@@ -112,8 +113,8 @@ impl Parser<'_> {
     }
 }
 
-/// The stages of the wave that a stage waits for: the one before its own. A stage with neither `wave` nor `needs` waits for
-/// the last wave above it, if it comes right after a stage of a wave.
+/// The stages of the preceding wave, which a stage waits for. A stage with neither `wave` nor `needs` that directly
+/// follows a stage of a wave waits for the last wave above it.
 fn wave_before(drafts: &[Draft], position: usize) -> impl Iterator<Item = usize> {
     let (draft, above) = (&drafts[position], &drafts[..position]);
     let follows_wave = above.iter().rfind(|other| !other.verifies).is_some_and(|other| other.wave.is_some());

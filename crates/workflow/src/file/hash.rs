@@ -1,4 +1,4 @@
-//! The hash that tells whether two workflows are the same.
+//! The hash that identifies the content of a workflow. Journals store it, so the hashed form must not change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

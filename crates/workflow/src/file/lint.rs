@@ -1,7 +1,7 @@
 //! Checks a workflow as a whole, and against the configuration.
 //!
-//! Errors are contradictions that would send clients where nobody answers, or that could never run. A file with
-//! warnings still loads.
+//! Errors are contradictions that would send clients to a region that cannot serve them, or stages that could never
+//! run. A file with warnings still loads.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::ends::{Ends, Wish, other};
 use crate::plan::Plan;
 use crate::{Contradiction, DatabaseRole, OnFailure, Op, Shares, Side, Spec, Stage, Target, Workflow};
 
-/// From this many keys on, lexicographic order is taken for the work of a formatter.
+/// A mapping with at least this many keys in lexicographic order was probably sorted by a formatter.
 const SORTED_MIN: usize = 3;
 
 /// What the file itself says about a stage, as opposed to defaults.
@@ -45,7 +45,7 @@ pub(super) fn lint(
     }
 }
 
-/// A scheduled drill that would be refused each time.
+/// Warns about a scheduled drill that would always be refused.
 fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
     let for_a_share = use_.schedules.iter().filter_map(|scheduled| scheduled.drill).any(|drill| !drill.whole);
     let mut services = workflow.services().into_iter().filter(|_| for_a_share);
@@ -57,7 +57,7 @@ fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics:
     }
 }
 
-/// A way back that no failure ever takes.
+/// Warns about a `rollback` that no failure can trigger.
 fn undone(workflow: &Workflow, diagnostics: &mut Diagnostics) {
     let taken = workflow.stages.iter().any(|stage| stage.policy.on_failure == OnFailure::Rollback);
     for stage in workflow.stages.iter().filter(|stage| stage.rollback.is_some() && !taken) {
@@ -191,7 +191,7 @@ fn nowhere(
     }
 }
 
-/// A workflow without triggers needs only one direction that works, and one without contradictions.
+/// Checks a workflow without triggers: at least one direction must be possible, and one must be free of contradictions.
 fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
     let moves = possible(workflow, Wish::default(), config);
     let (mut failed, mut wrong, tried) = (Vec::new(), Vec::new(), moves.len());
@@ -222,7 +222,7 @@ fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics
     }
 }
 
-/// The moves that a wish leaves possible.
+/// The moves that are possible with the regions that `wish` names.
 fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
     let named = workflow.deactivate.filter(|region| Some(*region) != wish.activate);
     let from: Vec<RegionId> = match wish.deactivate.or(named) {
@@ -387,7 +387,7 @@ fn unobservable(stage: &Stage, diagnostics: &mut Diagnostics) {
 }
 
 fn too_long(stage: &Stage, hints: &Hints, diagnostics: &mut Diagnostics) {
-    // A wait is one long attempt by default, and a default is not the author's mistake.
+    // A wait is one long attempt by default, and a default deserves no warning.
     let waits = matches!(&stage.spec, Spec::Fixed(Op::Wait(_))) && !hints.written.attempt_timeout;
     // An approval asks once.
     if !hints.written.limits || waits || matches!(&stage.spec, Spec::Fixed(Op::Approval(_))) {

@@ -1,7 +1,7 @@
-//! Parses a workflow file into a [`Workflow`], or reports every mistake at once.
+//! Parses a workflow file into a [`Workflow`], or reports all errors at once.
 //!
-//! `shape` mirrors the file, `spec` resolves what each agent is told, `parameters` and `template` fill in `${…}` before
-//! and after that, and `lint` checks the whole.
+//! `shape` mirrors the file, `spec` resolves the settings of each agent, `parameters` and `template` fill in `${…}`
+//! before and after that, and `lint` checks the whole workflow.
 
 mod encode;
 mod policy;
@@ -53,11 +53,10 @@ const STAGE_KEYS: [&str; 12] = [
     "runs_on",
 ];
 
-/// Reads a workflow file for one use of it in the configuration.
+/// Parses a workflow file for one use of it in the configuration. Warnings are returned with the workflow.
 ///
 /// # Errors
-/// Every mistake in it, and every contradiction to the configuration. Warnings come with the
-/// workflow.
+/// Every error in the file, and every conflict with the configuration.
 pub fn parse(
     source: &Arc<SourceText>,
     use_: &WorkflowUse,
@@ -80,10 +79,10 @@ fn parse_with(
 }
 
 impl Workflow {
-    /// The workflow with other values of its parameters.
+    /// The workflow with other values for its parameters.
     ///
     /// # Errors
-    /// What is wrong with them, on one line.
+    /// The first error in the values, on one line.
     pub fn with(
         &self,
         given: &BTreeMap<String, String>,
@@ -128,7 +127,7 @@ struct Parser<'a> {
     diagnostics: &'a mut Diagnostics,
 }
 
-/// A stage as far as it could be read.
+/// A stage, as far as it could be parsed.
 struct Draft {
     name: Placed<String>,
     needs: Option<Vec<Placed<String>>>,
@@ -138,14 +137,14 @@ struct Draft {
     /// Which settings the file gives, rather than leaving them to a default.
     written: Written,
     spec: Option<Spec>,
-    /// The specs as they stand in the file.
+    /// The specs as they are written in the file.
     nodes: Vec<Node>,
     runs_on: Option<String>,
     when: Condition,
-    /// The stages one of which must have failed.
+    /// The stage runs only if one of these stages has failed.
     failed: Vec<Placed<String>>,
     rollback: Option<Spec>,
-    /// It is the `verify` of the stage before it.
+    /// Whether this is the `verify` of the preceding stage.
     verifies: bool,
 }
 
@@ -278,7 +277,7 @@ impl Parser<'_> {
         drafts
     }
 
-    /// Names of stages are unique, with those that the program itself gives if stages are to be undone.
+    /// Checks that stage names are unique, including the generated names of rollback stages.
     fn names(&mut self, stages: &[Stage], finally: &[Stage]) {
         let rolls_back = stages.iter().any(|stage| stage.policy.on_failure == OnFailure::Rollback);
         let undone_by: Vec<String> = stages.iter().filter(|_| rolls_back).map(Stage::undone_by).collect();
@@ -410,7 +409,7 @@ impl Parser<'_> {
         Some(before.into_iter().flatten().chain([draft]).chain(verify).collect())
     }
 
-    /// What comes after the stages proper can neither move clients or databases, nor wait for people.
+    /// Checks that stages under `finally` and `rollback` neither move clients or databases nor wait for approval.
     fn after_the_rest(
         &mut self,
         agent: &Placed<Agent>,
@@ -448,7 +447,7 @@ impl Parser<'_> {
         }
     }
 
-    /// How the region to move to is found when nobody names it.
+    /// How the target region is chosen if the start does not name one.
     fn target(&mut self, stages: &[Stage]) -> Target {
         if let Some(region) = self.use_.activate {
             return Target::Named(region);
@@ -471,8 +470,8 @@ impl Parser<'_> {
         Target::FirstFit(order)
     }
 
-    /// The region to leave by default: the configured one, else the one whose flip starts the
-    /// workflow, else, if that is the region moved to, the other one of two.
+    /// The default source region: the configured one, or else the one whose flip starts the workflow. If that region is
+    /// the target, the other of two regions.
     fn deactivate(&self) -> Option<RegionId> {
         let flipped = self.use_.when.first().map(|trigger| trigger.region);
         let flipped = flipped.filter(|region| self.use_.when.iter().all(|other| other.region == *region));

@@ -17,10 +17,10 @@ pub(super) type Parameters = BTreeMap<String, Parameter>;
 
 pub(super) struct Parameter {
     pub value: Value,
-    /// What a value must match that is not the default, and the same as the file has it.
+    /// The pattern that any value other than the default must match: compiled, and as written.
     pattern: Option<(Regex, String)>,
-    /// Who gave the value at the start, and the value that it replaces. `None` if it comes from a file, whose author
-    /// knows where it is used.
+    /// Who supplied the value at the start, and the value that it replaces. `None` if the value comes from a file,
+    /// whose author knows where it is used.
     given: Option<(Trust, String)>,
 }
 
@@ -32,7 +32,7 @@ struct Declared {
     pattern: Placed<String>,
 }
 
-/// The values that one start gives.
+/// The values that are supplied for one start.
 #[derive(Clone, Copy)]
 pub(super) struct Given<'a> {
     pub values: &'a BTreeMap<String, String>,
@@ -157,7 +157,7 @@ fn set(
     }
 }
 
-/// A text as a value of the same kind as another one; otherwise what that kind is.
+/// Parses a text as a value of the same type as `default`. The error names that type.
 fn like(default: &Value, text: &str) -> Result<Value, &'static str> {
     match default {
         Value::Int(_) => text.parse().map(Value::Int).map_err(|_| "a whole number"),
@@ -188,7 +188,7 @@ pub(super) fn fill(
                     let Some((trust, usual)) = &parameter.given else { return Some(value) };
                     Some(place.encode(before, &value, *trust).unwrap_or_else(|why| {
                         diagnostics.error(&node.place, format!("parameter `{name}` {why}"));
-                        // The refused value could cause further errors, which would explain less.
+                        // The refused value could cause further, misleading errors.
                         usual.clone()
                     }))
                 })),

@@ -1,4 +1,4 @@
-//! Limits of a stage: what it says itself overrides `defaults`, and those override the built-in values.
+//! The limits of a stage: its own settings override `defaults`, which override the built-in values.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const MULTIPLIER_MAX: f64 = 100.0;
 /// A stage that only waits gets this much more time than the wait takes.
 const WAIT_MARGIN: Duration = Duration::from_secs(60);
 
-/// Limits that a stage gives itself.
+/// The limits that a stage sets itself.
 #[derive(Clone)]
 pub(super) struct Limits {
     pub timeout: Option<Placed<Span>>,
@@ -85,7 +85,7 @@ impl Parser<'_> {
             (None, None) => ATTEMPT_TIMEOUT,
         };
         let on_failure = stage.on_failure.unwrap_or(match (agent, defaults.on_failure, form) {
-            // A notification that fails must not fail a failover, nor must what comes after it.
+            // Neither a notification nor a stage under `finally` may fail a failover.
             (Agent::Notify, ..) => OnFailure::Continue,
             _ if last => OnFailure::Continue,
             (_, Some(default), _) => default,

@@ -21,7 +21,7 @@ pub(super) struct File {
     pub timeout: Option<Placed<Span>>,
     #[serde(default)]
     pub defaults: Defaults,
-    /// Read and filled in before.
+    /// Parsed and filled in earlier.
     #[serde(rename = "parameters", default)]
     pub _parameters: IgnoredAny,
     pub stages: Node,
@@ -137,7 +137,7 @@ pub(super) struct Retry {
     pub jitter: Option<Jitter>,
 }
 
-// ── what `spec` holds, by agent ──
+// ── the content of `spec`, by agent ──
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
@@ -207,7 +207,7 @@ pub(super) struct Dial {
     pub services: Option<Placed<Vec<Placed<String>>>>,
     pub region: Option<Placed<String>>,
     pub shares: Option<Placed<Entries<Placed<u32>>>>,
-    /// Read by itself, because it makes stages of its own.
+    /// Parsed separately, because it generates further stages.
     #[serde(rename = "steps", default)]
     pub _steps: IgnoredAny,
 }

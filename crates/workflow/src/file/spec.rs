@@ -1,6 +1,6 @@
-//! Turns a stage's `spec` into a typed [`Spec`] for its agent; every unknown key is a mistake.
+//! Turns a stage's `spec` into a typed [`Spec`] for its agent. An unknown key is an error.
 //!
-//! Only `capacity` passes unknown keys on, because its hook is the operator's own.
+//! Only `capacity` accepts unknown keys, which it passes on to the operator's hook.
 
 mod update;
 mod wait;
@@ -89,7 +89,7 @@ impl Reader<'_> {
         Some(Spec::Capacity { region, percent, hook, extra })
     }
 
-    /// The keys of a capacity spec that this program does not know, for the hook.
+    /// The keys of a capacity spec that Pointsman does not know, for the hook.
     fn passed_on(&mut self, node: &Node) -> BTreeMap<String, serde_json::Value> {
         let Value::Map(entries) = &node.value else { return BTreeMap::new() };
         let mut extra = BTreeMap::new();
@@ -385,7 +385,7 @@ impl Reader<'_> {
 
     // ── texts ──
 
-    /// Checks which agent carries out a stage.
+    /// Validates the agent that `runs_on` names.
     pub(super) fn runs_on(&mut self, name: &Placed<String>, agent: Agent) {
         self.template(name);
         if matches!(agent, Agent::Approval | Agent::Dial) {
@@ -447,7 +447,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A reference to a secret, whose path starts from the workflow file.
+    /// A reference to a secret, with its path resolved relative to the workflow file.
     fn secret(&self, secret: SecretRef) -> SecretRef {
         match secret {
             SecretRef::File(path) => SecretRef::File(self.directory.join(path)),

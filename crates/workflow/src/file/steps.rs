@@ -1,10 +1,12 @@
-//! `steps` of a `dial` stage: clients move in parts, and after each part a `wait` stage checks that all is well.
+//! `steps` of a `dial` stage: clients move in parts, and a `wait` stage checks the result after each part.
 //!
 //! ```text
 //!  steps: {percent: [5, 50], wait: …}    ──►    dial.5 ─► dial.5.wait ─► dial.50 ─► dial.50.wait ─► dial
 //! ```
-//! A region that is lost is left at once: the steps are skipped unless it still serves, and their waits end if it is
-//! lost later (`decide::dials`). If a step fails, the clients go back, unless the file says otherwise.
+//!
+//! Clients leave a lost region at once: the steps are skipped unless the source region still serves, and their waits
+//! end if it is lost later (`decide::dials`). If a step fails, the clients move back, unless the file sets
+//! `on_failure`.
 
 use pointsman_base::Health;
 use pointsman_config::read::{Placed, read};
@@ -51,7 +53,7 @@ impl Reader<'_> {
 }
 
 impl Parser<'_> {
-    /// The stages of the steps before a dial, which now needs the last of them.
+    /// Generates the stages of the steps that precede a dial, and makes the dial depend on the last of them.
     pub(super) fn before(
         &mut self,
         dial: &mut Draft,

@@ -1,21 +1,21 @@
 //! Fills in `${…}` in the texts of a stage.
 //!
-//! Only five words are known. A value that was looked up later could have changed for a retry or
-//! another process, so all are filled in once, at admission, and the result is frozen in the journal.
+//! There are five placeholders. All are filled in once, at admission, and the result is stored in the journal. A value
+//! that was looked up later could differ for a retry or for another process.
 
 use serde_json::Value;
 
 use crate::{CapacityOp, Op, Provider, Text, Until};
 
-/// What may stand between `${` and `}`.
+/// The names that may appear between `${` and `}`.
 pub(crate) const WORDS: [&str; 5] = ["activate", "deactivate", "execution", "stage", "workflow"];
 
-/// Fills in the words that `value` knows and leaves the others as they are.
+/// Fills in the placeholders that `value` knows, and leaves the others unchanged.
 pub(crate) fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
     fill_after(text, &mut |_, word| value(word))
 }
 
-/// The same, where `value` also sees the result up to the word.
+/// Like [`fill`], but `value` also gets the result up to the placeholder.
 pub(super) fn fill_after(text: &str, value: &mut dyn FnMut(&str, &str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

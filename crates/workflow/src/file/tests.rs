@@ -598,7 +598,7 @@ fn what_the_configuration_forbids_is_refused() {
         assert!(found[0].1.contains(what) && found[0].1.contains(cure), "{found:#?}");
         assert_eq!(found[0].0, Severity::Error);
     }
-    // A service that follows health and, by default, fails back by itself.
+    // A service that follows health and, by default, fails back automatically.
     let text = CONFIG.replacen("    switched_by: workflow\n    answers: {region-a: {a: [192.0.2.1]}, region-b: {a: [192.0.2.2]}}\n    failback: manual", "    answers: {region-a: {a: [192.0.2.1]}, region-b: {a: [192.0.2.2]}}", 1);
     let found = messages(&load_with(flow, &config(&text)));
     assert!(
@@ -928,7 +928,7 @@ stages:
     assert_eq!(needs, expected);
 }
 
-/// The first release took such names, and nothing of it was ever undone.
+/// The first release accepted such names, and had no rollbacks.
 #[test]
 fn a_stage_may_be_called_a_rollback_where_nothing_is_undone() {
     let exec = "{agent: exec, spec: {command: [x], idempotent: true}}";

@@ -1,4 +1,4 @@
-//! Reads `when`: under which conditions a stage is needed.
+//! Parses `when`, the condition under which a stage runs.
 
 use pointsman_base::{Health, SourceSpan, nearest};
 use pointsman_config::yaml::{Node, Value};
@@ -10,7 +10,7 @@ use super::spec::Reader;
 use crate::{Condition, Only};
 
 impl Reader<'_> {
-    /// Everything but the names of stages, which are known only when all were read.
+    /// Parses everything except the names of stages, which can be resolved only after all stages are parsed.
     pub(super) fn condition(&mut self, when: &shape::When, parameters: &Parameters, last: bool) -> Condition {
         for health in when.health.iter().filter(|health| health.value == Health::Unknown) {
             self.diagnostics
@@ -34,7 +34,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Which parameter has another value than the one that is asked for.
+    /// Describes the first parameter whose value differs from the required value.
     fn differs(&mut self, node: &Node, parameters: &Parameters) -> Option<String> {
         let Value::Map(wanted) = &node.value else {
             self.diagnostics

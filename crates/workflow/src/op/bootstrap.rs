@@ -1,10 +1,10 @@
-//! What founds a Galera cluster anew.
+//! The operation that bootstraps a Galera cluster.
 
 use pointsman_base::SecretRef;
 use pointsman_config::{Access, HostPort};
 use serde::{Deserialize, Serialize};
 
-/// Makes a primary component of a Galera cluster that has none, from its most advanced member.
+/// Forms a new primary component from the most advanced member of a Galera cluster that has none.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct BootstrapOp {
     /// The cluster's name.

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 pub struct DatabaseOp {
     /// The cluster's name.
     pub cluster: String,
-    /// The role that the region's node shall have.
+    /// The role that the region's node gets.
     pub role: DatabaseRole,
-    /// The region whose node is meant.
+    /// The region whose node changes its role.
     pub region: String,
-    /// Every node of the cluster. Of several in a region the first one is promoted, unless Patroni runs them.
+    /// Every node of the cluster. If a region has several, the first is promoted, unless Patroni manages them.
     pub nodes: Vec<DatabaseNode>,
     /// Password of the database role that the agent logs in as.
     pub password: Option<SecretRef>,
@@ -30,7 +30,7 @@ pub struct DatabaseOp {
     /// How to reach Patroni, if it runs the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patroni: Option<Box<PatroniRest>>,
-    /// What only MySQL and MariaDB need; `None`: the servers are PostgreSQL's.
+    /// Settings for MySQL and MariaDB; `None` for PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mysql: Option<Box<MysqlOp>>,
     /// The applications' roles, which a fence shuts out.
@@ -118,14 +118,14 @@ impl DatabaseOp {
     }
 }
 
-/// What a `database` stage needs of MySQL and MariaDB alone.
+/// The settings of a `database` stage that only MySQL and MariaDB need.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct MysqlOp {
-    /// The user as which an old writer replicates from the new one, and the place of the password.
+    /// The user with which an old writer replicates from the new writer, and the reference to its password.
     pub replication: Option<MysqlUser>,
 }
 
-/// The role that a database node shall have.
+/// The role that a database node gets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DatabaseRole {
@@ -133,14 +133,14 @@ pub enum DatabaseRole {
     Writer,
     /// Fence this node.
     Reader,
-    /// Found a Galera cluster anew. Its plan is a [`super::BootstrapOp`].
+    /// Bootstrap a Galera cluster. This is planned as a [`super::BootstrapOp`].
     Bootstrap,
 }
 
 /// One node of a database.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct DatabaseNode {
-    /// The region it lies in.
+    /// The node's region.
     pub region: String,
     /// How to reach it.
     pub target: DatabaseTarget,
@@ -149,7 +149,7 @@ pub struct DatabaseNode {
 /// The roles that applications write as; see [`pointsman_config::Application`].
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct ApplicationOp {
-    /// Their names; if empty, the agent finds them out at the node.
+    /// The names of the roles. If empty, the agent reads them from the node.
     pub roles: Vec<String>,
     /// A role and its password, with which the agent proves that a write is refused.
     pub proof: Option<(String, Option<SecretRef>)>,

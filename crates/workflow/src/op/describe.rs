@@ -1,11 +1,11 @@
-//! What a stage does, in a few words for people who look at it before it runs.
+//! Short descriptions of operations, for operators who review a plan.
 
 use pointsman_base::{listed, show_span};
 
 use super::{DatabaseRole, Op, Provider, Until};
 
 impl Op {
-    /// What it does, as in "makes us-east the writer of `petstore-db`".
+    /// Describes the operation, as in "makes us-east the writer of `petstore-db`".
     pub fn does(&self) -> String {
         match self {
             Self::Approval(op) if op.persons > 1 => format!("asks {} persons: {}", op.persons, op.question),
@@ -63,7 +63,7 @@ impl Op {
 }
 
 impl Until {
-    /// The condition, as in "ADDRESS takes connections".
+    /// Describes the condition, as in "ADDRESS accepts connections".
     fn words(&self) -> String {
         match self {
             Self::Elapsed(span) => format!("{} have passed", show_span(*span)),
@@ -74,7 +74,7 @@ impl Until {
     }
 }
 
-/// A URL without what may hold a secret.
+/// A URL without its query, which may contain a secret.
 fn without_query(url: &str) -> &str {
     url.split('?').next().unwrap_or_default()
 }

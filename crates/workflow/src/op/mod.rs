@@ -1,7 +1,7 @@
-//! What a stage does, resolved and frozen: everything an agent needs, nothing it must look up.
+//! Resolved operations: everything that an agent needs to perform a stage, with nothing left to look up.
 //!
-//! Targets are chosen once, at admission, and written to the journal, so that every attempt of
-//! every process addresses the same ones. Secrets stay references even here.
+//! Targets are chosen once, at admission, and written to the journal, so that every attempt of every process addresses
+//! the same targets. Secrets remain references.
 
 mod bootstrap;
 mod database;
@@ -27,9 +27,9 @@ pub use self::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights,
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Op {
-    /// Waits for the approval of people.
+    /// Waits for approval.
     Approval(ApprovalOp),
-    /// Founds a Galera cluster anew that has lost its quorum.
+    /// Bootstraps a Galera cluster that has lost its quorum.
     Bootstrap(Box<BootstrapOp>),
     /// Requests capacity in a region.
     Capacity(CapacityOp),
@@ -41,9 +41,9 @@ pub enum Op {
     Exec(ExecOp),
     /// Sends an HTTP request.
     Http(HttpOp),
-    /// Sends a message to people.
+    /// Sends a notification.
     Notify(NotifyOp),
-    /// Has an agent on another machine do it.
+    /// Delegates an operation to a remote agent.
     Remote(RemoteOp),
     /// Changes records of a zone that is served elsewhere.
     Update(UpdateOp),
@@ -71,7 +71,8 @@ impl Op {
 }
 
 impl Op {
-    /// What undoes it where that is plain: `stage` has done it, in a move out of the region `from`.
+    /// The built-in rollback of the operation, if it has one. `stage` performed the operation, in a move from the
+    /// region `from`.
     pub(super) fn undone(&self, stage: &str, from: &str) -> Option<Self> {
         match self {
             Self::Dial(dial) => {
@@ -87,13 +88,13 @@ impl Op {
                 let op = Box::new(remote.op.undone(stage, from)?);
                 Some(Self::Remote(RemoteOp { op, ..remote.clone() }))
             }
-            // Added capacity does no harm, and nobody knows the way back of the others but the workflow's author.
+            // Added capacity is harmless, and only the workflow's author knows how to roll back the other operations.
             _ => None,
         }
     }
 
-    /// Whether the target itself refuses a call with an older fencing token, or the operation changes nothing that
-    /// matters. Then nobody has to wait until an earlier call must be over.
+    /// Whether the target itself refuses a call with an older fencing token, or a late call is harmless. If so, a new
+    /// owner need not wait for earlier calls to time out.
     pub fn refuses_old_tokens(&self) -> bool {
         match self {
             Self::Approval(_)
@@ -127,12 +128,12 @@ pub struct CapacityOp {
     pub region: String,
     /// Percentage of the region's full capacity.
     pub percent: u32,
-    /// Who provides it.
+    /// The provider of the capacity.
     #[serde(flatten)]
     pub from: Provider,
 }
 
-/// Who provides a region's capacity.
+/// The provider of a region's capacity.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Provider {
@@ -186,7 +187,7 @@ pub struct DialOp {
     pub with: Vec<String>,
     /// Regions and their shares; a region that is left out gets none.
     pub shares: BTreeMap<String, u32>,
-    /// After this long the policies decide again; `None`: not before somebody says so.
+    /// After this long the services' policies apply again; `None`: the dial has no expiry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lasts: Option<Duration>,
     /// Undoes another dial, and then sets no `shares` of its own.
@@ -202,16 +203,16 @@ pub struct DialOp {
 pub struct UndoneDial {
     /// The stage of the same execution that has dialled.
     pub stage: String,
-    /// What each service had before.
+    /// The previous dial of each service.
     pub before: BTreeMap<String, Dialled>,
 }
 
 /// How a service was dialled.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Dialled {
-    /// Regions and their shares; none: its policy decided.
+    /// Regions and their shares; empty if the service's policy applied.
     pub shares: BTreeMap<String, u32>,
-    /// When the policy was to decide again.
+    /// When the dial would have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
     /// Regions that had lost their place in the service, and waited for failback.
@@ -245,9 +246,9 @@ pub struct ExecOp {
     pub argv: Vec<String>,
     /// Further environment variables.
     pub env: BTreeMap<String, Text>,
-    /// A command that tells whether it has happened: exit status 0 yes, 1 no, anything else unknown.
+    /// A command that checks whether the program took effect. Exit status 0 means yes, 1 no, and anything else unknown.
     pub observe: Option<Vec<String>>,
-    /// Running it twice does no harm.
+    /// Whether the program can safely run twice.
     pub idempotent: bool,
 }
 
@@ -264,35 +265,35 @@ pub struct HttpOp {
     pub body: Option<String>,
     /// Status codes that mean it was applied, as inclusive ranges.
     pub expect: Vec<(u16, u16)>,
-    /// Request that tells whether it has happened.
+    /// A request that checks whether the operation took effect.
     pub observe: Option<HttpObserve>,
     /// Sending it twice does no harm: by its method (RFC 9110 §9.2.2), or because the target
     /// honours `Idempotency-Key`.
     pub idempotent: bool,
 }
 
-/// A `GET` that tells whether something has happened.
+/// A `GET` that checks whether a request took effect.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct HttpObserve {
     /// URL of the request.
     pub url: String,
-    /// Status code that means it has happened.
+    /// The status code that means that the request took effect.
     pub applied: u16,
-    /// Status code that means it has not happened.
+    /// The status code that means that the request did not take effect.
     pub not_applied: u16,
 }
 
-/// Sends a message to people.
+/// Sends a notification.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct NotifyOp {
     /// The channel's name.
     pub channel: String,
-    /// Where it leads.
+    /// The receiver.
     #[serde(flatten)]
     pub to: Receiver,
     /// The message.
     pub message: String,
-    /// The matter that earlier messages were about is settled, so that nobody need be called any more.
+    /// The incident that earlier messages reported is resolved, so paging can stop.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub settled: bool,
     /// Distinguishes this message's incident at a pager from the execution's other incidents. A pager does not notify
@@ -304,7 +305,7 @@ pub struct NotifyOp {
     pub resolves: Vec<String>,
 }
 
-/// Who gets a message, and in which form.
+/// The receiver of a notification.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Receiver {
@@ -322,12 +323,12 @@ pub enum Receiver {
     },
     /// A service at PagerDuty.
     Pagerduty {
-        /// Which one.
+        /// The service.
         pagerduty: PagerdutyService,
     },
-    /// A collector of traces; the message is its request.
+    /// A trace collector. The message is the body of the request.
     Traces {
-        /// Which one.
+        /// The collector.
         traces: Collector,
     },
     /// Mailboxes.
@@ -340,7 +341,7 @@ pub enum Receiver {
 /// A collector of traces (OTLP over HTTP).
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Collector {
-    /// The URL that takes them.
+    /// The URL that accepts traces.
     pub url: Text,
     /// Further headers of the request.
     pub headers: BTreeMap<String, Text>,
@@ -356,13 +357,13 @@ impl From<&Hook> for Collector {
 /// A service at PagerDuty.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct PagerdutyService {
-    /// The URL that takes events.
+    /// The URL that accepts events.
     pub url: String,
     /// The integration key of the service.
     pub key: Text,
 }
 
-/// Mailboxes, and the server that takes messages for them.
+/// Recipients, and the mail server that accepts messages for them.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Mailboxes {
     /// The mail server.
@@ -377,10 +378,10 @@ pub struct Mailboxes {
     pub to: Vec<String>,
 }
 
-/// Asks people whether to go on.
+/// Asks operators for approval to continue.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ApprovalOp {
-    /// What they are asked.
+    /// The question.
     pub question: String,
     /// How many persons have to approve.
     pub persons: u32,
@@ -391,14 +392,14 @@ pub struct ApprovalOp {
 pub struct WaitOp {
     /// What to wait for.
     pub until: Until,
-    /// What must stay so during a wait for a time; if it does not, the wait has failed.
+    /// A condition that must hold throughout a timed wait. Otherwise the wait fails.
     #[serde(default, rename = "while", skip_serializing_if = "Option::is_none")]
     pub holds: Option<Box<Until>>,
     /// Time between two checks.
     pub interval: Duration,
-    /// The condition must hold in this many checks in a row; what must stay so has failed after as many.
+    /// The number of consecutive checks in which `until` must hold, or in which `holds` must fail for the wait to fail.
     pub consecutive: u32,
-    /// It follows a step of a dial, which is the stage before it.
+    /// Whether the wait belongs to a step of a dial, which is the preceding stage.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub step: bool,
 }

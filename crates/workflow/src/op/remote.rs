@@ -1,24 +1,24 @@
-//! Stages that are carried out beside what they change.
+//! Stages that a remote agent performs.
 
 use pointsman_config::Reached;
 use serde::{Deserialize, Serialize};
 
 use super::{DatabaseOp, Op};
 
-/// Has an agent on another machine carry out an operation.
+/// Delegates an operation to an agent on another machine.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct RemoteOp {
     /// The agent's name in the configuration.
     pub agent: String,
-    /// How it gets its calls.
+    /// How the agent receives calls.
     #[serde(flatten)]
     pub reached: Reached,
-    /// What it does.
+    /// The operation that the agent performs.
     pub op: Box<Op>,
 }
 
 impl Op {
-    /// What is done, wherever that is.
+    /// The operation, without the wrapper that delegates it to a remote agent.
     pub fn itself(&self) -> &Self {
         match self {
             Self::Remote(remote) => remote.op.itself(),
@@ -26,7 +26,7 @@ impl Op {
         }
     }
 
-    /// The change of a database's role, if it is one, wherever that is done.
+    /// The database operation, if this is one, whether local or remote.
     pub fn database(&self) -> Option<&DatabaseOp> {
         match self.itself() {
             Self::Database(database) => Some(database),
@@ -34,7 +34,7 @@ impl Op {
         }
     }
 
-    /// The same, to be changed.
+    /// Like [`Self::itself`], but mutable.
     pub fn itself_mut(&mut self) -> &mut Self {
         match self {
             Self::Remote(remote) => remote.op.itself_mut(),

@@ -10,21 +10,21 @@ use serde::{Deserialize, Serialize};
 /// Gives a zone that is served elsewhere the records of one region.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UpdateOp {
-    /// Who takes the change.
+    /// The server or service that hosts the zone.
     #[serde(flatten)]
     pub host: ZoneHost,
     /// The zone.
     pub zone: String,
-    /// The region whose records it gets.
+    /// The region whose records the zone gets.
     pub region: String,
-    /// By region: its records, as lines of a master file. Each name and type that stands there has these and no others.
+    /// The records of each region, as lines of a master file. They replace all records of the same name and type.
     pub records: BTreeMap<String, Vec<String>>,
     /// The TTL of lines that name none, in seconds.
     pub ttl: u32,
 }
 
 impl UpdateOp {
-    /// Whether it says what the zone has for the region that is moved to.
+    /// Whether records or weights are defined for the target region.
     pub(crate) fn knows_region(&self) -> bool {
         let has_weights =
             matches!(&self.host, ZoneHost::Route53 { route53 } if route53.weights.contains_key(&self.region));
@@ -32,7 +32,7 @@ impl UpdateOp {
     }
 }
 
-/// Who takes changes of a zone.
+/// The server or service that hosts a zone.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum ZoneHost {
@@ -68,7 +68,7 @@ pub struct HostedZone {
     pub id: String,
     /// The URL of the API.
     pub endpoint: String,
-    /// Who asks.
+    /// The credentials for the API.
     pub credentials: AwsCredentials,
     /// By region: the weights that record sets get there, by name and `SetIdentifier`.
     pub weights: BTreeMap<String, Weights>,
@@ -94,7 +94,7 @@ pub enum AwsCredentials {
     File {
         /// Where it is kept.
         credentials: SecretRef,
-        /// The section that counts.
+        /// The section of the file to use.
         profile: String,
     },
 }
@@ -103,7 +103,7 @@ pub enum AwsCredentials {
 mod tests {
     use super::*;
 
-    /// What a journal holds for a server with a key, since there are `update` stages.
+    /// The form in which journals have always stored a server with a key.
     const JOURNALED: &str = r#"{"server":"192.0.2.53:53","zone":"example.org.","key":{"name":"acme.example.org.","algorithm":"hmac-sha256","secret":{"file":"/etc/key"}},"region":"us","records":{"us":["www 60 A 192.0.2.1"]},"ttl":60}"#;
 
     #[test]
@@ -115,7 +115,7 @@ mod tests {
             secret: SecretRef::File("/etc/key".into()),
         };
         assert_eq!(op.host, ZoneHost::Server { server: "192.0.2.53:53".parse().unwrap(), key });
-        // Nor does an older version meet anything else in what is written now.
+        // The form that is written is unchanged too, so older releases can read it.
         let value = |text: &str| serde_json::from_str::<BTreeMap<String, serde_json::Value>>(text).unwrap();
         assert_eq!(value(&serde_json::to_string(&op).unwrap()), value(JOURNALED));
     }

@@ -15,8 +15,8 @@ use crate::database::server::Entry;
 use crate::database::task::{Task, pause, stopped};
 use crate::{Step, not_applied, unknown};
 
-/// Lets a replica continue, once. One that waits to connect again, for a minute by default, does so now. One that an
-/// earlier attempt has stopped is started; one that somebody else has stopped is left to them.
+/// Resumes a replica's replication, once per session. A replica that is waiting to reconnect (one minute by default)
+/// reconnects now. A replica is started if an earlier attempt stopped it, but not if somebody else did.
 pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> Step<()> {
     let Some(source) = target.state.source.as_ref().filter(|_| !target.nudged) else { return Ok(()) };
     let Some(trouble) = source.trouble() else { return Ok(()) };
@@ -89,7 +89,7 @@ async fn blockers(target: &mut Node, task: Task<'_>) -> Result<Option<String>, M
 pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> Step<()> {
     let drained = async {
         stop_replicating(target, task, "STOP REPLICA IO_THREAD").await?;
-        // What has arrived until now is applied too, or it would be forgotten with the source.
+        // Apply everything that was received, because resetting the source discards it.
         let received = target.current(task).await?.received.clone();
         replay(target, task, &received, task.before_promotion()).await?;
         stop_replicating(target, task, "STOP REPLICA").await
@@ -119,7 +119,7 @@ pub(super) async fn accept_writes(target: &mut Node, task: Task<'_>, entry: &Ent
     }
 }
 
-/// The outcome of a promotion that broke off in the middle.
+/// The outcome of a promotion that was interrupted.
 pub(super) fn half(region: &str, outcome: Outcome) -> Outcome {
     match outcome {
         Outcome::NotApplied { reason, .. } => {
@@ -129,7 +129,7 @@ pub(super) fn half(region: &str, outcome: Outcome) -> Outcome {
     }
 }
 
-/// Proves that a commit comes back at the new writer, and that applications may write. Returns a description.
+/// Proves that the new writer acknowledges a commit, and that applications may write. Returns a description.
 pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
     let region = target.region().to_owned();
     let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
@@ -153,9 +153,10 @@ pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) 
     }
 }
 
-/// Stops a replica, or a part of it. One that has died while it was told to forget its source has none to stop.
+/// Stops replication, or one of its threads. A server that crashed while its source was being reset has nothing to
+/// stop.
 pub(super) async fn stop_replicating(target: &mut Node, task: Task<'_>, statement: &str) -> Step<()> {
-    /// The server is no replica; its notes of the source cannot be read.
+    /// The server is not a replica, or its source metadata is unreadable.
     const NO_SOURCE: [u16; 2] = [1200, 1201];
     let stop = target.of_replica(statement);
     match target.sql(task, &stop).await {

@@ -25,18 +25,18 @@ use crate::{Step, not_applied};
 
 /// How long `read_only` may wait for statements that hold locks, before their sessions are ended.
 const COMMITS_END_WITHIN: &str = "SET SESSION lock_wait_timeout = 1";
-/// The wait for a lock was too long.
+/// Lock wait timeout.
 const LOCKED: u16 = 1205;
 /// How long it may take in all until the server refuses writes.
 const SHUT_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long ending sessions may take. Those that are left can only read.
 const SESSIONS_TIME_MAX: Duration = Duration::from_secs(3);
-/// Sessions of applications and people: not ours, no standby's, none of the server's own.
+/// The sessions of applications and people, without those of Pointsman, of standbys and of the server itself.
 const SESSIONS: &str = "SELECT id FROM information_schema.processlist \
     WHERE command NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon') \
       AND user NOT IN ('system user', 'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', 1)) \
     ORDER BY id LIMIT 500";
-/// The session has ended by itself, or belongs to an administrator whom this user may not touch.
+/// The session has already ended, or belongs to an administrator whose sessions this user may not kill.
 const LEFT_ALONE: [u16; 3] = [1094, 1095, 1227];
 
 /// How long a user whose privileges are not visible is given to connect again and show that it can still write.
@@ -55,13 +55,13 @@ pub(super) async fn fence(
     let entry = Entry { number: None, owed: None, notes };
     let may_bypass =
         recorded && writers::sessions(node, task).await.is_ok_and(|users| !users.unknown.is_empty());
-    // Once the fence has set it, nobody can tell any more what is configured.
+    // Read this first: once the fence sets `read_only`, the configured value is no longer visible.
     let comes_back = starts_read_only(node, task).await.is_ok_and(|known| known == Some(false));
     if recorded {
         unseal(node, task).await?;
         record::write(node, task, Stage::Fencing, &entry).await?;
     }
-    // From here on applications may be without a writer, even if this program ends.
+    // From here on applications may be without a writer, even if Pointsman ends.
     *begun = wrote.then(Vec::new);
     shut(node, task).await?;
     pointsman_log::info!(region, "the server refuses writes");
@@ -97,7 +97,7 @@ pub(super) async fn fence(
     Ok(Fence { proof: words, position })
 }
 
-/// Lets administrators write, where nobody may: also the fence record is written.
+/// Lets administrators write again, which is needed to write the fence record.
 pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> Step<()> {
     if node.state.product != Product::Mysql {
         return Ok(());

@@ -24,7 +24,7 @@ pub(super) async fn obstacle(node: &Node, task: Task<'_>) -> Option<String> {
     }
 }
 
-/// Makes a server replicate from the writer; returns what was done, or what there is to do, for operators.
+/// Makes a server replicate from the writer. Returns what was done or what remains to be done, for operators.
 pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNode) -> String {
     let (region, new) = (task.op.name_of(&node.spec), task.op.name_of(writer));
     let Some((user, password)) = task.op.mysql.as_ref().and_then(|op| op.replication.as_ref()) else {
@@ -68,7 +68,7 @@ fn statements(node: &Node, to: &HostPort, task: Task<'_>, (user, password): (&st
     match node.state.product {
         Product::Mariadb => {
             if node.role() != ServerRole::Replica {
-                // What it wrote itself counts as received.
+                // The server's own transactions count as received.
                 all.push("SET GLOBAL gtid_slave_pos = @@global.gtid_binlog_pos".to_owned());
             }
             all.push(format!(
@@ -83,7 +83,7 @@ fn statements(node: &Node, to: &HostPort, task: Task<'_>, (user, password): (&st
                  SOURCE_PASSWORD = {password}, SOURCE_AUTO_POSITION = 1{}, GET_SOURCE_PUBLIC_KEY = 1",
                 tls("SOURCE_SSL")
             );
-            // Before 8.0.23 the same words are MASTER_….
+            // Before 8.0.23 these keywords start with `MASTER_`.
             all.push(match node.version() < (8, 0, 23) {
                 true => change.replace("REPLICATION SOURCE", "MASTER").replace("SOURCE_", "MASTER_"),
                 false => change,

@@ -13,7 +13,7 @@ use super::writers;
 use crate::database::server::Depth;
 use crate::database::task::Task;
 
-/// Time limit of the login that is to prove writes.
+/// The time limit of the login that verifies writes.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(super) async fn defects(

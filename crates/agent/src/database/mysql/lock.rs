@@ -1,8 +1,8 @@
-//! Lets one attempt at a time act on a server, by a named lock of the server, which ends with the session that holds it.
+//! Lets one attempt at a time act on a server, through a named lock that ends with its session.
 //!
-//! Connections are numbered as they come. So the session of an attempt that came earlier has a lower number, and is
-//! ended: whatever was left to do there is up to the later attempt. Which of two attempts is the newer one says the fence
-//! record, which is read once the lock is held.
+//! Connection ids increase, so the session of an earlier attempt has a lower id. The later attempt kills that session
+//! and finishes its work. The fence record, which is read once the lock is held, decides which attempt has the newer
+//! token.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 const NO_SUCH_SESSION: u16 = 1094;
 
 impl Node {
-    /// Takes the lock, and reads the fence record anew: what was read before may have been an intermediate state.
+    /// Takes the lock and reads the fence record again, because an earlier read may have seen an intermediate state.
     pub(super) async fn take_lock(&mut self, task: Task<'_>) -> Step<()> {
         let until = task.deadline.within(LOCK_TIME_MAX);
         let region = self.region().to_owned();
@@ -61,7 +61,7 @@ impl Node {
     }
 }
 
-/// The lock's name; MySQL takes 64 characters.
+/// The lock's name. MySQL allows at most 64 characters.
 fn name(task: Task<'_>) -> String {
     let cluster: String = task.op.cluster.chars().take(50).collect();
     quoted(&format!("pointsman/{cluster}"))

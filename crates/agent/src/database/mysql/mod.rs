@@ -1,18 +1,18 @@
-//! MySQL and MariaDB: the same steps, with other means.
+//! The steps of a promotion for MySQL and MariaDB.
 //!
-//! **The fence** is `read_only`: it refuses the writes of all applications, also of transactions that are open, and takes
-//! effect once no commit is under way. With MySQL `super_read_only` shuts out administrators as well, and is kept over
-//! restarts (`SET PERSIST`); with MariaDB the configuration file has to say `read_only = ON`. So an old writer comes back
-//! read-only, even if it was lost before anybody could fence it.
+//! **The fence** is `read_only`. It refuses the writes of all applications, including open transactions, and takes
+//! effect once no commit is in progress. With MySQL, `super_read_only` also blocks administrators and survives restarts
+//! (`SET PERSIST`). With MariaDB, the configuration file must set `read_only = ON`. An old writer therefore restarts
+//! read-only, even if it was lost before it could be fenced.
 //!
-//! **The fence record** (`pointsman.fence`) is written before the fence and after it, and replicates like everything else.
-//! A server that a promotion has left behind gets no record: a transaction that only it has would keep it from following
-//! the new writer.
+//! **The fence record** (`pointsman.fence`) is written before and after the fence, and is replicated like other data. A
+//! server that a promotion has replaced gets no record, because a transaction that only this server has would keep it
+//! from following the new writer.
 //!
-//! **Waiting** is for GTIDs: the new writer must have every transaction that the old one had when it was fenced.
+//! **Catching up** uses GTIDs: the new writer must have every transaction that the old writer had when it was fenced.
 //!
-//! **The promotion** forgets the source, then writes the record, then switches `read_only` off. A server that stops in
-//! between accepts no writes, and the next attempt goes on from there.
+//! **The promotion** resets the source, writes the record, and then switches `read_only` off. A server that stops in
+//! between accepts no writes, and the next attempt continues from there.
 
 mod changes;
 mod fence;

@@ -14,7 +14,7 @@ use pointsman_workflow::DatabaseNode;
 use crate::Step;
 use crate::database::task::{Task, stopped};
 
-/// The oldest versions with all that is needed: roles in the binary log, and the rights that fence.
+/// The oldest supported versions. They have roles in the binary log, and the privileges that a fence needs.
 const MYSQL_MIN: (u32, u32, u32) = (8, 0, 0);
 const MARIADB_MIN: (u32, u32, u32) = (10, 6, 0);
 /// Until this version MySQL says "slave".
@@ -50,7 +50,7 @@ impl Node {
         if session.version_number() < least {
             return Err(Failure::rubbish(format!("{} is older than {name}", target.address)).into());
         }
-        // A session that this program has left ends by itself, and a statement does not wait for a lock for ever.
+        // An abandoned session must time out, and a statement must not wait for a lock indefinitely.
         let longest = (task.call.timeout + Duration::from_secs(10)).as_secs();
         let settings = format!(
             "SET SESSION autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = 5, innodb_lock_wait_timeout = 5, wait_timeout = {longest}"
@@ -67,7 +67,7 @@ impl Node {
         Ok(Self { spec: spec.clone(), state, record: None, fenced_at: None, nudged: false, session, phases })
     }
 
-    /// The region it lies in.
+    /// The server's region.
     pub(super) fn region(&self) -> &str {
         &self.spec.region
     }
@@ -99,7 +99,7 @@ impl Node {
         Ok(rows.into_iter().flatten().next().flatten().unwrap_or_default())
     }
 
-    /// Runs a statement that changes something; `doing` says what, if it fails.
+    /// Runs a statement that changes something. `doing` is the prefix of the error message.
     pub(super) async fn change(&mut self, task: Task<'_>, doing: &str, sql: &str) -> Step<()> {
         let done = self.sql(task, sql).await;
         done.map(drop).map_err(|error| stopped(&format!("{}: {doing}", self.region()), &error))
@@ -112,13 +112,13 @@ impl Node {
         Ok(&self.state)
     }
 
-    /// The same, for a step that cannot go on without it.
+    /// Like [`Self::refresh`], but a failure ends the attempt.
     pub(super) async fn current(&mut self, task: Task<'_>) -> Step<&ServerState> {
         let region = self.region().to_owned();
         self.refresh(task).await.map_err(|error| stopped(&format!("cannot inspect {region}"), &error))
     }
 
-    /// A statement about replication, in the words of the server's version.
+    /// Adapts a replication statement to the keywords of the server's version.
     pub(super) fn of_replica(&self, statement: &str) -> String {
         let old = self.state.product == Product::Mysql && self.session.version_number() < REPLICA_SINCE;
         if old { statement.replace("REPLICA", "SLAVE") } else { statement.to_owned() }

@@ -1,6 +1,6 @@
-//! The rights that this program's user lacks, and the statements that grant them.
+//! The privileges that Pointsman's user lacks, and the statements that grant them.
 //!
-//! They are granted on the writer and replicate: once the writer is dead, nothing can be granted any more.
+//! Privileges are granted on the writer and are replicated, so they cannot be granted after the writer has failed.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use pointsman_io::mysql::{MysqlFailure, Product};
 use super::node::Node;
 use crate::database::task::Task;
 
-/// Until this version MariaDB's SUPER comprises the rights that have names of their own.
+/// Before this version, MariaDB's SUPER includes the finer-grained privileges.
 pub(super) const SUPER_IS_LESS_SINCE: (u32, u32, u32) = (10, 11, 0);
 
-/// Each global right, what it is for, and the name by which it is granted if that is another one.
+/// A global privilege, and what it is needed for.
 type Right = (&'static str, &'static str);
 const OF_MYSQL: [Right; 6] = [
     ("SYSTEM_VARIABLES_ADMIN", "refuse and accept writes"),
@@ -32,7 +32,7 @@ const OF_MARIADB: [Right; 6] = [
 ];
 const ON_RECORD: [&str; 4] = ["CREATE", "SELECT", "INSERT", "UPDATE"];
 
-/// A right that is missing.
+/// A missing privilege.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Lacking {
     /// What the user cannot do.
@@ -42,7 +42,7 @@ pub(super) struct Lacking {
 }
 
 impl Node {
-    /// Every right that is missing on this server.
+    /// Every privilege that is missing on this server.
     pub(super) async fn lacking(&mut self, task: Task<'_>) -> Result<Vec<Lacking>, MysqlFailure> {
         const RIGHTS: &str = "
             SELECT '', privilege_type FROM information_schema.user_privileges
@@ -70,7 +70,7 @@ fn granted(line: &str) -> Option<Vec<(String, String)>> {
     Some(privileges.split(',').map(|privilege| (schema.clone(), privilege.trim().to_owned())).collect())
 }
 
-/// `has`: rights with the schema that they are for; global ones without.
+/// `has`: the granted privileges, each with its schema, which is empty for a global privilege.
 fn missing(
     product: Product,
     version: (u32, u32, u32),
@@ -85,7 +85,7 @@ fn missing(
         let split = right.ends_with("ADMIN") || right.ends_with("MONITOR");
         product == Product::Mariadb && version < SUPER_IS_LESS_SINCE && split && has("", "SUPER")
     };
-    // MariaDB grants this right by either name, and lists it by the old one.
+    // MariaDB grants this privilege by either name, and lists it by the old name.
     let listed = |right: &str| has("", right) || (right == "REPLICA MONITOR" && has("", "SLAVE MONITOR"));
     let global = rights.into_iter().filter(|(right, _)| !listed(right) && !by_super(right));
     let mut lacking: Vec<Lacking> = global

@@ -1,7 +1,7 @@
-//! Tries a write as a user of the applications, to prove that the server refuses it, or does not any more.
+//! Attempts a write as an application user, to prove that the server refuses or accepts writes.
 //!
-//! The write would remove nothing, from a table that this user may not touch. A server that is read-only says so before
-//! it looks at the user's rights, so that the user needs none.
+//! The write deletes no rows, from a table that this user may not access. A read-only server reports that it is
+//! read-only before it checks privileges, so the user needs none.
 
 use std::time::Duration;
 

@@ -13,10 +13,10 @@ const QUESTION: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin',
     'log_replica_updates', 'gtid_mode', 'event_scheduler', 'slave_net_timeout', 'replica_net_timeout', \
     'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled', \
     'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout')";
-/// A commit that waits for longer than this for a standby that is not there hangs.
+/// A commit that waits longer than this for a missing standby counts as hanging.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Settings by name, in the new words.
+/// Settings by name, with "source" and "replica" in place of "master" and "slave".
 pub(super) struct Settings {
     product: Product,
     values: BTreeMap<String, String>,
@@ -64,8 +64,7 @@ impl Settings {
         (name, Duration::from_secs(self.number("replica_net_timeout")))
     }
 
-    /// How long commits would wait for a standby that is not there, and the setting that says so; `None` if they hardly
-    /// would.
+    /// The setting that limits how long commits wait for a missing standby, and its value; `None` if the wait is short.
     pub(super) fn would_hang(&self) -> Option<(&'static str, Duration)> {
         let name = match self.product {
             Product::Mysql => "rpl_semi_sync_source_timeout",
@@ -77,8 +76,7 @@ impl Settings {
     }
 }
 
-/// Whether a server comes back read-only when it is started; `None` if that cannot be told, because the value was set
-/// since it was started.
+/// Whether a server restarts read-only; `None` if that is unknown because the value was changed at runtime.
 pub(super) async fn starts_read_only(node: &mut Node, task: Task<'_>) -> Result<Option<bool>, MysqlFailure> {
     let question = match node.state.product {
         Product::Mariadb => {

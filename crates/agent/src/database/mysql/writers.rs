@@ -1,5 +1,5 @@
-//! Finds those who could still write at a fenced server. MySQL's `super_read_only` stops everybody. MariaDB has no such
-//! setting: privileged users pass `read_only`, and so do the events that they have defined.
+//! Finds clients that could still write on a fenced server. MySQL's `super_read_only` blocks everybody. MariaDB has no
+//! such setting: privileged users bypass `read_only`, and so do the events that they have defined.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const LASTING: Duration = Duration::from_millis(500);
 pub(super) struct Sessions {
     /// The id and the user of each session that passes `read_only`.
     privileged: Vec<(String, String)>,
-    /// The users whose privileges are not visible, which takes SELECT on the schema `mysql`.
+    /// The users whose privileges are not visible. Seeing them requires SELECT on the schema `mysql`.
     pub unknown: Vec<String>,
 }
 

@@ -8,11 +8,11 @@ use super::node::Node;
 use crate::Step;
 use crate::database::task::{Task, stopped};
 
-/// Most transactions that are checked one by one.
+/// The maximum number of transactions that are checked individually.
 const COUNTED_MAX: i64 = 1_000_000;
-/// Most open transactions that a cut lists. It is stored with each obligation.
+/// The maximum number of open transactions in a cut, which is stored with each obligation.
 const OPEN_MAX: i64 = 1000;
-/// Most transactions after a fence that are checked. One is enough to know that the fence leaks.
+/// The maximum number of transactions that are checked after a fence. One is enough to show that the fence leaks.
 const LATE_MAX: i64 = 1000;
 
 /// The transactions that the server has now.
@@ -45,7 +45,7 @@ pub(super) async fn find_open(node: &Node, task: Task<'_>, cut: &mut TookOver) -
     Ok(())
 }
 
-/// Counts what a replaced server has committed beyond a cut. This program's own fence records are no loss.
+/// Counts what a replaced server has committed beyond a cut. Pointsman's own fence records are no loss.
 pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Counted, SqlFailure> {
     const BEYOND: &str = "
         WITH range AS (SELECT txid_snapshot_xmax($2::text::txid_snapshot) AS first,

@@ -81,10 +81,10 @@ pub(super) async fn fence(
     let losing: Vec<String> = losing.map(|role| role.name.clone()).collect();
     let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
     let entry = Entry { number: None, owed: None, notes };
-    // Standbys that still replicate from a replaced server should not get more than they must.
+    // Write as little as possible, because standbys may still replicate from a replaced server.
     let is_new = fencing.record || !stands(node, &roles);
     if is_new {
-        // From here on applications may be without a writer, even if this program ends.
+        // From here on applications may be without a writer, even if Pointsman ends.
         *shut = Some(losing.clone());
         let taking = take_logins(node, task, &roles, &entry);
         if let Err(outcome) =
@@ -156,7 +156,7 @@ async fn any_lost(node: &Node, task: Task<'_>, roles: &[Role]) -> Result<bool, S
 }
 
 async fn position(node: &Node, task: Task<'_>) -> Result<PgLsn, SqlFailure> {
-    // This program's own commit has just been flushed, and with it everything before it.
+    // Pointsman's own commit has just been flushed, and with it everything before it.
     Ok(node.session.row("SELECT pg_current_wal_flush_lsn()", &[], task.statement()).await?.get(0))
 }
 

@@ -13,7 +13,7 @@ use super::{fence, notes, proof, writers, written};
 use crate::database::server::Depth;
 use crate::database::task::Task;
 
-/// Most roles that one fence may shut out.
+/// The maximum number of roles that one fence may shut out.
 const ROLES_MAX: usize = 1000;
 
 pub(super) async fn defects(

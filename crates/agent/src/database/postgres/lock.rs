@@ -16,9 +16,8 @@ use crate::{Step, not_applied};
 /// How long to wait until an older attempt's session has ended, after it was terminated.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 impl Node {
-    /// Takes the lock by which one attempt at a time acts on this node. It ends with the session.
-    /// If an older attempt still holds it, that session is terminated: whatever was left to do
-    /// there is up to this attempt now.
+    /// Takes the lock that lets one attempt at a time act on this node. The lock ends with the session. If an older
+    /// attempt holds it, this attempt terminates that session and finishes its work.
     pub(super) async fn take_lock(&self, task: Task<'_>) -> Step<()> {
         let key = lock_key(&task.op.cluster);
         let until = task.deadline.within(LOCK_TIME_MAX);

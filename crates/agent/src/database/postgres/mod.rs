@@ -53,7 +53,7 @@ impl Server for Node {
 
     async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
         let mut record = self.record(task).await?;
-        // Release 0.1 leaves it to the new writer to tell which transactions were open.
+        // Release 0.1 does not record the open transactions, so read them from the new writer.
         if let Some(cut) = record.as_mut().and_then(|record| record.notes.took_over.as_mut())
             && cut.open.is_none()
         {

@@ -92,9 +92,9 @@ SELECT current_setting('server_version_num')::int AS version,
        coalesce(host(inet_server_addr()), '') AS host, coalesce(inet_server_port(), 0) AS port
   FROM (VALUES (1)) AS one LEFT JOIN pg_stat_wal_receiver AS receiver ON true";
 
-/// Settings of a session, limited to those that the server knows. A statement that hangs must end by itself; this
-/// program's commits wait for no standby, because there may be none; and no function that another user has created may
-/// replace one of PostgreSQL's own.
+/// The session settings, limited to those that the server knows. A statement that hangs must time out. Pointsman's
+/// commits wait for no standby, because there may be none. No function that another user has created may shadow a
+/// built-in function.
 const SETTINGS: &str = "
 SELECT set_config(name, value, false)
   FROM (VALUES ('search_path', 'pg_catalog'), ('synchronous_commit', 'local'),
@@ -140,7 +140,7 @@ impl Node {
         log_in(&mut contact, task, &spec, Some(self.session.peer())).await
     }
 
-    /// The region it lies in.
+    /// The server's region.
     pub(super) fn region(&self) -> &str {
         &self.spec.region
     }

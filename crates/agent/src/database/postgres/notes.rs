@@ -7,7 +7,7 @@ use pointsman_promotion::{Concern, Defect};
 use super::node::Node;
 use crate::database::task::Task;
 
-/// Most databases that are searched for unlogged tables.
+/// The maximum number of databases that are searched for unlogged tables.
 const DATABASES_MAX: i64 = 20;
 
 /// PostgreSQL 17 can synchronise logical slots to standbys (`failover`). PostgreSQL 12 has `wal_keep_segments`, and 13

@@ -1,7 +1,7 @@
-//! The rights that this program's database role lacks, and the statements that grant them.
+//! The privileges that Pointsman's database role lacks, and the statements that grant them.
 //!
-//! All of them are granted on the writer and reach the standbys with the log: once the writer is dead, nothing can be
-//! granted any more.
+//! Privileges are granted on the writer and reach the standbys through the log, so they cannot be granted after the
+//! writer has failed.
 
 use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{Concern, Defect};
@@ -14,9 +14,9 @@ use crate::database::task::Task;
 /// From this version on, CREATEROLE can alter only roles for which one has the ADMIN option.
 pub(super) const ADMIN_OPTION_SINCE: i32 = 160_000;
 
-/// A member without INHERIT has none of the rights of the role that it is a member of; USAGE checks that. No grant
-/// allows shutting out superusers or the session's own role, and the administrator of a superuser could become one, so
-/// `strangers` omits them.
+/// A member without INHERIT has none of the privileges of the role that it belongs to; USAGE checks that. `strangers`
+/// omits superusers and the session's own role: no grant allows shutting them out, and the administrator of a superuser
+/// could become a superuser.
 const QUESTION: &str = "
 SELECT current_setting('server_version_num')::int AS version, rolsuper AS superuser, rolcreaterole AS alters,
        rolinherit AS inherits,
@@ -34,7 +34,7 @@ SELECT current_setting('server_version_num')::int AS version, rolsuper AS superu
   FROM pg_roles AS me WHERE rolname = session_user";
 
 impl Node {
-    /// Every right that is missing on this node.
+    /// Every privilege that is missing on this node.
     pub(super) async fn lacking(&self, task: Task<'_>) -> Result<Vec<Defect>, SqlFailure> {
         let row = self.session.row(QUESTION, &[&task.op.application.roles], task.statement()).await?;
         let is = |column: &str| get::<bool>(&row, column);
@@ -52,7 +52,7 @@ impl Node {
         if !is("alters") {
             lacks(true, "take logins and give them back", format!("ALTER ROLE {user} CREATEROLE"));
         }
-        // A role without INHERIT gets the rights of a membership only if the grant itself says so.
+        // A role without INHERIT gets the privileges of a membership only if the grant itself says so.
         let by_grant = version >= ADMIN_OPTION_SINCE && !is("inherits");
         let with = if by_grant { " WITH INHERIT TRUE" } else { "" };
         if !is("signals") {

@@ -12,7 +12,7 @@ use crate::database::task::Task;
 /// Time limit of one login.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Most roles that are tried without a password: if one role needs a password, another may not.
+/// The maximum number of roles that are tried without a password. If one role needs a password, another may not.
 const ROLES_TRIED_MAX: usize = 3;
 
 /// What an attempt to log in as an application role has shown.

@@ -93,7 +93,7 @@ pub(super) async fn prepare(node: &Node, task: Task<'_>) -> Step<()> {
     Ok(())
 }
 
-/// Describes a schema `pointsman` that another role owns. That role could add a trigger, and have this program run it.
+/// Describes a schema `pointsman` that another role owns. That role could add a trigger, and have Pointsman run it.
 pub(super) async fn foreign_owner(node: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
     const OWNERS: &str = "
         SELECT string_agg(DISTINCT pg_get_userbyid(owner), ', ')

@@ -14,7 +14,7 @@ use crate::{Step, not_applied};
 const SESSIONS_END_MAX: Duration = Duration::from_secs(15);
 /// Time between the two checks that must both find no session.
 const SECOND_LOOK_AFTER: Duration = Duration::from_millis(200);
-/// How long logins that were under way when the fence was put up may take to finish, before they are terminated.
+/// How long logins that started before the fence may take to finish, before they are terminated.
 const LOGINS_END_BY_THEMSELVES: Duration = Duration::from_secs(2);
 
 /// Ends the sessions of the roles, until two checks in a row find none, and no login that may have been granted before
@@ -88,7 +88,7 @@ async fn logins_under_way(node: &Node, task: Task<'_>) -> Result<Vec<Login>, Sql
 ///
 /// Since the releases of November 2023, only a superuser may terminate a process that has no role yet. It need not be
 /// terminated: the role is checked after the password, and so after the fence, and may not log in any more. So
-/// processes that this program may not terminate are ignored. A process that has its role has passed the check, and is
+/// processes that Pointsman may not terminate are ignored. A process that has its role has passed the check, and is
 /// terminated.
 async fn end_logins(node: &Node, task: Task<'_>, logins: &mut Vec<Login>) {
     let mut harmless = Vec::new();

@@ -24,8 +24,8 @@ const CONFIRM_TIME: Duration = Duration::from_secs(2);
 /// The longest time that `pg_promote` itself may wait.
 const PROMOTE_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// This many checks in a row must find that replay waits at the same position, with all of the log received: after
-/// fewer it may have been about to continue.
+/// The number of consecutive checks that must find replay waiting at the same position, with all of the log received.
+/// After fewer checks, replay may have been about to continue.
 const STARVED_LOOKS: u32 = 4;
 
 /// Waits until a standby has replayed every record of the log that ends before a position.
@@ -129,7 +129,7 @@ async fn request(target: &mut Node, task: Task<'_>) -> Step<()> {
     match &task.op.patroni {
         Some(rest) => match patroni::promote(task, rest, &target.spec).await {
             Err(refused @ Outcome::NotApplied { .. }) => Err(refused),
-            // Patroni may have been told, even if its answer was lost.
+            // Patroni may have received the request, even if its answer was lost.
             _ => confirm(target, task, before, None).await,
         },
         None => {
@@ -179,7 +179,7 @@ async fn confirm(target: &mut Node, task: Task<'_>, before: u32, mut refused: Op
                     match again.take_lock(task).await {
                         Ok(()) => *target = again,
                         Err(stale @ Outcome::Stale { .. }) => return Err(stale),
-                        // The node was told to become the writer all the same, so keep checking.
+                        // The promotion was requested regardless, so keep checking.
                         Err(other) => other.words().1.clone_into(&mut last),
                     }
                 }

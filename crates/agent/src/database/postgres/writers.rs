@@ -1,4 +1,4 @@
-//! Finds those who could still write at a fenced server: roles that the fence does not shut out, and subscriptions.
+//! Finds clients that could still write on a fenced server: roles that the fence does not shut out, and subscriptions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::database::task::Task;
 /// A session counts if it lasts this long, so that one query of a script does not stop a move. What short sessions
 /// commit after the fence is detected before the promotion.
 const LASTING: Duration = Duration::from_millis(500);
-/// Most pairs of role and database whose privileges are examined.
+/// The maximum number of pairs of role and database whose privileges are examined.
 const EXAMINED_MAX: usize = 20;
 
 /// A client session of a role that the fence does not shut out.

@@ -98,7 +98,7 @@ pub(super) async fn prove(node: &Node, task: Task<'_>) -> Result<String, String>
     }
 }
 
-/// How to help if commits wait for standbys that are not connected.
+/// The hint for commits that wait for standbys which are not connected.
 fn cure(node: &Node, settings: &Settings) -> String {
     if !settings.wait() {
         return String::new();
@@ -131,7 +131,7 @@ pub(super) async fn write(node: &Node, task: Task<'_>, session: &Session) -> Res
 /// Why commits of applications would hang if a standby were promoted now; `None` if they would not.
 pub(super) async fn would_hang(node: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
     let settings = Settings::of(node, task).await?;
-    // A standby may come to follow it: Patroni sees to that, and one in a third region may name several hosts.
+    // A standby may start to follow it: Patroni arranges that, and a standby in a third region may list several hosts.
     let regions: BTreeSet<&str> = task.op.nodes.iter().map(|node| node.region.as_str()).collect();
     let may_be_followed = regions.len() > 2 || (task.op.patroni.is_some() && task.op.nodes.len() > 2);
     if may_be_followed || !settings.wait() {

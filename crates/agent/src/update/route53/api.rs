@@ -3,7 +3,7 @@
 //! | answer | outcome |
 //! |---|---|
 //! | denied, bad signature, no such zone, other 4xx | not applied, never again |
-//! | expired session token | not applied, again: the token is read anew |
+//! | expired session token | not applied, again: the token is read again |
 //! | throttled, an earlier change still under way, 503 | not applied, again |
 //! | other 5xx, or none | unknown for a change, again for a question |
 
@@ -18,12 +18,12 @@ use super::signature::{escape, sign};
 use crate::web::url;
 use crate::{Step, not_applied, unknown};
 
-/// So few record sets are asked for at a time that an answer is short; most names have one or two.
+/// The page size for listing record sets. It keeps responses short; most names have one or two sets.
 const SETS_AT_ONCE: &str = "20";
-/// How often a throttled question is sent, and the pause in which the account earns some more requests.
+/// The maximum number of attempts for a throttled read.
 const THROTTLED_MAX: usize = 6;
 const THROTTLED_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
-/// How much of a refusal's words is quoted.
+/// The maximum number of characters that are quoted from an error message.
 const WORDS_CHARS_MAX: usize = 400;
 
 /// A hosted zone, with the keys to ask for it.
@@ -37,7 +37,7 @@ pub(super) struct Api<'a> {
 
 /// A request that was not carried out, or not for certain.
 pub(super) struct Refused {
-    /// What Route 53 calls the reason; empty if it has not said anything.
+    /// Route 53's error code; empty if there was no response.
     pub code: String,
     pub outcome: Outcome,
 }
@@ -64,7 +64,7 @@ impl<'a> Api<'a> {
     pub async fn sets(&self, name: &str) -> Step<Vec<Present>> {
         let (mut sets, mut from) = (Vec::new(), (name.to_owned(), None, None));
         loop {
-            // Signatures want the keys in this order.
+            // The signature requires the keys in this order.
             let (start, rtype, identifier) = &from;
             let query = [
                 ("identifier", identifier.as_deref()),
@@ -106,8 +106,8 @@ impl<'a> Api<'a> {
         Ok(sets::change(&body).is_some_and(|(_, is_in_sync)| is_in_sync))
     }
 
-    /// Sends a request, and repeats a question that is throttled. A new attempt of the stage would begin with the first
-    /// name, and so never get to the last one of many.
+    /// Sends a request, and repeats a throttled read. A new attempt of the stage would start with the first name again,
+    /// and might never reach the last one.
     async fn ask(
         &self,
         action: &str,
@@ -160,7 +160,7 @@ impl<'a> Api<'a> {
             "AccessDenied" | "AccessDeniedException" => {
                 (format!("allow `route53:{action}` on hosted zone {id} for this access key"), Retry::Never)
             }
-            // What is said of a signature repeats what was signed, with the session token.
+            // The message about a bad signature repeats the signed request, including the session token.
             "SignatureDoesNotMatch" => {
                 let why = format!(
                     "{} answers {status} to {action}: {code}: the secret access key does not belong to this \

@@ -141,9 +141,9 @@ pub(super) fn check_size(changes: &[Change]) -> Result<(), String> {
     }
 }
 
-/// A batch for the same record sets that is refused whoever sends it: it creates what exists and deletes what does not.
-/// Who may not change them is refused for that reason instead. The first change is that of the fence, whose new text
-/// never stands in the zone: to delete it fails even if somebody has changed all the others meanwhile.
+/// A batch for the same record sets that always fails: it creates what exists and deletes what does not. A sender
+/// without permission gets a permission error instead. The first change is the fence, whose new text is never in the
+/// zone, so its deletion fails even if all other sets have changed in the meantime.
 pub(super) fn refusable(changes: &[Change]) -> String {
     let parts = changes.iter().map(|change| match &change.present {
         Some(present) => ("CREATE", present),

@@ -10,7 +10,7 @@ use crate::{Step, not_applied};
 pub(super) struct Keys {
     pub access_key_id: Secret,
     pub secret_access_key: Secret,
-    /// What a temporary key has besides.
+    /// The session token of a temporary key.
     pub session_token: Option<Secret>,
 }
 

@@ -1,7 +1,7 @@
 //! Changes records in a hosted zone of Amazon Route 53.
 //!
-//! One batch deletes the fence with the value that was read before, creates the new one, and changes the records. Route 53
-//! refuses to delete what is not there exactly so, and then changes nothing.
+//! One batch deletes the fence with the value that was read before, creates the new fence, and changes the records.
+//! Route 53 refuses to delete a record whose value differs, and then changes nothing.
 
 mod api;
 mod batch;
@@ -20,12 +20,12 @@ use self::sets::Present;
 use super::{FENCE, Fence, records};
 use crate::{Step, applied, not_applied};
 
-/// What Route 53 calls a batch that does not fit what is there.
+/// Route 53's error code for a batch that conflicts with the zone's content.
 const UNFIT: &str = "InvalidChangeBatch";
-/// Time between two questions whether all name servers have a change. An account may ask five times a second for all it
-/// does.
+/// The time between two checks whether all name servers have a change. An account may make only five requests per
+/// second.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Names that are read side by side, because each takes a connection of its own to a distant endpoint.
+/// The number of names that are read concurrently. Each needs its own connection to a distant endpoint.
 const NAMES_AT_ONCE: usize = 4;
 
 pub(super) async fn apply(
@@ -57,7 +57,7 @@ pub(super) async fn apply(
     }
 }
 
-/// Waits until all name servers have an accepted change, which it takes them up to a minute to get.
+/// Waits until all name servers have an accepted change, which takes up to a minute.
 async fn spread(
     api: &Api<'_>,
     op: &UpdateOp,
@@ -115,7 +115,7 @@ fn fence_name(op: &UpdateOp) -> String {
     sets::name(&format!("{FENCE}.{}", op.zone))
 }
 
-/// The fence as it stands in the zone.
+/// The current fence record in the zone.
 async fn standing(api: &Api<'_>, op: &UpdateOp) -> Step<Option<Present>> {
     Ok(api.sets(&fence_name(op)).await?.into_iter().find(|set| set.rtype == "TXT"))
 }

@@ -1,7 +1,7 @@
-//! Record sets as Route 53's API writes them.
+//! Record sets in the format of Route 53's API.
 //!
-//! What is listed is kept as it was written, because a set can be deleted only by its exact values: also those that this
-//! program knows nothing of.
+//! Listed sets are kept verbatim, because deleting a set requires its exact values, including those that Pointsman does
+//! not know.
 
 use std::ops::Range;
 
@@ -16,13 +16,13 @@ pub(super) struct Present {
     pub name: String,
     /// The type of its records.
     pub rtype: String,
-    /// What tells it from others of its name and type, unless it is the only one.
+    /// Distinguishes the set from others of the same name and type.
     pub identifier: Option<String>,
-    /// Its weight, if it has one, and where that stands in `xml`.
+    /// The set's weight, if it has one, and the position of the weight in `xml`.
     pub weight: Option<(u8, Range<usize>)>,
     /// The data of its first record; empty for an alias.
     pub value: String,
-    /// All of it.
+    /// The set as it was listed.
     pub xml: String,
 }
 
@@ -85,7 +85,7 @@ pub(super) fn change(xml: &str) -> Option<(String, bool)> {
     Some((id, text(info, "Status")? == "INSYNC"))
 }
 
-/// The code and the words of a refusal.
+/// The code and the message of an error response.
 pub(super) fn refusal(xml: &str) -> Option<(String, String)> {
     let document = Document::parse(xml).ok()?;
     let root = document.root_element();

@@ -18,10 +18,11 @@ fn region(host: &str) -> &'static str {
 
 /// The headers that sign a request at this time.
 ///
-/// The URL's path needs no escapes, and its query has sorted keys and values by [`escape`]: so it is what is signed.
+/// The URL is signed as it is: its path must need no escapes, and its query must have sorted keys and values that
+/// [`escape`] has encoded.
 ///
 /// # Errors
-/// The credentials cannot stand in a header.
+/// The credentials are not valid in a header.
 pub(super) fn sign(
     keys: &Keys,
     method: &Method,
@@ -48,7 +49,7 @@ pub(super) fn sign(
     });
 
     let mut headers = HeaderMap::new();
-    // The client sends `host` by itself.
+    // The HTTP client adds `host` automatically.
     let sent = signed.into_iter().skip(1).map(|(name, value)| (HeaderName::from_static(name), value));
     for (name, value) in sent.chain([(AUTHORIZATION, authorization.as_str())]) {
         let value = HeaderValue::from_str(value)

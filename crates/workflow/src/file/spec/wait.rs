@@ -79,12 +79,12 @@ impl Reader<'_> {
         Some(Spec::Fixed(Op::Wait(WaitOp { until, holds, interval, consecutive, step: false })))
     }
 
-    /// The URL that a wait asks. One with `${…}` is checked when that is filled in.
+    /// The URL that a wait polls. A URL with `${…}` is validated after that is filled in.
     fn awaited(&mut self, url: &Placed<String>) -> Option<String> {
         match template::fault(&url.value) {
             None if url.value.contains("${") => return Some(url.value.clone()),
             None => {}
-            // Released files with that must still load.
+            // Only a warning, because files that earlier releases accepted must still load.
             Some(fault) => drop(self.diagnostics.warn(&url.place, fault).help("the text is sent unchanged")),
         }
         Some(self.value(url, parse_url)?.to_string())
