@@ -16,14 +16,14 @@ use reqwest::{Method, Url};
 use serde_json::json;
 
 use super::web::{headers, post_json, retry_after, unexpected, url};
-use super::{Step, applied, not_applied, unknown};
+use super::{CallResult, applied, not_applied, unknown};
 
 /// Time between two status requests if the hook does not send `Retry-After`.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest time between two status requests, whatever `Retry-After` says.
-const LOOK_EVERY_MAX: Duration = Duration::from_secs(30);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Time limit of one status request.
-const LOOK_TIME_MAX: Duration = Duration::from_secs(10);
+const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(super) async fn perform(
     net: &Net,
@@ -45,7 +45,7 @@ async fn apply(
     op: &CapacityOp,
     hook: &CapacityHook,
     deadline: Deadline,
-) -> Step<Outcome> {
+) -> CallResult<Outcome> {
     let url = url(&hook.url, "the capacity hook")?;
     let headers = headers(call, &hook.headers, deadline).await?;
     let body = json!({
@@ -75,17 +75,17 @@ async fn wait(
     headers: HeaderMap,
     mut pause: Option<Duration>,
     deadline: Deadline,
-) -> Step<Outcome> {
+) -> CallResult<Outcome> {
     let mut last = "it answers 202".to_owned();
     loop {
-        let pause_now = pause.take().unwrap_or(LOOK_EVERY).min(LOOK_EVERY_MAX);
+        let pause_now = pause.take().unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL_MAX);
         if deadline.sleep(pause_now).await.is_err() {
             return Err(unknown(format!(
                 "the hook accepted the request but did not finish in time ({last})"
             )));
         }
         let request = Request { method: Method::GET, url: url.clone(), headers: headers.clone(), body: None };
-        match send(net, request, deadline.within(LOOK_TIME_MAX)).await {
+        match send(net, request, deadline.within(CHECK_TIME_MAX)).await {
             Ok(answer) => match answer.status.as_u16() {
                 200 => return Ok(there(op, &answer)),
                 202 | 408 | 425 | 429 | 500.. => {
@@ -108,7 +108,7 @@ async fn observe(
     op: &CapacityOp,
     hook: &CapacityHook,
     deadline: Deadline,
-) -> Step<Outcome> {
+) -> CallResult<Outcome> {
     let url = url(&hook.url, "the capacity hook").map_err(|_| unknown("the capacity hook is not a URL"))?;
     let headers = headers(call, &hook.headers, deadline).await.map_err(|outcome| match outcome {
         Outcome::NotApplied { reason, .. } => unknown(reason),
@@ -116,12 +116,12 @@ async fn observe(
     })?;
     let request = Request { method: Method::GET, url: url.clone(), headers: headers.clone(), body: None };
     let answer = send(net, request, deadline).await.map_err(|none| unknown(none.to_string()))?;
-    let words = format!("{} answers {}", place(&answer.url), answer.status.as_u16());
+    let description = format!("{} answers {}", place(&answer.url), answer.status.as_u16());
     match answer.status.as_u16() {
         200 => Ok(there(op, &answer)),
         202 => wait(net, op, &status_url(&url, &answer), headers, retry_after(&answer), deadline).await,
-        404 => Ok(not_applied(format!("{words}: it knows of no such request"), Retry::Backoff)),
-        _ => Err(unknown(words)),
+        404 => Ok(not_applied(format!("{description}: it knows of no such request"), Retry::Backoff)),
+        _ => Err(unknown(description)),
     }
 }
 

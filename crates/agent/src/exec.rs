@@ -14,7 +14,7 @@ use pointsman_io::program::{self, Ended, NotRun};
 use pointsman_workflow::{Act, Call, ExecOp, Outcome, Retry, Text, traceparent};
 
 use super::web::text;
-use super::{Step, applied, not_applied, unknown};
+use super::{CallResult, applied, not_applied, unknown};
 
 /// Not applied, try again (sysexits.h, EX_TEMPFAIL).
 const EXIT_TEMPORARY: i32 = 75;
@@ -30,34 +30,34 @@ pub(super) async fn perform(call: &Call, op: &ExecOp, deadline: Deadline) -> Out
     performed.unwrap_or_else(|outcome| outcome)
 }
 
-async fn apply(call: &Call, op: &ExecOp, deadline: Deadline) -> Step<Outcome> {
+async fn apply(call: &Call, op: &ExecOp, deadline: Deadline) -> CallResult<Outcome> {
     let ended = run(call, op, &op.argv, deadline).await?;
-    let words = ended.words(call.timeout);
+    let description = ended.words(call.timeout);
     Ok(match ended.status.map(|status| (status.code(), status.signal())) {
         Some((Some(0), _)) => {
             let outputs = [("stdout".to_owned(), ended.stdout)].into();
-            Outcome::Applied { detail: words, outputs, owed: None, also_owed: Vec::new() }
+            Outcome::Applied { detail: description, outputs, owed: None, also_owed: Vec::new() }
         }
-        Some((Some(EXIT_TEMPORARY), _)) => not_applied(words, Retry::Backoff),
-        Some((Some(EXIT_CONFIGURATION), _)) => not_applied(words, Retry::Never),
-        _ => unknown(words),
+        Some((Some(EXIT_TEMPORARY), _)) => not_applied(description, Retry::Backoff),
+        Some((Some(EXIT_CONFIGURATION), _)) => not_applied(description, Retry::Never),
+        _ => unknown(description),
     })
 }
 
-async fn observe(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> Step<Outcome> {
+async fn observe(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> CallResult<Outcome> {
     let ended = run(call, op, argv, deadline).await.map_err(|outcome| match outcome {
         Outcome::NotApplied { reason, .. } => unknown(reason),
         other => other,
     })?;
-    let words = ended.words(call.timeout);
+    let description = ended.words(call.timeout);
     Ok(match ended.status.and_then(|status| status.code()) {
-        Some(0) => applied(words),
-        Some(1) => not_applied(words, Retry::Backoff),
-        _ => unknown(words),
+        Some(0) => applied(description),
+        Some(1) => not_applied(description, Retry::Backoff),
+        _ => unknown(description),
     })
 }
 
-async fn run(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> Step<Ended> {
+async fn run(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> CallResult<Ended> {
     let Some((program, arguments)) = argv.split_first() else {
         return Err(not_applied("there is no program to run", Retry::Never));
     };
@@ -84,7 +84,7 @@ async fn run(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> S
     })
 }
 
-async fn environment(call: &Call, op: &ExecOp, deadline: Deadline) -> Step<Vec<(String, String)>> {
+async fn environment(call: &Call, op: &ExecOp, deadline: Deadline) -> CallResult<Vec<(String, String)>> {
     let mut environment = Vec::new();
     for (name, value) in &op.env {
         if name.is_empty() || name.contains(['=', '\0']) {

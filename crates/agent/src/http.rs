@@ -7,7 +7,7 @@ use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
 
 use super::web::{ask, headers, unexpected, url};
-use super::{Step, applied, not_applied, unknown};
+use super::{CallResult, applied, not_applied, unknown};
 
 pub(super) async fn perform(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Outcome {
     let performed = match call.act {
@@ -17,7 +17,7 @@ pub(super) async fn perform(net: &Net, call: &Call, op: &HttpOp, deadline: Deadl
     performed.unwrap_or_else(|outcome| outcome)
 }
 
-async fn apply(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Step<Outcome> {
+async fn apply(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> CallResult<Outcome> {
     let url = url(&op.url, "`url`")?;
     let method = Method::from_bytes(op.method.as_bytes())
         .map_err(|_| not_applied(format!("`{}` is not a method", op.method), Retry::Never))?;
@@ -34,27 +34,27 @@ async fn apply(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Step<
     }
 }
 
-async fn observe(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Step<Outcome> {
+async fn observe(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> CallResult<Outcome> {
     let Some(observe) = &op.observe else {
         return Err(unknown("the stage has no `observe` request to check its outcome"));
     };
     let url = url(&observe.url, "`observe.url`").map_err(|_| unknown("`observe.url` is not a URL"))?;
-    let headers = headers(call, &op.headers, deadline).await.map_err(cannot_tell)?;
+    let headers = headers(call, &op.headers, deadline).await.map_err(as_unknown)?;
     let request = Request { method: Method::GET, url, headers, body: None };
     let answer = send(net, request, deadline).await.map_err(|none| unknown(none.to_string()))?;
     let status = answer.status.as_u16();
-    let words = format!("{} answers {status}", place(&answer.url));
+    let description = format!("{} answers {status}", place(&answer.url));
     match status {
-        _ if status == observe.applied => Ok(applied(format!("{words}: it has happened"))),
+        _ if status == observe.applied => Ok(applied(format!("{description}: it has happened"))),
         _ if status == observe.not_applied => {
-            Ok(not_applied(format!("{words}: it has not happened"), Retry::Backoff))
+            Ok(not_applied(format!("{description}: it has not happened"), Retry::Backoff))
         }
-        _ => Err(unknown(format!("{words}, which matches neither `applied` nor `not_applied`"))),
+        _ => Err(unknown(format!("{description}, which matches neither `applied` nor `not_applied`"))),
     }
 }
 
 /// A check that could not be made leaves the outcome unknown, whatever the cause.
-fn cannot_tell(outcome: Outcome) -> Outcome {
+fn as_unknown(outcome: Outcome) -> Outcome {
     match outcome {
         Outcome::NotApplied { reason, .. } => unknown(reason),
         other => other,

@@ -105,7 +105,7 @@ impl Agents {
 }
 
 /// An intermediate result of a call, or the outcome if the call ends early.
-type Step<T> = Result<T, Outcome>;
+type CallResult<T> = Result<T, Outcome>;
 
 fn applied(detail: impl Into<String>) -> Outcome {
     Outcome::Applied { detail: detail.into(), outputs: BTreeMap::new(), owed: None, also_owed: Vec::new() }

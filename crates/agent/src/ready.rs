@@ -16,7 +16,7 @@ use reqwest::Url;
 use rustls::pki_types::ServerName;
 
 use super::web::{text, url};
-use super::{Agents, Step, database, not_applied, scale, update};
+use super::{Agents, CallResult, database, not_applied, scale, update};
 
 /// Time limit for checking one target.
 const TIME_MAX: Duration = Duration::from_secs(10);
@@ -58,7 +58,7 @@ impl Agents {
 }
 
 /// Whether a channel accepts connections, and its secrets can be read.
-async fn receives(net: &Net, op: &NotifyOp, deadline: Deadline) -> Step<()> {
+async fn receives(net: &Net, op: &NotifyOp, deadline: Deadline) -> CallResult<()> {
     let what = format!("channel `{}`", op.channel);
     match &op.to {
         Receiver::Webhook { url, headers } => answers(net, &what, url, headers.values(), deadline).await,
@@ -90,7 +90,7 @@ async fn answers(
     place: &Text,
     headers: impl Iterator<Item = &Text>,
     deadline: Deadline,
-) -> Step<()> {
+) -> CallResult<()> {
     for header in headers {
         text(header, deadline).await?;
     }
@@ -116,7 +116,7 @@ async fn connect(net: &Net, url: &Url, deadline: Deadline) -> Result<(), String>
 }
 
 /// Whether a program exists and is executable, and the secrets of its environment can be read.
-async fn runs(program: &str, environment: impl Iterator<Item = &Text>, deadline: Deadline) -> Step<()> {
+async fn runs(program: &str, environment: impl Iterator<Item = &Text>, deadline: Deadline) -> CallResult<()> {
     for value in environment {
         text(value, deadline).await?;
     }

@@ -10,10 +10,10 @@ use pointsman_io::{Clock, Close, Contact, Deadline, Failure, Net, TrustFiles};
 use pointsman_workflow::{Act, Call, Outcome, Retry, Until, WaitOp};
 
 use super::web::url;
-use super::{Step, applied, not_applied};
+use super::{CallResult, applied, not_applied};
 
 /// Time limit of one check.
-const LOOK_TIME_MAX: Duration = Duration::from_secs(10);
+const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 /// The longest answer of Prometheus that is read.
 const RESULT_BYTES_MAX: usize = 1 << 20;
 /// The shortest time between two checks.
@@ -22,53 +22,55 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 pub(super) async fn perform(net: &Net, call: &Call, op: &WaitOp, deadline: Deadline) -> Outcome {
     let waited = match &op.until {
         Until::Elapsed(span) => elapsed(net, call, op, *span).await,
-        until => look(net, op, until, deadline).await,
+        until => poll_until(net, op, until, deadline).await,
     };
     waited.unwrap_or_else(|outcome| outcome)
 }
 
 /// The time counts from the stage's first call, so that a restart does not reset it.
-async fn elapsed(net: &Net, call: &Call, op: &WaitOp, span: Duration) -> Step<Outcome> {
-    let words = show_span(span);
+async fn elapsed(net: &Net, call: &Call, op: &WaitOp, span: Duration) -> CallResult<Outcome> {
+    let description = show_span(span);
     let passed = call.began.map(|began| Clock.now().wall.duration_since(began));
     let passed = passed.and_then(|passed| Duration::try_from(passed).ok()).unwrap_or_default();
     let left = span.saturating_sub(passed);
     if call.act == Act::Observe && !left.is_zero() {
         let left = show_span(Duration::from_secs(left.as_secs()));
-        return Err(not_applied(format!("{left} of {words} are left"), Retry::Backoff));
+        return Err(not_applied(format!("{left} of {description} are left"), Retry::Backoff));
     }
     if left > call.timeout {
         let most = show_span(call.timeout);
-        let why = format!("an attempt ends after {most}, and never waits for {words}: raise attempt_timeout");
+        let why =
+            format!("an attempt ends after {most}, and never waits for {description}: raise attempt_timeout");
         return Err(not_applied(why, Retry::Never));
     }
     let Some(holds) = &op.holds else {
         tokio::time::sleep(left).await;
-        return Ok(applied(format!("waited for {words}")));
+        return Ok(applied(format!("waited for {description}")));
     };
-    let last = stays(net, op, holds, Clock.deadline(left)).await?;
-    Ok(applied(format!("waited for {words}; {last}")))
+    let last = poll_while(net, op, holds, Clock.deadline(left)).await?;
+    Ok(applied(format!("waited for {description}; {last}")))
 }
 
 /// Checks that a condition holds until `end`, and beyond that until failed checks are either confirmed or cleared.
 /// Returns the result of the last check.
-async fn stays(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Step<String> {
+async fn poll_while(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> CallResult<String> {
     let allowed = op.consecutive.max(1);
     let mut failed = 0;
     loop {
         // The last check begins before the end, and has the time that it needs.
-        let last = match once(net, holds, Clock.deadline(LOOK_TIME_MAX)).await? {
-            Ok(words) => {
+        let last = match check_once(net, holds, Clock.deadline(CHECK_TIME_MAX)).await? {
+            Ok(description) => {
                 failed = 0;
-                words
+                description
             }
-            Err(words) => {
+            Err(description) => {
                 failed += 1;
                 if failed >= allowed {
-                    let why = format!("the condition stopped holding: {words} ({failed} times in a row)");
+                    let why =
+                        format!("the condition stopped holding: {description} ({failed} times in a row)");
                     return Err(not_applied(why, Retry::Never));
                 }
-                words
+                description
             }
         };
         let pause = op.interval.max(INTERVAL_MIN);
@@ -82,23 +84,23 @@ async fn stays(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Step<Str
 }
 
 /// Checks until the condition has held often enough in a row.
-async fn look(net: &Net, op: &WaitOp, until: &Until, deadline: Deadline) -> Step<Outcome> {
+async fn poll_until(net: &Net, op: &WaitOp, until: &Until, deadline: Deadline) -> CallResult<Outcome> {
     let needed = op.consecutive.max(1);
     let (mut in_a_row, mut last) = (0, String::new());
     loop {
-        last = match once(net, until, deadline.within(LOOK_TIME_MAX)).await? {
-            Ok(words) => {
+        last = match check_once(net, until, deadline.within(CHECK_TIME_MAX)).await? {
+            Ok(description) => {
                 in_a_row += 1;
                 if in_a_row >= needed {
-                    return Ok(applied(words));
+                    return Ok(applied(description));
                 }
-                format!("{words}, {in_a_row} of {needed} times in a row")
+                format!("{description}, {in_a_row} of {needed} times in a row")
             }
             // A check that the end of the attempt has cut short says less than the one before it.
             Err(_) if deadline.over() && !last.is_empty() => last,
-            Err(words) => {
+            Err(description) => {
                 in_a_row = 0;
-                words
+                description
             }
         };
         if deadline.sleep(op.interval.max(INTERVAL_MIN)).await.is_err() {
@@ -108,13 +110,13 @@ async fn look(net: &Net, op: &WaitOp, until: &Until, deadline: Deadline) -> Step
 }
 
 /// One check: `Ok` with a description if the condition holds, else `Err` with what was found.
-async fn once(net: &Net, until: &Until, deadline: Deadline) -> Step<Result<String, String>> {
+async fn check_once(net: &Net, until: &Until, deadline: Deadline) -> CallResult<Result<String, String>> {
     let mut contact = Contact::new(deadline.left());
     match until {
         Until::Elapsed(_) => Ok(Ok(String::new())),
         Until::Tcp { address } => match contact.connect(net, address, Close::Abruptly).await {
             Ok(_) => Ok(Ok(format!("{address} accepts connections"))),
-            Err(Failure { words, .. }) => Ok(Err(words)),
+            Err(Failure { words: description, .. }) => Ok(Err(description)),
         },
         Until::Http { url: text, status } => {
             let url = url(text, "`url`")?;
@@ -122,11 +124,11 @@ async fn once(net: &Net, until: &Until, deadline: Deadline) -> Step<Result<Strin
             match exchange(&mut contact, net, Request::new(Method::GET, &url, &trust)).await {
                 Ok(answer) => {
                     let code = answer.status.as_u16();
-                    let words = format!("{} answers {code}", place(&url));
+                    let description = format!("{} answers {code}", place(&url));
                     let passes = status.iter().any(|(first, last)| (*first..=*last).contains(&code));
-                    Ok(if passes { Ok(words) } else { Err(words) })
+                    Ok(if passes { Ok(description) } else { Err(description) })
                 }
-                Err(Failure { words, .. }) => Ok(Err(words)),
+                Err(Failure { words: description, .. }) => Ok(Err(description)),
             }
         }
         Until::Prometheus { url: text, query } => {
@@ -139,7 +141,7 @@ async fn once(net: &Net, until: &Until, deadline: Deadline) -> Step<Result<Strin
                 Request { body_bytes_max: RESULT_BYTES_MAX, ..Request::new(Method::GET, &url, &trust) };
             match exchange(&mut contact, net, request).await {
                 Ok(answer) => Ok(result(&answer.body, query)),
-                Err(Failure { words, .. }) => Ok(Err(words)),
+                Err(Failure { words: description, .. }) => Ok(Err(description)),
             }
         }
     }

@@ -22,7 +22,7 @@ use pointsman_workflow::{Call, Outcome, Retry, Text, traceparent};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
 use reqwest::{Method, Url};
 
-use super::{Step, not_applied, unknown};
+use super::{CallResult, not_applied, unknown};
 
 /// The longest wait that a target may ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
@@ -30,7 +30,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 const EXCERPT_CHARS_MAX: usize = 200;
 
 /// Returns a text, or reads the secret that it refers to.
-pub(super) async fn text(text: &Text, deadline: Deadline) -> Step<String> {
+pub(super) async fn text(text: &Text, deadline: Deadline) -> CallResult<String> {
     match text {
         Text::Plain(text) => Ok(text.clone()),
         Text::Secret(secret) => match read_secret(secret, deadline).await {
@@ -41,7 +41,7 @@ pub(super) async fn text(text: &Text, deadline: Deadline) -> Step<String> {
 }
 
 /// Parses a URL from a workflow file. It may contain a secret, so the error does not repeat it.
-pub(super) fn url(text: &str, what: &str) -> Step<Url> {
+pub(super) fn url(text: &str, what: &str) -> CallResult<Url> {
     match Url::parse(text) {
         Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() => Ok(url),
         _ => Err(not_applied(format!("{what} is not a URL of the form https://host/path"), Retry::Never)),
@@ -53,7 +53,7 @@ pub(super) async fn headers(
     call: &Call,
     further: &BTreeMap<String, Text>,
     deadline: Deadline,
-) -> Step<HeaderMap> {
+) -> CallResult<HeaderMap> {
     let mut headers = HeaderMap::new();
     for (name, value) in further {
         let unfit =
@@ -85,16 +85,16 @@ pub(super) async fn post_json(
     mut headers: HeaderMap,
     body: &serde_json::Value,
     deadline: Deadline,
-) -> Step<Answer> {
+) -> CallResult<Answer> {
     headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
     ask(net, Request { method: Method::POST, url, headers, body: Some(body.to_string()) }, deadline).await
 }
 
 /// Sends a request that changes something.
-pub(super) async fn ask(net: &Net, request: Request, deadline: Deadline) -> Step<Answer> {
+pub(super) async fn ask(net: &Net, request: Request, deadline: Deadline) -> CallResult<Answer> {
     send(net, request, deadline).await.map_err(|none| match none {
-        NoAnswer::NotSent(Failure { words, .. }) => not_applied(words, Retry::Backoff),
-        NoAnswer::Lost(Failure { words, .. }) => unknown(words),
+        NoAnswer::NotSent(Failure { words: description, .. }) => not_applied(description, Retry::Backoff),
+        NoAnswer::Lost(Failure { words: description, .. }) => unknown(description),
     })
 }
 
@@ -102,23 +102,23 @@ pub(super) async fn ask(net: &Net, request: Request, deadline: Deadline) -> Step
 pub(super) fn unexpected(answer: &Answer, attempt: u32) -> Outcome {
     let status = answer.status.as_u16();
     let said = excerpt(answer);
-    let words = format!("{} answers {status}{said}", place(&answer.url));
+    let description = format!("{} answers {status}{said}", place(&answer.url));
     match status {
-        412 if is_stale_token(answer) => Outcome::Stale { reason: words },
-        409 if attempt > 1 => unknown(format!("{words}; an earlier attempt may still be running")),
-        408 | 425 => not_applied(words, Retry::Backoff),
-        429 | 503 => not_applied(words, retry_after(answer).map_or(Retry::Backoff, Retry::After)),
+        412 if is_stale_token(answer) => Outcome::Stale { reason: description },
+        409 if attempt > 1 => unknown(format!("{description}; an earlier attempt may still be running")),
+        408 | 425 => not_applied(description, Retry::Backoff),
+        429 | 503 => not_applied(description, retry_after(answer).map_or(Retry::Backoff, Retry::After)),
         300..=399 => {
             let to = answer.headers.get(LOCATION).and_then(|to| to.to_str().ok()).unwrap_or_default();
             let to = answer.url.join(to).map_or_else(|_| "elsewhere".to_owned(), |url| place(&url));
-            let cure = "a request that changes something does not follow redirects; give the final URL";
-            not_applied(format!("{words}, a redirect to {to}: {cure}"), Retry::Never)
+            let hint = "a request that changes something does not follow redirects; give the final URL";
+            not_applied(format!("{description}, a redirect to {to}: {hint}"), Retry::Never)
         }
-        400..=499 | 501 | 505 => not_applied(words, Retry::Never),
-        200..=299 => {
-            unknown(format!("{words}, which is not an expected status: the request may still be in progress"))
-        }
-        _ => unknown(words),
+        400..=499 | 501 | 505 => not_applied(description, Retry::Never),
+        200..=299 => unknown(format!(
+            "{description}, which is not an expected status: the request may still be in progress"
+        )),
+        _ => unknown(description),
     }
 }
 
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_token_is_told_by_its_problem_type() {
+    fn a_stale_token_is_recognised_by_its_problem_type() {
         let problem = [("content-type", "application/problem+json")];
         let stale = r#"{"type":"https://example.com/problems/stale-token","highest":"8.420"}"#;
         assert_eq!(kind(&unexpected(&answer(412, &problem, stale), 1)), "Stale");
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn words_never_show_a_path_or_query() {
+    fn messages_never_show_a_path_or_query() {
         let outcome = format!("{:?}", unexpected(&answer(404, &[], "not\n here"), 1));
         assert!(outcome.contains("https://user.example.com answers 404: not here"), "{outcome}");
         assert!(!outcome.contains("secret"), "{outcome}");

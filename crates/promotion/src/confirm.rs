@@ -5,7 +5,7 @@ use pointsman_workflow::Retry;
 use super::demote::{self, is_target};
 use super::history::{Surplus, surplus};
 use super::request::Case;
-use super::snapshot::{Role, Seen, ServerId, State};
+use super::snapshot::{Reachable, Role, ServerId, State};
 use super::verdict::{Awaited, How, Plan, Verdict};
 
 pub(super) fn writer(case: Case<'_>) -> Result<Verdict, Verdict> {
@@ -32,7 +32,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<Verdict, Verdict> {
 }
 
 /// Checks whether every step of a promotion is complete on a server that accepts writes.
-pub(super) fn promoted(case: Case<'_>, writer @ (id, state): Seen<'_>) -> Result<Verdict, Verdict> {
+pub(super) fn promoted(case: Case<'_>, writer @ (id, state): Reachable<'_>) -> Result<Verdict, Verdict> {
     let name = case.name(id);
     let unfinished =
         |what: &str| Err(Verdict::refuse(format!("{name} is a primary, but {what}"), Retry::Backoff));
@@ -94,13 +94,17 @@ pub(super) fn unfenced(case: Case<'_>, writer: &State) -> Vec<ServerId> {
     servers
 }
 
-fn idle(case: Case<'_>, (id, state): Seen<'_>) -> Result<(), Verdict> {
+fn idle(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), Verdict> {
     let why = format!("{}: a session of an earlier attempt is still running", case.name(id));
     if state.busy { Err(Verdict::Wait { awaited: Awaited::EarlierAttempt, why }) } else { Ok(()) }
 }
 
 /// With a user for replication, the last step of both roles lets MySQL servers follow the writer.
-fn follows(case: Case<'_>, (id, state): Seen<'_>, (writer, writers): Seen<'_>) -> Result<(), Verdict> {
+fn follows(
+    case: Case<'_>,
+    (id, state): Reachable<'_>,
+    (writer, writers): Reachable<'_>,
+) -> Result<(), Verdict> {
     let is_meant_to = case.op().mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
     let does = state.stalled.is_none()
         && case.snapshot.upstream(state).is_some_and(|(upstream, _)| upstream == writer);

@@ -8,14 +8,15 @@ use pointsman_workflow::{Hazard, OwedFence, TookOver};
 use super::describe;
 use super::history::{by_history, by_promotion, newest, surplus};
 use super::request::{Case, none_of};
-use super::snapshot::{Concern, Role, Seen, ServerId, State};
+use super::snapshot::{Concern, Reachable, Role, ServerId, State};
 use super::verdict::{Plan, Step, Verdict};
 
 pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
     let writer = writer(case);
     let mut plan = Plan { writer: writer.map(|(id, _)| id), ..Plan::default() };
     plan.unfenced = case.snapshot.absent().map(|(id, _)| id).filter(|id| is_target(case, *id)).collect();
-    let targets: Vec<Seen<'_>> = case.snapshot.reachable().filter(|(id, _)| is_target(case, *id)).collect();
+    let targets: Vec<Reachable<'_>> =
+        case.snapshot.reachable().filter(|(id, _)| is_target(case, *id)).collect();
     if targets.is_empty()
         && let Some((id, absence)) = case.snapshot.absent().find(|(id, _)| is_target(case, *id))
     {
@@ -79,7 +80,7 @@ pub(super) fn is_target(case: Case<'_>, id: ServerId) -> bool {
 }
 
 /// The newest primary that the call is not about. For an obligation, it must have the promotion.
-pub(super) fn writer(case: Case<'_>) -> Option<Seen<'_>> {
+pub(super) fn writer(case: Case<'_>) -> Option<Reachable<'_>> {
     let promotion = case.op().owed.as_ref().and_then(|owed| owed.promotion);
     let primaries =
         case.snapshot.reachable().filter(|(id, state)| state.is_primary() && !is_target(case, *id));
@@ -90,8 +91,8 @@ pub(super) fn writer(case: Case<'_>) -> Option<Seen<'_>> {
 pub(super) fn exemption(
     case: Case<'_>,
     owed: &OwedFence,
-    (id, state): Seen<'_>,
-    writer: Option<Seen<'_>>,
+    (id, state): Reachable<'_>,
+    writer: Option<Reachable<'_>>,
 ) -> Option<String> {
     let name = case.name(id);
     let has_rejoined = match owed.promotion {
@@ -122,7 +123,12 @@ pub(super) fn exemption(
 
 /// Adds the step that counts the commits that only this server has, and makes the server follow `writer` if there are
 /// none.
-pub(super) fn rejoin(case: Case<'_>, (id, state): Seen<'_>, writer: Option<Seen<'_>>, plan: &mut Plan) {
+pub(super) fn rejoin(
+    case: Case<'_>,
+    (id, state): Reachable<'_>,
+    writer: Option<Reachable<'_>>,
+    plan: &mut Plan,
+) {
     // Nothing is measured against a primary that was replaced, or against a fenced one that has not replaced this server.
     let writer = writer.filter(|(_, writer)| match by_promotion(writer, state) {
         Ordering::Greater => {

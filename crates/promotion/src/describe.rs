@@ -7,7 +7,7 @@ use pointsman_base::show_span;
 use super::history::Surplus;
 use super::loss::{amount, lsn, whole_seconds};
 use super::request::Case;
-use super::snapshot::{Log, Role, Seen, ServerId, Stream};
+use super::snapshot::{Log, Reachable, Role, ServerId, Stream};
 
 /// Describes a standby's connection to a server that this site cannot reach.
 pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
@@ -34,7 +34,7 @@ pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
 }
 
 /// What a reachable server has that `new` lacks.
-pub(super) fn more(case: Case<'_>, (id, state): Seen<'_>, surplus: Surplus, new: &str) -> String {
+pub(super) fn more(case: Case<'_>, (id, state): Reachable<'_>, surplus: Surplus, new: &str) -> String {
     let name = case.name(id);
     let has = match (surplus, &state.log) {
         (Surplus::None, _) => format!("{name} does not replicate to {new}"),

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::record::Stage;
-use super::snapshot::{Log, Role, Seen, Snapshot, State};
+use super::snapshot::{Log, Reachable, Role, Snapshot, State};
 
 /// The commits that one server has and another lacks. The variants are ordered by how much that may be.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -35,12 +35,12 @@ pub(super) fn by_history(one: &State, other: &State) -> Ordering {
 }
 
 /// The primary with the newest history. A primary that accepts writes wins a tie.
-pub(super) fn newest_primary(snapshot: &Snapshot) -> Option<Seen<'_>> {
+pub(super) fn newest_primary(snapshot: &Snapshot) -> Option<Reachable<'_>> {
     newest(snapshot.reachable().filter(|(_, state)| state.is_primary()))
 }
 
 /// The server with the newest history. Ties go to a server that accepts writes, and then to the longest log.
-pub(super) fn newest<'a>(servers: impl Iterator<Item = Seen<'a>>) -> Option<Seen<'a>> {
+pub(super) fn newest<'a>(servers: impl Iterator<Item = Reachable<'a>>) -> Option<Reachable<'a>> {
     let rank = |state: &State| (state.role == Role::Writer, state.log.position());
     servers.max_by(|(_, one), (_, other)| by_history(one, other).then(rank(one).cmp(&rank(other))))
 }

@@ -1,7 +1,7 @@
 //! Role `writer`: decides whether the candidate may become the writer, and how.
 //!
 //! 1. [`Lineup::of`] places every reachable server in relation to the candidate's history.
-//! 2. [`Unseen::assess`] weighs the servers that do not answer, unless the current writer is known.
+//! 2. [`UnreachableRisks::assess`] weighs the servers that do not answer, unless the current writer is known.
 //! 3. A defect causes a refusal, and a hazard causes a question. Otherwise the result is a plan.
 
 use std::cmp::Ordering;
@@ -14,19 +14,19 @@ use super::estimate::{Estimate, estimate};
 use super::history::{Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus};
 use super::question::{self, Prospect};
 use super::request::{Case, Request, none_of};
-use super::snapshot::{Concern, Log, Role, Seen, ServerId, State};
-use super::unseen::Unseen;
+use super::snapshot::{Concern, Log, Reachable, Role, ServerId, State};
+use super::unseen::UnreachableRisks;
 use super::verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
 use super::{amount, confirm, demote, describe};
 
 /// The reachable servers, as they relate to the candidate.
 struct Lineup<'a> {
     case: Case<'a>,
-    candidate: Seen<'a>,
+    candidate: Reachable<'a>,
     /// The primary whose log the candidate has or replicates.
-    source: Option<Seen<'a>>,
+    source: Option<Reachable<'a>>,
     /// Servers with commits that the candidate lacks and will not get.
-    ahead: Vec<(Seen<'a>, Surplus)>,
+    ahead: Vec<(Reachable<'a>, Surplus)>,
 }
 
 /// How a server's history relates to the candidate's.
@@ -92,7 +92,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
 }
 
 /// Applies the rules to a new execution that would promote `other`.
-fn prospect(case: Case<'_>, other: Seen<'_>) -> Prospect {
+fn prospect(case: Case<'_>, other: Reachable<'_>) -> Prospect {
     let op = DatabaseOp { region: case.region(other.0).to_owned(), ..case.op().clone() };
     let request = Request { op: &op, key: "", done: &[], ..case.request.clone() };
     let case = Case { snapshot: case.snapshot, request: &request };
@@ -115,7 +115,7 @@ fn prospect(case: Case<'_>, other: Seen<'_>) -> Prospect {
 }
 
 /// Refuses servers that cannot belong to one cluster.
-fn one_cluster(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict> {
+fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Verdict> {
     let new = case.name(id);
     for (other, state) in case.others(id) {
         let name = case.name(other);
@@ -150,8 +150,8 @@ fn one_cluster(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict>
 }
 
 /// Refuses a replica whose position hides that it lacks transactions.
-fn no_gap(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict> {
-    let has_more = |(_, other): &Seen<'_>| !candidate.is_primary() && candidate.lacks_own(other);
+fn no_gap(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Verdict> {
+    let has_more = |(_, other): &Reachable<'_>| !candidate.is_primary() && candidate.lacks_own(other);
     let Some((other, _)) = case.others(id).find(has_more) else { return Ok(()) };
     let (new, other) = (case.name(id), case.name(other));
     let why = format!(
@@ -162,7 +162,7 @@ fn no_gap(case: Case<'_>, (id, candidate): Seen<'_>) -> Result<(), Verdict> {
 }
 
 impl<'a> Lineup<'a> {
-    fn of(case: Case<'a>, candidate: Seen<'a>) -> Result<Self, Verdict> {
+    fn of(case: Case<'a>, candidate: Reachable<'a>) -> Result<Self, Verdict> {
         let (id, own) = candidate;
         let peers =
             case.others(id).filter(|(_, state)| state.is_primary() && relation(state, own) == Relation::Peer);
@@ -187,7 +187,7 @@ impl<'a> Lineup<'a> {
     }
 
     /// What the candidate cannot get from its source by replication; `None` if there is nothing.
-    fn weigh_source(&self, (id, source): Seen<'_>) -> Result<Option<Surplus>, Verdict> {
+    fn weigh_source(&self, (id, source): Reachable<'_>) -> Result<Option<Surplus>, Verdict> {
         let (case, own) = (self.case, self.candidate.1);
         let (errant, lacks) = (surplus(own, source), surplus(source, own));
         if errant != Surplus::None && source.role == Role::Writer {
@@ -208,7 +208,7 @@ impl<'a> Lineup<'a> {
     }
 
     /// The commits that are lost with any server other than the source; `None` if there are none.
-    fn weigh(&self, (id, server): Seen<'_>) -> Result<Option<Surplus>, Verdict> {
+    fn weigh(&self, (id, server): Reachable<'_>) -> Result<Option<Surplus>, Verdict> {
         let (case, own) = (self.case, self.candidate.1);
         // The primary that holds the candidate's history, and whether applications are meant to write there.
         let head = if own.is_primary() { Some(own) } else { self.source.map(|(_, source)| source) };
@@ -272,7 +272,7 @@ impl<'a> Lineup<'a> {
 
     /// Whether a PostgreSQL standby may hold a part of the log that the writer has lost and written again. Both parts
     /// then have the same timeline and the same positions.
-    fn may_have_overwritten_log(&self, standby @ (_, state): Seen<'_>) -> bool {
+    fn may_have_overwritten_log(&self, standby @ (_, state): Reachable<'_>) -> bool {
         let log = self.case.op().writer_log.as_deref();
         let (head, heads) = self.source.unwrap_or(self.candidate);
         // The daemon watches only one log, so it misses a rewind while another server has a later timeline.
@@ -294,9 +294,10 @@ impl<'a> Lineup<'a> {
     }
 
     /// The current writer, if it answers and is another server than the candidate.
-    fn writer(&self) -> Option<Seen<'a>> {
+    fn writer(&self) -> Option<Reachable<'a>> {
         let (case, (id, own)) = (self.case, self.candidate);
-        let fenced_for_it = |(_, state): &Seen<'_>| case.has_fenced_writer(state) && has_all_of(own, state);
+        let fenced_for_it =
+            |(_, state): &Reachable<'_>| case.has_fenced_writer(state) && has_all_of(own, state);
         match self.source {
             Some(source) => {
                 // A candidate with commits that the source lacks may have got them from a server that does not answer.
@@ -308,24 +309,24 @@ impl<'a> Lineup<'a> {
         }
     }
 
-    fn unseen(&self) -> Result<Unseen<'a>, Verdict> {
+    fn unseen(&self) -> Result<UnreachableRisks<'a>, Verdict> {
         let (case, own) = (self.case, self.candidate.1);
         let source = self.source.map(|(_, source)| source);
         if self.is_completed() || self.writer().is_some() || (case.all_answer() && own.role == Role::Writer) {
-            return Ok(Unseen::default());
+            return Ok(UnreachableRisks::default());
         }
         if !case.all_answer() {
-            return Unseen::assess(case, self.candidate, self.source);
+            return UnreachableRisks::assess(case, self.candidate, self.source);
         }
         // Every server is reachable, so no further commits can be recovered. But a writer that restarted may have lost
         // commits.
         let position = own.log.position().max(source.map_or(0, |source| source.log.position()));
         let known = estimate(case, own, own.timeline(), position).at_least.filter(|loss| loss.amount() > 0);
         let exceeding = known.filter(|loss| loss.exceeds(case.op().maximum_lag));
-        Ok(Unseen {
+        Ok(UnreachableRisks {
             estimate: known.map(|loss| Estimate { at_least: Some(loss), doubt: None }),
             hazards: Vec::from_iter(exceeding.map(|loss| Hazard::Loss { at_least: Some(loss.amount()) })),
-            ..Unseen::default()
+            ..UnreachableRisks::default()
         })
     }
 
@@ -334,16 +335,16 @@ impl<'a> Lineup<'a> {
     }
 
     /// The source, if the candidate takes over all of its commits.
-    fn handover(&self) -> Option<Seen<'a>> {
+    fn handover(&self) -> Option<Reachable<'a>> {
         self.source.filter(|(id, _)| !self.is_ahead(*id))
     }
 
     /// The source, if the candidate has yet to get some of its commits, or may have to.
-    fn pending(&self) -> Option<Seen<'a>> {
+    fn pending(&self) -> Option<Reachable<'a>> {
         self.handover().filter(|(_, source)| !has_all_of(self.candidate.1, source))
     }
 
-    fn primaries(&self) -> impl Iterator<Item = Seen<'a>> {
+    fn primaries(&self) -> impl Iterator<Item = Reachable<'a>> {
         self.case.others(self.candidate.0).filter(|(_, state)| state.is_primary())
     }
 
@@ -410,7 +411,7 @@ impl<'a> Lineup<'a> {
         }
     }
 
-    fn plan(&self, unseen: &Unseen<'_>) -> Result<Verdict, Verdict> {
+    fn plan(&self, unseen: &UnreachableRisks<'_>) -> Result<Verdict, Verdict> {
         let (case, (id, own)) = (self.case, self.candidate);
         let preparation = self.preparation(unseen);
         let mut plan = Plan {
@@ -487,7 +488,7 @@ impl<'a> Lineup<'a> {
     }
 
     /// The steps before the last check. None if the candidate is the only possible writer already.
-    fn preparation(&self, unseen: &Unseen<'_>) -> Vec<Step> {
+    fn preparation(&self, unseen: &UnreachableRisks<'_>) -> Vec<Step> {
         let (case, (id, own)) = (self.case, self.candidate);
         let pending = self.pending().map(|(source, _)| source);
         let mut steps = Vec::new();
@@ -509,7 +510,7 @@ impl<'a> Lineup<'a> {
 
     fn how(&self) -> How {
         let own = self.candidate.1;
-        let is_proven = |(_, writer): Seen<'_>| has_all_of(own, writer);
+        let is_proven = |(_, writer): Reachable<'_>| has_all_of(own, writer);
         match own.record.as_ref() {
             Some(record) if self.is_completed() && record.key == self.case.request.key => How::Earlier,
             _ if self.ahead.is_empty() && self.writer().is_some_and(is_proven) => How::Handover,

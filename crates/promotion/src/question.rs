@@ -9,16 +9,16 @@ use super::estimate::{Doubt, Estimate};
 use super::history::Surplus;
 use super::loss::{amount, lsn, whole_seconds};
 use super::request::Case;
-use super::snapshot::{Log, Role, Seen, ServerId, State};
-use super::unseen::Unseen;
+use super::snapshot::{Log, Reachable, Role, ServerId, State};
+use super::unseen::UnreachableRisks;
 
 /// The question before a promotion. `ahead`: the reachable servers with commits that the candidate lacks.
 pub(super) fn promotion(
     case: Case<'_>,
-    (id, candidate): Seen<'_>,
-    unseen: &Unseen<'_>,
-    ahead: &[(Seen<'_>, Surplus)],
-    prospect: impl Fn(Seen<'_>) -> Prospect,
+    (id, candidate): Reachable<'_>,
+    unseen: &UnreachableRisks<'_>,
+    ahead: &[(Reachable<'_>, Surplus)],
+    prospect: impl Fn(Reachable<'_>) -> Prospect,
 ) -> String {
     let new = case.name(id);
     let mut text = suspects(case, &new, unseen);
@@ -29,7 +29,7 @@ pub(super) fn promotion(
     }
     text.extend(unseen.estimate.iter().flat_map(|estimate| loss(case, &new, estimate)));
     text.extend(ahead.iter().map(|(server, surplus)| format!("{}.", more(case, *server, *surplus, &new))));
-    let is_better = |((other, state), surplus): &&(Seen<'_>, Surplus)| {
+    let is_better = |((other, state), surplus): &&(Reachable<'_>, Surplus)| {
         state.role == Role::Standby && matches!(surplus, Surplus::Known(_)) && !case.is_own(*other)
     };
     let best = ahead.iter().filter(is_better).max_by_key(|(_, surplus)| *surplus);
@@ -54,7 +54,7 @@ fn alternative(case: Case<'_>, id: ServerId, prospect: Prospect) -> String {
     }
 }
 
-fn suspects(case: Case<'_>, new: &str, unseen: &Unseen<'_>) -> Vec<String> {
+fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<String> {
     let absent = || case.snapshot.absent().filter(|(id, _)| unseen.suspects.contains(id));
     let mut text: Vec<String> = absent()
         .map(|(id, absence)| format!("{} cannot be reached to be fenced: {}.", case.name(id), absence.why))

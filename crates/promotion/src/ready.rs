@@ -9,7 +9,7 @@ use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, Finding};
 
 use super::history::newest_primary;
 use super::request::{Case, Request};
-use super::snapshot::{Concern, Defect, Log, Role, Seen, ServerId, Snapshot, Stream};
+use super::snapshot::{Concern, Defect, Log, Reachable, Role, ServerId, Snapshot, Stream};
 use super::verdict::{Refusal, Verdict};
 use super::{amount, assess};
 
@@ -127,7 +127,7 @@ fn trial<'a>(op: &'a DatabaseOp, snapshot: &Snapshot) -> Request<'a> {
 /// The server of a region that an execution would choose now: the first standby that replicates and can be promoted.
 fn candidate(case: Case<'_>, region: &str) -> Option<ServerId> {
     let servers = case.snapshot.reachable().filter(|(id, _)| case.region(*id) == region);
-    let rank = |(id, state): &Seen<'_>| {
+    let rank = |(id, state): &Reachable<'_>| {
         let is_unfit = state.defects.iter().any(|defect| defect.concern == Concern::Promotion);
         (state.is_primary(), is_unfit, state.stalled.is_some(), *id)
     };
@@ -144,7 +144,7 @@ fn move_to(snapshot: &Snapshot, op: &DatabaseOp, id: ServerId) -> Verdict {
     assess(&snapshot, &trial(&op, &snapshot))
 }
 
-fn lag(case: Case<'_>, (id, standby): Seen<'_>, writer: &Log) -> Option<String> {
+fn lag(case: Case<'_>, (id, standby): Reachable<'_>, writer: &Log) -> Option<String> {
     let op = case.op();
     let behind = writer.position().saturating_sub(standby.log.position());
     let size =
@@ -158,7 +158,7 @@ fn lag(case: Case<'_>, (id, standby): Seen<'_>, writer: &Log) -> Option<String> 
 }
 
 /// The standbys that a move leaves at the old writer.
-fn left_standbys(case: Case<'_>, writer: Option<Seen<'_>>) -> Option<String> {
+fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String> {
     let (op, (writer, _)) = (case.op(), writer?);
     let is_repointed =
         op.spanning_patroni().is_some() || op.mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());

@@ -6,7 +6,7 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, Retry, Statement};
 
 use super::record::Record;
-use super::snapshot::{Absence, Concern, Defect, Role, Seen, ServerId, Snapshot, State};
+use super::snapshot::{Absence, Concern, Defect, Reachable, Role, ServerId, Snapshot, State};
 use super::verdict::{Refusal, Step, Verdict};
 
 /// One attempt of a stage or an obligation.
@@ -77,12 +77,12 @@ impl<'a> Case<'a> {
     }
 
     /// All other servers that answer.
-    pub fn others(self, id: ServerId) -> impl Iterator<Item = Seen<'a>> + Clone {
+    pub fn others(self, id: ServerId) -> impl Iterator<Item = Reachable<'a>> + Clone {
         self.snapshot.reachable().filter(move |(other, _)| *other != id)
     }
 
     /// The server to promote: the one that the plan has fixed, or the one that Patroni has chosen in the region.
-    pub fn candidate(self) -> Result<Seen<'a>, Verdict> {
+    pub fn candidate(self) -> Result<Reachable<'a>, Verdict> {
         let op = self.op();
         let is_meant =
             |id: ServerId| self.is_own(id) && (op.patroni.is_some() || op.candidate() == Some(&op.nodes[id]));
@@ -125,7 +125,7 @@ impl<'a> Case<'a> {
     }
 
     /// The defects of a server with any of these concerns.
-    pub fn defects(self, (id, state): Seen<'_>, concerns: &[Concern]) -> Vec<Refusal> {
+    pub fn defects(self, (id, state): Reachable<'_>, concerns: &[Concern]) -> Vec<Refusal> {
         let defects = state.defects.iter().filter(|defect| concerns.contains(&defect.concern));
         defects.map(|defect| self.refusal(id, defect)).collect()
     }
@@ -156,7 +156,7 @@ pub(super) fn none_of(refusals: Vec<Refusal>) -> Result<(), Verdict> {
 
 impl Case<'_> {
     /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none is known.
-    pub fn detachment(self, standby: Seen<'_>, primary: ServerId) -> Option<(ServerId, String)> {
+    pub fn detachment(self, standby: Reachable<'_>, primary: ServerId) -> Option<(ServerId, String)> {
         let mut chain = self.snapshot.chain(standby);
         if let Some(stalled) = chain.find_map(|(id, state)| Some((id, state.stalled.clone()?))) {
             return Some(stalled);
@@ -180,7 +180,7 @@ impl Case<'_> {
     }
 
     /// Whether a server accepts writes while the daemon knows of another writer, and no promotion decides between them.
-    pub fn is_usurper(self, (id, state): Seen<'_>) -> bool {
+    pub fn is_usurper(self, (id, state): Reachable<'_>) -> bool {
         let is_recorded = state.record.as_ref().is_some_and(|record| {
             !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
         });
@@ -204,7 +204,7 @@ impl Case<'_> {
 
     /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
     /// answer are its standbys.
-    pub fn is_current_writer(self, (id, state): Seen<'_>) -> bool {
+    pub fn is_current_writer(self, (id, state): Reachable<'_>) -> bool {
         let undisputed = self.all_answer()
             || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
         undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))

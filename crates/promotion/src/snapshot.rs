@@ -323,4 +323,4 @@ impl Log {
 }
 
 /// A reachable server and its state.
-pub(super) type Seen<'a> = (ServerId, &'a State);
+pub(super) type Reachable<'a> = (ServerId, &'a State);

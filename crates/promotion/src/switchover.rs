@@ -11,7 +11,7 @@ use super::confirm;
 use super::loss::Loss;
 use super::members::{Member, Next};
 use super::request::{Case, none_of};
-use super::snapshot::{Concern, Log, Role, Seen};
+use super::snapshot::{Concern, Log, Reachable, Role};
 use super::verdict::{Admission, Awaited, How, Plan, Step, Verdict};
 
 pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
@@ -64,7 +64,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
 }
 
 /// The primary in another region that holds the leader key.
-fn leader_elsewhere(case: Case<'_>) -> Option<Seen<'_>> {
+fn leader_elsewhere(case: Case<'_>) -> Option<Reachable<'_>> {
     let leaders = case
         .snapshot
         .reachable()
@@ -74,7 +74,7 @@ fn leader_elsewhere(case: Case<'_>) -> Option<Seen<'_>> {
 
 fn admit(
     case: Case<'_>,
-    leader @ (id, state): Seen<'_>,
+    leader @ (id, state): Reachable<'_>,
     member: &Member,
     asked: bool,
 ) -> Result<Verdict, Verdict> {

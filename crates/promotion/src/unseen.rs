@@ -15,7 +15,7 @@ use pointsman_workflow::{Hazard, Retry};
 use super::describe;
 use super::estimate::{Doubt, Estimate, estimate};
 use super::request::Case;
-use super::snapshot::{Log, Role, Seen, ServerId, Stream};
+use super::snapshot::{Log, Reachable, Role, ServerId, Stream};
 use super::verdict::{Awaited, Step, Verdict};
 
 /// How long the reply of a writer that is alive may take.
@@ -23,7 +23,7 @@ const REPLY_TIME: Duration = Duration::from_secs(2);
 
 /// The risks that unreachable servers cause.
 #[derive(Default)]
-pub(super) struct Unseen<'a> {
+pub(super) struct UnreachableRisks<'a> {
     /// The servers that may be writers.
     pub suspects: Vec<ServerId>,
     /// Guards will stop all suspects in other regions.
@@ -51,9 +51,13 @@ impl Stream {
     }
 }
 
-impl<'a> Unseen<'a> {
+impl<'a> UnreachableRisks<'a> {
     /// `source`: the primary whose log the candidate has, if it answers. It is not known to be the last writer.
-    pub fn assess(case: Case<'a>, candidate: Seen<'a>, source: Option<Seen<'_>>) -> Result<Self, Verdict> {
+    pub fn assess(
+        case: Case<'a>,
+        candidate: Reachable<'a>,
+        source: Option<Reachable<'_>>,
+    ) -> Result<Self, Verdict> {
         let (op, absent) = (case.op(), case.snapshot.absent());
         if let Some((id, absence)) = absent.clone().find(|(_, absence)| absence.denied) {
             let why = format!("{} may be the writer and cannot be fenced: {}", case.name(id), absence.why);
@@ -160,7 +164,11 @@ fn connected(case: Case<'_>) -> Vec<(ServerId, &Stream)> {
     standbys.filter_map(|(id, state)| Some((id, state.stream.as_ref()?))).collect()
 }
 
-fn loss(case: Case<'_>, own @ (_, candidate): Seen<'_>, source: Option<Seen<'_>>) -> Option<Estimate> {
+fn loss(
+    case: Case<'_>,
+    own @ (_, candidate): Reachable<'_>,
+    source: Option<Reachable<'_>>,
+) -> Option<Estimate> {
     let is_usurped = case.is_usurper(source.unwrap_or(own));
     let source = source.map(|(_, source)| source);
     let (timeline, position) = (candidate.timeline(), candidate.log.position());

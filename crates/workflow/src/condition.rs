@@ -87,29 +87,29 @@ impl Only {
     /// Why the stage is skipped if the source region has this health; `None` if the stage runs.
     pub fn unless(&self, region: &str, health: Health) -> Option<String> {
         let wanted = self.health.is_empty() || self.health.contains(&health);
-        (!wanted).then(|| format!("only if {region} is {}, and it is {health}", self.health_words()))
+        (!wanted).then(|| format!("only if {region} is {}, and it is {health}", self.describe_health()))
     }
 
     /// Describes the condition. `stage` returns the name of the stage at a position.
-    pub fn words(&self, stage: impl Fn(usize) -> String) -> String {
-        let mut words = Vec::new();
+    pub fn describe(&self, stage: impl Fn(usize) -> String) -> String {
+        let mut description = Vec::new();
         if !self.health.is_empty() {
-            words.push(format!("the region that is left is {}", self.health_words()));
+            description.push(format!("the region that is left is {}", self.describe_health()));
         }
         if !self.failed.is_empty() {
             let names: Vec<String> = self.failed.iter().map(|at| format!("`{}`", stage(*at))).collect();
-            words.push(format!("{} has failed", names.join(" or ")));
+            description.push(format!("{} has failed", names.join(" or ")));
         }
         if !self.ended.is_empty() {
             let ends: Vec<&str> = self.ended.iter().map(|end| end.word()).collect();
-            words.push(format!("the execution has {}", ends.join(" or ")));
+            description.push(format!("the execution has {}", ends.join(" or ")));
         }
-        format!("only if {}", words.join(" and "))
+        format!("only if {}", description.join(" and "))
     }
 
-    fn health_words(&self) -> String {
-        let words: Vec<&str> = self.health.iter().map(|health| health.word()).collect();
-        words.join(" or ")
+    fn describe_health(&self) -> String {
+        let description: Vec<&str> = self.health.iter().map(|health| health.word()).collect();
+        description.join(" or ")
     }
 }
 
@@ -118,10 +118,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_condition_in_words() {
+    fn describes_a_condition() {
         let only = Only { failed: vec![0, 2], ended: vec![End::Failed, End::Cancelled], ..Only::default() };
-        let words = only.words(|at| format!("s{at}"));
-        assert_eq!(words, "only if `s0` or `s2` has failed and the execution has failed or cancelled");
+        let description = only.describe(|at| format!("s{at}"));
+        assert_eq!(description, "only if `s0` or `s2` has failed and the execution has failed or cancelled");
         let only = Only { health: vec![Health::Unreachable], ..Only::default() };
         assert_eq!(only.unless("fra", Health::Unreachable), None);
         assert_eq!(

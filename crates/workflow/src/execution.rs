@@ -37,15 +37,15 @@ pub(super) struct Execution {
     pub hold: Option<Hold>,
     pub ending: Option<Ending>,
     /// The order that the observations justify without an operator. It is not in the journal yet.
-    pub relief: Option<Relief>,
+    pub automatic_order: Option<AutomaticOrder>,
     /// Why the execution stays open although the reason for its start is gone.
     pub stays_because: Option<String>,
     /// The workflow that this execution keeps from starting, and the region it would start for.
-    pub in_the_way_of: Option<(String, String)>,
+    pub blocks: Option<(String, String)>,
     /// When the execution's timeout started.
     clock: Mono,
     /// When the execution must be evaluated again; a time in the past means now.
-    pub look_at: Mono,
+    pub evaluate_at: Mono,
 }
 
 /// Why a whole execution is paused.
@@ -67,7 +67,7 @@ pub(super) enum Ending {
 }
 
 /// The inputs of a decision other than the state of the execution.
-pub(super) struct Around<'a> {
+pub(super) struct Context<'a> {
     pub now: Mono,
     /// The epoch of this process. Calls of an earlier epoch get no answer.
     pub epoch: u64,
@@ -110,11 +110,11 @@ impl Execution {
             stages,
             hold: None,
             ending: None,
-            relief: None,
+            automatic_order: None,
             stays_because: None,
-            in_the_way_of: None,
+            blocks: None,
             clock: now,
-            look_at: now,
+            evaluate_at: now,
         }
     }
 
@@ -144,9 +144,9 @@ impl Execution {
     /// Computes the next actions from the state alone. Records come in this order: answers, timeouts, the end, new
     /// calls. Each kind is applied before the next kind is computed, so that no record depends on a record that may not
     /// become durable.
-    pub fn next(&self, around: &mut Around<'_>) -> Next {
+    pub fn next(&self, context: &mut Context<'_>) -> Next {
         let mut next = Next::default();
-        self.hear(around, &mut next);
+        self.record_answers(context, &mut next);
         self.owe(&mut next);
         if next.records.is_empty() {
             // An ending execution skips no more stages, but still gives up those whose outcome is
@@ -155,29 +155,29 @@ impl Execution {
             next.records.extend(given_up.find_map(|stage| stage.give_up(self.subject(stage))));
         }
         if next.records.is_empty() {
-            next.records.extend(self.relieve());
+            next.records.extend(self.automatic_order_record());
         }
-        if next.records.is_empty() && around.open {
-            self.expire(around, &mut next);
+        if next.records.is_empty() && context.open {
+            self.expire(context, &mut next);
         }
         if next.records.is_empty() && self.is_over() {
             next.records.push(Record::Settled(Box::new(self.view(None))));
         }
-        if next.records.is_empty() && around.plan {
-            self.intend(around, &mut next);
+        if next.records.is_empty() && context.plan {
+            self.intend(context, &mut next);
         }
-        if around.open {
-            self.call(around, &mut next);
+        if context.open {
+            self.call(context, &mut next);
         }
         next
     }
 
     /// Records answers that are not in the journal yet, and answers that will never come.
-    fn hear(&self, around: &mut Around<'_>, next: &mut Next) {
+    fn record_answers(&self, context: &mut Context<'_>, next: &mut Next) {
         for stage in &self.stages {
             let (intent, act) = match &stage.phase {
                 Phase::Running { intent } => (*intent, Act::Apply),
-                Phase::Looking { apply, intent } => {
+                Phase::Checking { apply, intent } => {
                     if let Some(outcome) = stage.in_flight.answer(*apply) {
                         next.records.push(self.answer(
                             stage,
@@ -185,7 +185,7 @@ impl Execution {
                             Act::Apply,
                             outcome.clone(),
                             false,
-                            around,
+                            context,
                         ));
                         continue;
                     }
@@ -199,42 +199,42 @@ impl Execution {
                             Act::Apply,
                             outcome.clone(),
                             false,
-                            around,
+                            context,
                         ));
                     }
                     continue;
                 }
                 _ => continue,
             };
-            if intent.epoch != around.epoch {
+            if intent.epoch != context.epoch {
                 // Another site may still be making this call, so it counts as lost only after it must have been
                 // aborted.
                 let over =
-                    around.inherited.map(|since| since + stage.plan.policy.attempt_timeout + CLOSE_MAX);
+                    context.inherited.map(|since| since + stage.plan.policy.attempt_timeout + CLOSE_MAX);
                 if let Some(over) = over.filter(|over| {
-                    act == Act::Apply && around.now < *over && !stage.plan.op.refuses_old_tokens()
+                    act == Act::Apply && context.now < *over && !stage.plan.op.refuses_old_tokens()
                 }) {
                     next.wake(over);
                     continue;
                 }
                 let reason = "the daemon was restarted before the answer came".to_owned();
                 let outcome = Outcome::Unknown { reason, shut: None };
-                next.records.push(self.answer(stage, intent.index, act, outcome, true, around));
+                next.records.push(self.answer(stage, intent.index, act, outcome, true, context));
             } else if let Some(outcome) = stage.in_flight.answer(intent.index) {
-                next.records.push(self.answer(stage, intent.index, act, outcome.clone(), false, around));
+                next.records.push(self.answer(stage, intent.index, act, outcome.clone(), false, context));
             } else if let Some(overdue) = stage.in_flight.overdue(intent.index) {
-                if around.now >= overdue {
+                if context.now >= overdue {
                     let outcome =
                         Outcome::Unknown { reason: "the agent never answered".to_owned(), shut: None };
-                    next.records.push(self.answer(stage, intent.index, act, outcome, false, around));
+                    next.records.push(self.answer(stage, intent.index, act, outcome, false, context));
                 } else {
                     next.wake(overdue);
                 }
-            } else if !self.has_turn(stage) && act == Act::Apply {
+            } else if !self.is_in_active_part(stage) && act == Act::Apply {
                 // The call was certainly never dispatched: only this process could have dispatched it.
                 let reason = "not started: the execution is ending".to_owned();
                 let outcome = Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
-                next.records.push(self.answer(stage, intent.index, act, outcome, true, around));
+                next.records.push(self.answer(stage, intent.index, act, outcome, true, context));
             }
         }
     }
@@ -255,21 +255,21 @@ impl Execution {
         act: Act,
         outcome: Outcome,
         lost: bool,
-        around: &mut Around<'_>,
+        context: &mut Context<'_>,
     ) -> Record {
-        let then = stage.judge(act, &outcome, lost, around.now, around.rng);
+        let then = stage.judge(act, &outcome, lost, context.now, context.rng);
         Record::Answer(Box::new(Answer { of: self.subject(stage), intent, outcome, then, lost }))
     }
 
     /// Records timeouts that have expired. Timeouts do not run while the execution waits for an operator.
-    fn expire(&self, around: &Around<'_>, next: &mut Next) {
-        let disarmed = !around.armed && self.stages.iter().any(changes_role);
+    fn expire(&self, context: &Context<'_>, next: &mut Next) {
+        let disarmed = !context.armed && self.stages.iter().any(changes_role);
         if self.held() || disarmed {
             return;
         }
-        for stage in self.stages.iter().filter(|stage| self.has_turn(stage)) {
+        for stage in self.stages.iter().filter(|stage| self.is_in_active_part(stage)) {
             let Some(deadline) = stage.deadline().filter(|_| stage.can_expire()) else { continue };
-            if around.now >= deadline {
+            if context.now >= deadline {
                 next.records.push(Record::Expired(Expired { of: self.subject(stage) }));
             } else {
                 next.wake(deadline);
@@ -279,7 +279,7 @@ impl Execution {
             return;
         }
         let deadline = self.clock + self.plan.timeout;
-        if around.now >= deadline {
+        if context.now >= deadline {
             next.records.push(Record::Expired(Expired { of: Subject::Execution(self.id.clone()) }));
         } else {
             next.wake(deadline);
@@ -287,11 +287,11 @@ impl Execution {
     }
 
     /// Records the intents of calls that may be made now. A call is made once its intent is durable.
-    fn intend(&self, around: &Around<'_>, next: &mut Next) {
+    fn intend(&self, context: &Context<'_>, next: &mut Next) {
         let held = self.held();
         for stage in &self.stages {
             let act = match &stage.phase {
-                Phase::Waiting | Phase::Backoff { .. } if !around.armed && changes_role(stage) => continue,
+                Phase::Waiting | Phase::Backoff { .. } if !context.armed && changes_role(stage) => continue,
                 Phase::Waiting if !held && self.may_start(stage) => {
                     if let Some(why) = self.not_needed(stage) {
                         let (of, what, by) = (self.subject(stage), Word::Skip, By::itself(&why));
@@ -300,8 +300,8 @@ impl Execution {
                     }
                     Act::Apply
                 }
-                Phase::Backoff { until } if !held && self.has_turn(stage) => {
-                    if around.now < *until {
+                Phase::Backoff { until } if !held && self.is_in_active_part(stage) => {
+                    if context.now < *until {
                         next.wake(*until);
                         continue;
                     }
@@ -309,7 +309,7 @@ impl Execution {
                 }
                 // A check changes nothing, and the end of the execution waits for its result.
                 Phase::Uncertain { until, .. } => {
-                    if around.now < *until {
+                    if context.now < *until {
                         next.wake(*until);
                         continue;
                     }
@@ -324,15 +324,17 @@ impl Execution {
     }
 
     /// Dispatches the calls whose intent is durable and that were not dispatched yet.
-    fn call(&self, around: &Around<'_>, next: &mut Next) {
+    fn call(&self, context: &Context<'_>, next: &mut Next) {
         for (position, stage) in self.stages.iter().enumerate() {
             let (intent, act) = match &stage.phase {
-                Phase::Running { .. } if !around.armed && changes_role(stage) => continue,
-                Phase::Running { intent } if self.has_turn(stage) && !self.held() => (*intent, Act::Apply),
-                Phase::Looking { intent, .. } => (*intent, Act::Observe),
+                Phase::Running { .. } if !context.armed && changes_role(stage) => continue,
+                Phase::Running { intent } if self.is_in_active_part(stage) && !self.held() => {
+                    (*intent, Act::Apply)
+                }
+                Phase::Checking { intent, .. } => (*intent, Act::Observe),
                 _ => continue,
             };
-            if intent.epoch != around.epoch || stage.in_flight.overdue(intent.index).is_some() {
+            if intent.epoch != context.epoch || stage.in_flight.overdue(intent.index).is_some() {
                 continue;
             }
             let call = Call {
@@ -342,7 +344,7 @@ impl Execution {
                 act,
                 token: intent,
                 op: stage.plan.op.clone(),
-                timeout: stage.call_timeout(act, around.now),
+                timeout: stage.call_timeout(act, context.now),
                 began: stage.began,
                 approved: stage.approved,
                 asked: stage.asked.clone(),
@@ -395,11 +397,11 @@ impl Execution {
         for stage in &mut self.stages {
             let since = stage.waits_since.unwrap_or(stamp.at);
             stage.waits_since = stage.waits_for_operator().then_some(since);
-            stage.settled_itself = None;
+            stage.obsolete_question = None;
         }
         // The next comparison with observations computes these again.
-        (self.relief, self.stays_because) = (None, None);
-        self.look_at = Mono::default();
+        (self.automatic_order, self.stays_because) = (None, None);
+        self.evaluate_at = Mono::default();
         Ok(())
     }
 
@@ -415,7 +417,7 @@ impl Execution {
                 let need = &self.stages[*need].plan.name;
                 return Err(Illegal(format!("`{name}` cannot begin before `{need}` is settled")));
             }
-            if !self.has_turn(stage) {
+            if !self.is_in_active_part(stage) {
                 return Err(Illegal(format!("`{name}` cannot begin: `{}` is not at it", self.id)));
             }
         }
@@ -430,12 +432,12 @@ impl Execution {
             OnFailure::Rollback => true,
             OnFailure::Continue | OnFailure::Pause => return,
         };
-        if let Some(moved) = self.past_return().filter(|_| undone && self.ending.is_none()) {
+        if let Some(moved) = self.irreversible_stage().filter(|_| undone && self.ending.is_none()) {
             let why = format!("nothing is undone, because `{}` may have moved a writer", moved.plan.name);
             self.stages[failed].needs_operator(&why);
             return;
         }
-        let why = self.stages[failed].words.clone();
+        let why = self.stages[failed].description.clone();
         self.ending.get_or_insert(Ending::Failed { stage: stage.clone(), why, undone });
     }
 
@@ -457,7 +459,7 @@ impl Execution {
     }
 
     /// Extends all timeouts by a span during which no work was allowed.
-    pub fn excuse(&mut self, span: Duration) {
+    pub fn extend_timeouts(&mut self, span: Duration) {
         self.clock = self.clock + span;
         for stage in &mut self.stages {
             stage.clock = stage.clock.map(|clock| clock + span);
@@ -487,11 +489,11 @@ impl std::fmt::Display for Hold {
 
 /// An order that the observations justify without an operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Relief {
+pub(super) enum AutomaticOrder {
     /// No decision is needed any more: the execution ends. Holds the reason.
     Ends(String),
     /// The stage checks again whether it must ask. Holds its position and the reason.
-    AsksAnew(usize, String),
+    AsksAgain(usize, String),
     /// A stage's unknown outcome is clear now: it was not done. Holds its position and the reason.
     NotDone(usize, String),
 }

@@ -42,7 +42,7 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
     // Observations that are older than the last attempt's result do not show it.
     let news = each.done.max(each.shut.as_ref().map(|shut| shut.since));
     let Some(seen) = all.databases.get(name).filter(|seen| seen.asked > news) else {
-        return unseen(name, each, all, view);
+        return unobserved(name, each, all, view);
     };
     let writers: Vec<_> = seen.writers().collect();
     match writers.as_slice() {
@@ -62,7 +62,7 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
             let old = each.unfenced.as_deref().filter(out_of_sight).map(unfenced).unwrap_or_default();
             format!("Applications can write to `{name}` in {region} since {since}{gap}{old}")
         }
-        [] => nobody(name, each, (seen, all), view),
+        [] => without_writer(name, each, (seen, all), view),
         several => {
             let regions: Vec<_> = several.iter().map(|(region, _)| *region).collect();
             format!(
@@ -77,7 +77,12 @@ fn unfenced(old: &str) -> String {
     format!("; {old} could not be fenced, and clients that reach it may still write there")
 }
 
-fn nobody(name: &str, each: &Move, (seen, all): (&SeenDatabase, &Seen), view: &ExecutionView) -> String {
+fn without_writer(
+    name: &str,
+    each: &Move,
+    (seen, all): (&SeenDatabase, &Seen),
+    view: &ExecutionView,
+) -> String {
     let shut_in =
         |region: &str| each.shut.as_ref().is_some_and(|shut| shut.region.as_deref() == Some(region));
     let mut hidden = false;
@@ -100,11 +105,11 @@ fn nobody(name: &str, each: &Move, (seen, all): (&SeenDatabase, &Seen), view: &E
     if is_silent && view.state.is_over() && each.done.is_some() {
         return who;
     }
-    format!("{who}{}", back(each, all, view))
+    format!("{who}{}", recovery_commands(each, all, view))
 }
 
 /// The line for a database without current observations: what the attempts have reported.
-fn unseen(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String {
+fn unobserved(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String {
     let to = each.to.join(", ");
     match (&each.done, &each.shut) {
         (Some(done), _) => {
@@ -117,7 +122,7 @@ fn unseen(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String {
             let who = format!(
                 "Applications were shut out of `{name}`{place} at {since}, and no other server was promoted"
             );
-            format!("{who}{}", back(each, all, view))
+            format!("{who}{}", recovery_commands(each, all, view))
         }
         (None, None) => format!("The writer of `{name}` was not moved"),
     }
@@ -136,20 +141,22 @@ fn service(name: &str, each: &Move, seen: &Seen, view: &ExecutionView) -> String
         .iter()
         .filter_map(|region| Some((region, seen.regions.get(region).filter(|seen| !seen.health.serves())?)))
         .collect();
-    let words = regions.iter().map(|region| match lost.get(region) {
+    let description = regions.iter().map(|region| match lost.get(region) {
         Some(lost) => format!("{region}, which has been {} since {}", lost.health, moment(lost.since)),
         None => region.clone(),
     });
-    let words = words.collect::<Vec<_>>().join(" and ");
+    let description = description.collect::<Vec<_>>().join(" and ");
     match (regions.is_empty(), lost.is_empty()) {
-        (true, _) => format!("Clients of `{name}` are sent nowhere{}", back(each, seen, view)),
-        (false, true) => format!("Clients of `{name}` are sent to {words}"),
-        (false, false) => format!("Clients of `{name}` are sent to {words}{}", back(each, seen, view)),
+        (true, _) => format!("Clients of `{name}` are sent nowhere{}", recovery_commands(each, seen, view)),
+        (false, true) => format!("Clients of `{name}` are sent to {description}"),
+        (false, false) => {
+            format!("Clients of `{name}` are sent to {description}{}", recovery_commands(each, seen, view))
+        }
     }
 }
 
 /// The commands that recover, each as a sentence of its own. No command targets a lost region.
-fn back(each: &Move, seen: &Seen, view: &ExecutionView) -> String {
+fn recovery_commands(each: &Move, seen: &Seen, view: &ExecutionView) -> String {
     let is_lost = |region: &str| seen.regions.get(region).is_some_and(|seen| !seen.health.serves());
     let mut ways = Vec::new();
     match view.decisions.iter().flat_map(|decision| &decision.commands).next() {

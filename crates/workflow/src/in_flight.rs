@@ -15,7 +15,7 @@ pub(super) struct InFlight {
     /// The intent of the dispatched call, and when its answer is overdue.
     sent: Option<(u64, Mono)>,
     /// An answer, and the intent it answers.
-    heard: Option<(u64, Outcome)>,
+    received: Option<(u64, Outcome)>,
     /// Intent of a call to act that was given up without an answer.
     given_up: Option<u64>,
 }
@@ -35,17 +35,17 @@ impl InFlight {
 
     /// The answer to this intent, if it has come.
     pub fn answer(&self, intent: u64) -> Option<&Outcome> {
-        self.heard.as_ref().filter(|(heard, _)| *heard == intent).map(|(_, outcome)| outcome)
+        self.received.as_ref().filter(|(received, _)| *received == intent).map(|(_, outcome)| outcome)
     }
 
     /// Keeps the first answer to an awaited intent. Returns whether it was kept.
-    pub fn hear(&mut self, intent: u64, outcome: &Outcome) -> bool {
+    pub fn accept_answer(&mut self, intent: u64, outcome: &Outcome) -> bool {
         let certain = matches!(outcome, Outcome::Applied { .. } | Outcome::NotApplied { .. });
         // A late answer to a call that was given up counts only if it is certain.
         if self.answer(intent).is_some() || (self.overdue(intent).is_none() && !certain) {
             return false;
         }
-        self.heard = Some((intent, outcome.clone()));
+        self.received = Some((intent, outcome.clone()));
         true
     }
 
@@ -55,7 +55,7 @@ impl InFlight {
             let unheard = self.overdue(intent).is_some() && self.answer(intent).is_none();
             self.given_up = unheard.then_some(intent);
         }
-        (self.sent, self.heard) = (None, None);
+        (self.sent, self.received) = (None, None);
     }
 
     /// Whether a call to act was given up without an answer. Returns `true` only once.
@@ -65,6 +65,6 @@ impl InFlight {
 
     /// Forgets all calls: their answers are in the journal.
     pub fn settle(&mut self) {
-        (self.sent, self.heard) = (None, None);
+        (self.sent, self.received) = (None, None);
     }
 }

@@ -11,7 +11,7 @@ use super::{Act, DatabaseRole, Jitter, Op, Outcome, Owed, Retry, RetryPolicy, Th
 /// the outage is over.
 pub(super) const DEFER_AFTER: Duration = Duration::from_secs(10);
 /// The minimum number of consecutive inconclusive checks before an operator is asked, even if the stage has timed out.
-pub(super) const LOOKS_MIN: u32 = 5;
+pub(super) const CHECKS_MIN: u32 = 5;
 /// Retry policy of obligations, which are retried for as long as it takes.
 pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: u32::MAX,
@@ -56,18 +56,18 @@ pub fn recovery(op: &Op) -> Recovery {
         // The daemon can always read its own table. Repeating the dial without a check could overwrite a dial that an
         // operator has set in between.
         Op::Dial(_) => Recovery::LookThenAsk,
-        Op::Exec(exec) => by_hand(exec.observe.is_some(), exec.idempotent),
+        Op::Exec(exec) => declared_recovery(exec.observe.is_some(), exec.idempotent),
         // The remote agent remembers the outcome of the call.
         Op::Remote(remote) => match recovery(&remote.op) {
             Recovery::Ask => Recovery::LookThenAsk,
             other => other,
         },
-        Op::Http(http) => by_hand(http.observe.is_some(), http.idempotent),
+        Op::Http(http) => declared_recovery(http.observe.is_some(), http.idempotent),
     }
 }
 
 /// Recovery of `exec` and `http`: only the workflow's author knows whether they can be checked or repeated.
-fn by_hand(observable: bool, idempotent: bool) -> Recovery {
+fn declared_recovery(observable: bool, idempotent: bool) -> Recovery {
     match (observable, idempotent) {
         (true, true) => Recovery::LookThenRedo,
         (true, false) => Recovery::LookThenAsk,
@@ -91,7 +91,7 @@ pub(super) struct Case<'a> {
     /// Attempts so far that count against the maximum, this one included.
     pub tries: u32,
     /// Consecutive inconclusive checks before this one.
-    pub looks: u32,
+    pub inconclusive_checks: u32,
     /// Time since the first call of the stage.
     pub elapsed: Duration,
     /// Time until the stage's timeout.
@@ -104,7 +104,7 @@ pub(super) struct Case<'a> {
 pub(super) fn judge(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
     match outcome {
         Outcome::Applied { .. } => Then::Done,
-        _ if case.act == Act::Observe => look(case, outcome, rng),
+        _ if case.act == Act::Observe => judge_check(case, outcome, rng),
         Outcome::NotApplied { reason, retry: Retry::Never, .. } => Then::Fail { why: reason.clone() },
         Outcome::NotApplied { reason, retry: Retry::Backoff, .. } => again(case, reason, Duration::ZERO, rng),
         Outcome::NotApplied { reason, retry: Retry::After(asked), .. } => again(case, reason, *asked, rng),
@@ -157,8 +157,8 @@ fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
 }
 
 /// Judges a check that found the stage not applied, or that was inconclusive.
-fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
-    let after = case.retry.wait(case.looks + 1, rng);
+fn judge_check(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
+    let after = case.retry.wait(case.inconclusive_checks + 1, rng);
     let redo = recovery(case.op) == Recovery::LookThenRedo;
     match outcome {
         // The check's advice on retrying is ignored: the next attempt finds out.
@@ -166,8 +166,8 @@ fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
         // An unreachable target counts the same for a check as for an attempt.
         Outcome::Unreachable { reason, .. } if deferrable(case.op) => unreachable(case, reason, rng),
         _ if case.lost => Then::Look { after: Duration::ZERO },
-        _ if case.looks + 1 < LOOKS_MIN => Then::Look { after },
-        _ if redo => again(case, &format!("outcome unknown: {}", words(outcome)), Duration::ZERO, rng),
+        _ if case.inconclusive_checks + 1 < CHECKS_MIN => Then::Look { after },
+        _ if redo => again(case, &format!("outcome unknown: {}", outcome_text(outcome)), Duration::ZERO, rng),
         // If the remote agent does not know the outcome by now, it has no way to find out.
         _ if recovery(case.op.itself()) == Recovery::Ask => Then::Unresolved,
         // Keep checking while there is time, because the alternative is to page an operator.
@@ -177,7 +177,7 @@ fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
 }
 
 /// The text that comes with an outcome.
-pub(super) fn words(outcome: &Outcome) -> &str {
+pub(super) fn outcome_text(outcome: &Outcome) -> &str {
     match outcome {
         Outcome::Applied { detail, .. } => detail,
         Outcome::NotApplied { reason, .. }
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn every_op_has_its_way_out_of_not_knowing() {
+    fn every_op_has_a_recovery_for_an_unknown_outcome() {
         let wait = WaitOp {
             step: false,
             until: Until::Elapsed(Duration::ZERO),
@@ -328,7 +328,7 @@ mod tests {
             also_owed: Vec::new(),
         };
         let again = |after| Then::Again { after };
-        let look = |after| Then::Look { after };
+        let judge_check = |after| Then::Look { after };
         let fail = |why: &str| Then::Fail { why: why.to_owned() };
         let (writer, reader) = (database(DatabaseRole::Writer), database(DatabaseRole::Reader));
         let (blind, redo, seen) = (exec(false, false), exec(false, true), exec(true, true));
@@ -337,7 +337,7 @@ mod tests {
             retry: &retry,
             act: Act::Apply,
             tries: 1,
-            looks: 0,
+            inconclusive_checks: 0,
             elapsed: seconds(1),
             left: seconds(599),
             lost: false,
@@ -366,8 +366,8 @@ mod tests {
             (Case { op: &reader, tries: 3, ..base }, dead(), again(seconds(4))),
             (Case { op: &reader, elapsed: seconds(8), tries: 3, ..base }, dead(), again(seconds(2))),
             // unknown
-            (base, unknown(), look(seconds(0))),
-            (Case { op: &seen, ..base }, unknown(), look(seconds(0))),
+            (base, unknown(), judge_check(seconds(0))),
+            (Case { op: &seen, ..base }, unknown(), judge_check(seconds(0))),
             (Case { op: &redo, ..base }, unknown(), again(seconds(1))),
             (
                 Case { op: &redo, tries: 3, ..base },
@@ -380,16 +380,28 @@ mod tests {
             // checks
             (observe, no(Retry::Never), again(seconds(1))),
             (Case { tries: 3, ..observe }, no(Retry::Backoff), fail("given up after 3 attempts: r")),
-            (observe, unknown(), look(seconds(1))),
-            (observe, dead(), look(seconds(1))),
-            (observe, Outcome::Ask { question: why(), hazards: Vec::new(), shut: None }, look(seconds(1))),
-            (observe, Outcome::Stale { reason: why() }, look(seconds(1))),
-            (Case { looks: 9, lost: true, left: seconds(0), ..observe }, unknown(), look(seconds(0))),
-            (Case { looks: 4, ..observe }, unknown(), look(seconds(16))),
-            (Case { looks: 3, left: seconds(0), ..observe }, unknown(), look(seconds(8))),
-            (Case { looks: 4, left: seconds(16), ..observe }, unknown(), Then::Unresolved),
-            (Case { op: &seen, looks: 4, ..observe }, unknown(), again(seconds(1))),
-            (Case { op: &reader, looks: 4, ..observe }, dead(), again(seconds(1))),
+            (observe, unknown(), judge_check(seconds(1))),
+            (observe, dead(), judge_check(seconds(1))),
+            (
+                observe,
+                Outcome::Ask { question: why(), hazards: Vec::new(), shut: None },
+                judge_check(seconds(1)),
+            ),
+            (observe, Outcome::Stale { reason: why() }, judge_check(seconds(1))),
+            (
+                Case { inconclusive_checks: 9, lost: true, left: seconds(0), ..observe },
+                unknown(),
+                judge_check(seconds(0)),
+            ),
+            (Case { inconclusive_checks: 4, ..observe }, unknown(), judge_check(seconds(16))),
+            (
+                Case { inconclusive_checks: 3, left: seconds(0), ..observe },
+                unknown(),
+                judge_check(seconds(8)),
+            ),
+            (Case { inconclusive_checks: 4, left: seconds(16), ..observe }, unknown(), Then::Unresolved),
+            (Case { op: &seen, inconclusive_checks: 4, ..observe }, unknown(), again(seconds(1))),
+            (Case { op: &reader, inconclusive_checks: 4, ..observe }, dead(), again(seconds(1))),
             // the rest
             (base, Outcome::Ask { question: why(), hazards: Vec::new(), shut: None }, Then::Ask),
             (base, Outcome::Stale { reason: why() }, Then::Fenced),

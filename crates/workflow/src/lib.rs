@@ -9,39 +9,39 @@
 //! plan never changes after admission, and replaying a journal never repeats a decision. Records, workflow hashes and
 //! the phrases in `hazard` stay compatible with earlier releases.
 
-mod in_flight;
 mod call;
+mod cause;
 mod condition;
 mod direction;
+mod ends;
 mod engine;
 mod execution;
 mod fence;
 mod file;
 mod hazard;
 mod headline;
-mod moves;
-mod outputs;
+mod in_flight;
 mod judge;
 mod loss;
 mod model;
+mod moves;
 mod obligation;
 mod op;
 mod orders;
+mod outputs;
 mod part;
 mod plan;
 mod planner;
-mod ends;
-mod ready;
 mod progress;
 mod prompt;
+mod ready;
 mod reason;
 mod record;
-mod cause;
 mod seen;
+mod show;
 mod stage;
 mod trace;
 mod view;
-mod show;
 
 pub use call::{Act, Call, ExecutionId, ObligationId, Outcome, Owed, Retry, Shut, Token};
 pub use cause::{By, Cause, Word};

@@ -15,9 +15,9 @@ use pointsman_base::{Mono, Timestamp};
 
 use super::call::ObligationId;
 use super::cause::Word;
-use super::execution::{Around, Next};
+use super::execution::{Context, Next};
 use super::in_flight::InFlight;
-use super::judge::{judge_owed, words};
+use super::judge::{judge_owed, outcome_text};
 use super::record::{Answer, Intent, Order, Record, Stamp, Subject, Then};
 use super::stage::Illegal;
 use super::{Act, Call, ExecutionId, Op, Outcome, Owed, Token};
@@ -44,13 +44,13 @@ pub(super) struct Obligation {
     /// The number of attempts so far.
     pub attempts: u32,
     /// The latest status message.
-    pub words: String,
+    pub description: String,
     phase: Phase,
     /// The target came back during an attempt, so the next attempt starts without a backoff.
-    hurried: bool,
+    skip_backoff: bool,
     pub in_flight: InFlight,
     /// When the obligation must be evaluated again.
-    pub look_at: Mono,
+    pub evaluate_at: Mono,
 }
 
 impl Obligation {
@@ -63,11 +63,11 @@ impl Obligation {
             stage,
             since: stamp.at,
             attempts: 0,
-            words: String::new(),
+            description: String::new(),
             phase: Phase::Idle { act: Act::Apply, until: now },
-            hurried: false,
+            skip_backoff: false,
             in_flight: InFlight::default(),
-            look_at: now,
+            evaluate_at: now,
         }
     }
 
@@ -87,44 +87,44 @@ impl Obligation {
         }
     }
 
-    pub fn next(&self, around: &mut Around<'_>) -> Next {
+    pub fn next(&self, context: &mut Context<'_>) -> Next {
         let mut next = Next::default();
         match &self.phase {
-            Phase::Idle { act, until } if around.plan => {
-                if around.now < *until {
+            Phase::Idle { act, until } if context.plan => {
+                if context.now < *until {
                     next.wake(*until);
                 } else {
                     let attempt = self.attempts + u32::from(*act == Act::Apply);
-                    let (of, heard) = (self.subject(), self.words.clone());
+                    let (of, heard) = (self.subject(), self.description.clone());
                     next.records.push(Record::Intent(Intent { of, act: *act, attempt, heard }));
                 }
             }
             Phase::Running { act, intent } => {
-                if intent.epoch != around.epoch {
+                if intent.epoch != context.epoch {
                     let reason = "the daemon was restarted before the answer came".to_owned();
                     next.records.push(self.answer(
                         *act,
                         intent.index,
                         Outcome::Unknown { reason, shut: None },
                         true,
-                        around,
+                        context,
                     ));
                 } else if let Some(outcome) = self.in_flight.answer(intent.index) {
-                    next.records.push(self.answer(*act, intent.index, outcome.clone(), false, around));
+                    next.records.push(self.answer(*act, intent.index, outcome.clone(), false, context));
                 } else if let Some(overdue) = self.in_flight.overdue(intent.index) {
-                    if around.now >= overdue {
+                    if context.now >= overdue {
                         let reason = "the agent never answered".to_owned();
                         next.records.push(self.answer(
                             *act,
                             intent.index,
                             Outcome::Unknown { reason, shut: None },
                             false,
-                            around,
+                            context,
                         ));
                     } else {
                         next.wake(overdue);
                     }
-                } else if around.open {
+                } else if context.open {
                     next.calls.push((0, self.call(*act, *intent)));
                 }
             }
@@ -133,8 +133,15 @@ impl Obligation {
         next
     }
 
-    fn answer(&self, act: Act, intent: u64, outcome: Outcome, lost: bool, around: &mut Around<'_>) -> Record {
-        let then = judge_owed(&self.owed.op, act, self.attempts, &outcome, around.rng);
+    fn answer(
+        &self,
+        act: Act,
+        intent: u64,
+        outcome: Outcome,
+        lost: bool,
+        context: &mut Context<'_>,
+    ) -> Record {
+        let then = judge_owed(&self.owed.op, act, self.attempts, &outcome, context.rng);
         Record::Answer(Box::new(Answer { of: self.subject(), intent, outcome, then, lost }))
     }
 
@@ -164,8 +171,8 @@ impl Obligation {
     /// Retries the obligation now. This is not a decision, so it is not journaled.
     pub fn nudge(&mut self) {
         match &mut self.phase {
-            Phase::Idle { until, .. } => (*until, self.look_at) = (Mono::default(), Mono::default()),
-            Phase::Running { .. } => self.hurried = true,
+            Phase::Idle { until, .. } => (*until, self.evaluate_at) = (Mono::default(), Mono::default()),
+            Phase::Running { .. } => self.skip_backoff = true,
             Phase::Unresolved => {}
         }
     }
@@ -188,7 +195,7 @@ impl Obligation {
 
     /// Applies a durable record about it. Returns whether the obligation is settled.
     pub fn fold(&mut self, stamp: Stamp, record: &Record, now: Mono) -> Result<bool, Illegal> {
-        self.look_at = Mono::default();
+        self.evaluate_at = Mono::default();
         match record {
             Record::Intent(intent) => {
                 // Earlier records are not read back after a restart, so this one carries the whole state.
@@ -196,7 +203,7 @@ impl Obligation {
                     return Err(Illegal(format!("{} is not idle", self.subject())));
                 };
                 self.attempts = intent.attempt;
-                intent.heard.clone_into(&mut self.words);
+                intent.heard.clone_into(&mut self.description);
                 self.phase = Phase::Running { act: intent.act, intent: stamp.token };
             }
             Record::Answer(answer) => {
@@ -206,7 +213,7 @@ impl Obligation {
                 if intent.index != answer.intent {
                     return Err(Illegal(format!("{} awaits no answer to {}", self.subject(), answer.intent)));
                 }
-                words(&answer.outcome).clone_into(&mut self.words);
+                outcome_text(&answer.outcome).clone_into(&mut self.description);
                 self.in_flight.settle();
                 self.phase = match &answer.then {
                     Then::Done => return Ok(true),
@@ -217,7 +224,7 @@ impl Obligation {
                         return Err(Illegal(format!("{} is only ever tried again", self.subject())));
                     }
                 };
-                if std::mem::take(&mut self.hurried) {
+                if std::mem::take(&mut self.skip_backoff) {
                     self.nudge();
                 }
             }

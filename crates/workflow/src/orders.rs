@@ -26,7 +26,7 @@ impl Execution {
                 Word::Resume => Err(match self.stages.iter().find(|stage| stage.waits_for_operator()) {
                     None => format!("`{}` is not paused", self.id),
                     Some(stage) => {
-                        let commands = stage.choices().iter().map(|word| self.command(*word, stage));
+                        let commands = stage.choices().iter().map(|order| self.command(*order, stage));
                         let (name, state) = (&stage.plan.name, stage.state());
                         let waits = format!(
                             "`{}` waits for an operator's decision on stage `{name}`, which is {state}",
@@ -55,9 +55,9 @@ impl Execution {
                     return Err(format!("`{}` has no stage `{name}`, only {}", self.id, names.join(", ")));
                 };
                 // A stage whose outcome is unknown can still be resolved or checked again while the execution ends.
-                let telling = matches!(what, Word::Applied | Word::NotApplied)
+                let resolves_outcome = matches!(what, Word::Applied | Word::NotApplied)
                     || (what == Word::Retry && self.stages[at].is_open());
-                if self.ending.is_some() && !telling && !self.has_turn(&self.stages[at]) {
+                if self.ending.is_some() && !resolves_outcome && !self.is_in_active_part(&self.stages[at]) {
                     return Err(format!("`{}` is ending", self.id));
                 }
                 self.stages[at].may(what)
@@ -92,7 +92,7 @@ impl Execution {
                 );
                 let commands = waiting.iter().flat_map(|stage| {
                     let name = Some(stage.plan.name.as_str());
-                    stage.choices().iter().map(move |word| command(*word, &self.id.0, name))
+                    stage.choices().iter().map(move |order| command(*order, &self.id.0, name))
                 });
                 Err(lines(&waits, commands))
             }
@@ -115,7 +115,7 @@ impl Execution {
                 stage.order(what, &order.by, at, now)?;
                 // Skipping a stage whose condition does not hold is not an exception.
                 if let Some(why) = not_needed.filter(|_| what == Word::Skip) {
-                    stage.words = why;
+                    stage.description = why;
                     stage.settle(Settled::LeftOut, at);
                 }
             }
@@ -151,7 +151,7 @@ impl Stage {
             Word::Skip => !self.is_open() && !self.is_settled(),
             Word::Applied | Word::NotApplied => matches!(
                 self.phase,
-                Phase::Uncertain { .. } | Phase::Looking { .. } | Phase::Unresolved { .. }
+                Phase::Uncertain { .. } | Phase::Checking { .. } | Phase::Unresolved { .. }
             ),
             Word::Pause | Word::Resume | Word::Cancel => {
                 return Err(format!("{what} is an order for an execution, not for a stage"));
@@ -176,20 +176,20 @@ impl Stage {
             Phase::Uncertain { .. } | Phase::Unresolved { .. } => {
                 &[Word::Retry, Word::Applied, Word::NotApplied]
             }
-            Phase::Looking { .. } => &[Word::Applied, Word::NotApplied],
+            Phase::Checking { .. } => &[Word::Applied, Word::NotApplied],
             Phase::Asking { .. } => &[Word::Approve, Word::Decline, Word::Skip],
             Phase::Declined => &[Word::Approve, Word::Skip],
         }
     }
 
     /// Refuses an order with which one person would bypass an approval that needs several persons.
-    pub fn takes_others(&self, what: Word, by: &By) -> Result<(), String> {
+    pub fn check_enough_approvers(&self, what: Word, by: &By) -> Result<(), String> {
         let name = &self.plan.name;
         match what {
             Word::Approve if self.approvers.iter().any(|approver| approver.person() == by.person()) => {
                 Err(format!("{} has approved `{name}` already: somebody else has to", by.who))
             }
-            Word::Skip if self.takes_several() => {
+            Word::Skip if self.needs_several_approvers() => {
                 Err(format!("`{name}` needs the approval of several persons, so one person cannot skip it"))
             }
             _ => Ok(()),
@@ -197,7 +197,7 @@ impl Stage {
     }
 
     /// Whether the stage is an approval that needs more than one person.
-    pub fn takes_several(&self) -> bool {
+    pub fn needs_several_approvers(&self) -> bool {
         matches!(&self.plan.op, Op::Approval(approval) if approval.persons > 1)
     }
 
@@ -211,8 +211,8 @@ impl Stage {
         if missing > 0 {
             let who = self.approvers.iter().map(|by| by.who.as_str()).collect::<Vec<_>>().join(", ");
             let question = &approval.question;
-            self.words = format!("{question} Approved by {who}; {missing} more must approve");
-            self.phase = Phase::Asking { question: self.words.clone() };
+            self.description = format!("{question} Approved by {who}; {missing} more must approve");
+            self.phase = Phase::Asking { question: self.description.clone() };
         }
         missing > 0
     }
@@ -226,33 +226,34 @@ impl Stage {
         self.approvers.clear();
         match (what, &self.phase) {
             (Word::Retry, Phase::Unresolved { apply } | Phase::Uncertain { apply, .. }) => {
-                self.looks = 0;
+                self.inconclusive_checks = 0;
                 self.clock = self.clock.map(|_| now);
                 self.phase = Phase::Uncertain { apply: *apply, until: now };
             }
             (Word::Approve | Word::Retry | Word::NotApplied, phase) => {
                 // Retrying a stage that asks approves nothing, and withdraws an earlier approval.
-                let anew = what == Word::Retry && matches!(phase, Phase::Asking { .. } | Phase::Declined);
-                self.approved = (self.approved && !anew) || what == Word::Approve;
+                let is_recheck =
+                    what == Word::Retry && matches!(phase, Phase::Asking { .. } | Phase::Declined);
+                self.approved = (self.approved && !is_recheck) || what == Word::Approve;
                 // For a database, "not applied" does not prove that nothing changed: a server may be fenced without a
                 // promotion.
                 self.touched &= what != Word::NotApplied || self.plan.op.database().is_some();
                 // The stage gets all its attempts and its whole timeout again.
-                (self.tries, self.looks, self.clock) = (0, 0, None);
+                (self.tries, self.inconclusive_checks, self.clock) = (0, 0, None);
                 self.phase = Phase::Backoff { until: now };
             }
             (Word::Decline, _) => {
                 self.approved = false;
-                self.words = format!("declined by {by}");
+                self.description = format!("declined by {by}");
                 self.phase = Phase::Declined;
             }
             (Word::Skip, _) => {
-                self.words = format!("skipped by {by}");
+                self.description = format!("skipped by {by}");
                 self.settle(Settled::Skipped, at);
             }
             (Word::Applied, _) => {
                 self.touched = true;
-                self.words = format!("marked as done by {by}");
+                self.description = format!("marked as done by {by}");
                 if let Some(database) = self.plan.op.database()
                     && database.role == DatabaseRole::Writer
                     && database.spanning_patroni().is_none()
@@ -281,6 +282,6 @@ fn vouched_fence(promotion: &DatabaseOp, region: &str) -> Owed {
 }
 
 /// Formats a refusal, followed by the commands that work instead.
-fn lines(words: &str, commands: impl Iterator<Item = String>) -> String {
-    std::iter::once(format!("{words}:")).chain(commands).collect::<Vec<_>>().join("\n  ")
+fn lines(description: &str, commands: impl Iterator<Item = String>) -> String {
+    std::iter::once(format!("{description}:")).chain(commands).collect::<Vec<_>>().join("\n  ")
 }

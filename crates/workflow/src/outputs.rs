@@ -29,7 +29,7 @@ pub(super) fn has_fenced(outputs: &BTreeMap<String, String>) -> bool {
 
 impl Shut {
     /// What an outcome says about applications that are shut out, whether the attempt succeeded or not.
-    pub(super) fn told(outcome: &Outcome, op: &Op, words: &str, at: Timestamp) -> Option<Self> {
+    pub(super) fn reported(outcome: &Outcome, op: &Op, description: &str, at: Timestamp) -> Option<Self> {
         let database = op.database()?;
         if let Outcome::Applied { outputs, .. } = outcome {
             let fenced = database.role == DatabaseRole::Reader && has_fenced(outputs);
@@ -38,21 +38,21 @@ impl Shut {
         }
         match outcome.shut() {
             Some(shut) => Some(shut.clone()),
-            None => Self::from_text(database, words, at),
+            None => Self::from_text(database, description, at),
         }
     }
 
     /// Journals and agents of release 0.1 report a fence only in the outcome's text.
-    fn from_text(database: &DatabaseOp, words: &str, at: Timestamp) -> Option<Self> {
-        let statements = words.split(ALTER).skip(1).filter_map(|rest| {
+    fn from_text(database: &DatabaseOp, description: &str, at: Timestamp) -> Option<Self> {
+        let statements = description.split(ALTER).skip(1).filter_map(|rest| {
             let role = &rest[..identifier(rest)];
             rest[role.len()..].starts_with(LOGIN).then(|| format!("{ALTER}{role}{LOGIN}"))
         });
-        let unlocked = words.contains(WRITES_ON).then(|| WRITES_ON.to_owned());
+        let unlocked = description.contains(WRITES_ON).then(|| WRITES_ON.to_owned());
         let way_back = statements.chain(unlocked).collect::<Vec<_>>().join("; ");
         let named = |region: &&str| {
-            let before = |statement: &&str| words.contains(&format!("{region}: {statement}"));
-            [ALTER, WRITES_ON].iter().any(before) || words.contains(&format!("on {region} ("))
+            let before = |statement: &&str| description.contains(&format!("{region}: {statement}"));
+            [ALTER, WRITES_ON].iter().any(before) || description.contains(&format!("on {region} ("))
         };
         let regions = database.nodes.iter().map(|node| node.region.as_str());
         let region = regions.into_iter().find(named).map(str::to_owned);

@@ -31,7 +31,7 @@ impl Plan {
             let left_out = plan.left_out.clone();
             let mut stage = Stage::new(plan, part);
             if let Some(why) = left_out {
-                stage.words = why;
+                stage.description = why;
                 stage.settle(Settled::LeftOut, at);
             }
             stage
@@ -82,7 +82,7 @@ impl Execution {
     }
 
     /// Whether the part that a stage belongs to is active.
-    pub fn has_turn(&self, stage: &Stage) -> bool {
+    pub fn is_in_active_part(&self, stage: &Stage) -> bool {
         match stage.part {
             Part::Main => self.ending.is_none(),
             Part::Undoes(of) => self.main_is_over() && self.has_to_undo(of),
@@ -97,18 +97,18 @@ impl Execution {
             Part::Undoes(_) => {
                 let before = self.part(|part| matches!(part, Part::Undoes(_)));
                 let mut before = before.take_while(|other| other.plan.name != stage.plan.name);
-                before.all(|other| other.is_settled() || !self.has_turn(other))
+                before.all(|other| other.is_settled() || !self.is_in_active_part(other))
             }
             Part::Main | Part::Finally => true,
         };
         after_others
-            && self.has_turn(stage)
+            && self.is_in_active_part(stage)
             && stage.plan.needs.iter().all(|need| self.stages[*need].is_settled())
     }
 
     /// Whether an operator's decision on a stage makes a difference.
     pub fn concerns(&self, stage: &Stage) -> bool {
-        self.has_turn(stage) || stage.is_open()
+        self.is_in_active_part(stage) || stage.is_open()
     }
 
     /// Whether a stage is shown. A rollback stage is shown only if it has something to roll back.
@@ -131,11 +131,11 @@ impl Execution {
         };
         let holds = (only.failed.is_empty() || only.failed.iter().any(failed))
             && (only.ended.is_empty() || only.ended.contains(&end));
-        (!holds).then(|| only.words(|at| self.stages[at].plan.name.clone()))
+        (!holds).then(|| only.describe(|at| self.stages[at].plan.name.clone()))
     }
 
     /// The stage that may have moved the writer of a database, which rules out a rollback.
-    pub fn past_return(&self) -> Option<&Stage> {
+    pub fn irreversible_stage(&self) -> Option<&Stage> {
         self.main().find(|stage| stage.plan.op.database().is_some() && stage.may_have_moved_a_writer())
     }
 

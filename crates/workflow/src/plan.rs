@@ -151,7 +151,7 @@ impl Plan {
     /// Puts the execution's id into the texts that refer to it. The id is known only once the journal has taken the
     /// plan, because it contains the index of that record.
     pub(super) fn name(&mut self, execution: &ExecutionId) {
-        let value = |word: &str| (word == "execution").then(|| execution.to_string());
+        let value = |placeholder: &str| (placeholder == "execution").then(|| execution.to_string());
         for stage in self.all_stages_mut() {
             template::each_text(&mut stage.op, &mut |text| *text = template::fill(text, &value));
         }

@@ -179,7 +179,7 @@ impl Workflow {
             }
             Spec::Fixed(op) => op.clone(),
         };
-        let value = |word: &str| match word {
+        let value = |placeholder: &str| match placeholder {
             "activate" => Some(config.regions.name(ends.activate).to_string()),
             "deactivate" => Some(config.regions.name(ends.deactivate).to_string()),
             "stage" => Some(stage.name.clone()),

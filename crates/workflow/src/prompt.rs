@@ -8,11 +8,11 @@ use super::Word;
 const REASON: &str = "--reason \"…\"";
 
 /// The command that gives this order to an execution, to one of its stages, or to an obligation.
-pub(super) fn command(word: Word, of: &str, stage: Option<&str>) -> String {
-    let (verb, resolution) = match word {
+pub(super) fn command(order: Word, of: &str, stage: Option<&str>) -> String {
+    let (verb, resolution) = match order {
         Word::Applied => ("resolve", " --as applied"),
         Word::NotApplied => ("resolve", " --as not-applied"),
-        word => (word.word(), ""),
+        order => (order.word(), ""),
     };
     let stage = stage.map_or_else(String::new, |stage| format!(" {}", quoted(stage)));
     format!("pointsman workflow {verb} {}{stage}{resolution} {REASON}", quoted(of))
@@ -25,13 +25,13 @@ pub(super) fn run(workflow: &str, from: &str, to: &str) -> String {
 }
 
 /// Adds options to every `pointsman` command in a text.
-pub fn with_options(words: &str, options: &str) -> String {
+pub fn with_options(description: &str, options: &str) -> String {
     /// Subcommands that talk to the daemon.
     const VERBS: [&str; 5] = ["workflow", "store", "dial", "region", "automation"];
-    let with = |words: String, verb: &&str| {
-        words.replace(&format!("pointsman {verb} "), &format!("pointsman {options}{verb} "))
+    let with = |description: String, verb: &&str| {
+        description.replace(&format!("pointsman {verb} "), &format!("pointsman {options}{verb} "))
     };
-    VERBS.iter().fold(words.to_owned(), with)
+    VERBS.iter().fold(description.to_owned(), with)
 }
 
 /// Quotes a word for the shell if it needs that.

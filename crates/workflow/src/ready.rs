@@ -83,9 +83,9 @@ impl Readiness {
     /// Everything that would stop the workflow, in one line.
     pub fn words(&self) -> String {
         let stops = self.findings.iter().filter(|finding| finding.stops);
-        let words: Vec<String> =
+        let description: Vec<String> =
             stops.map(|finding| format!("{}: {}", finding.stage, finding.what)).collect();
-        words.join("; ")
+        description.join("; ")
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
             sql: sql.into(),
         };
         let findings = [
-            Finding::stops("rights").cure([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
+            Finding::stops("privileges").cure([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
             Finding::advice("slow").cure([say("us", "ALTER c;"), say("eu", "GRANT a;")]),
         ];
         assert_eq!(
@@ -161,7 +161,7 @@ mod tests {
         );
         let at = Timestamp::UNIX_EPOCH;
         let all = Readiness::new("w".into(), at, findings.to_vec(), &BTreeSet::new());
-        assert!(!all.is_ready() && all.words() == ": rights");
+        assert!(!all.is_ready() && all.words() == ": privileges");
         assert!(Readiness { findings: findings[1..].to_vec(), ..all }.is_ready());
     }
 

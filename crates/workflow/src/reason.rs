@@ -16,7 +16,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono};
 
 use super::cause::{By, Cause, Word};
-use super::execution::{Execution, Relief};
+use super::execution::{AutomaticOrder, Execution};
 use super::prompt::command;
 use super::record::{Order, Record, Subject};
 use super::seen::{NodeRole, Seen, SeenNode, moment};
@@ -30,26 +30,26 @@ const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
 
 impl Execution {
     /// Compares the execution with what the daemon observes.
-    pub fn look(&mut self, seen: &Seen, now: Mono) {
+    pub fn observe(&mut self, seen: &Seen, now: Mono) {
         for position in 0..self.stages.len() {
             let answers = self.answers_again(&self.stages[position], seen);
-            self.stages[position].settled_itself = answers.map(|(words, _)| words);
+            self.stages[position].obsolete_question = answers.map(|(description, _)| description);
         }
         self.stays_because = self.stays_because(seen, now);
-        let relief = self.relief(seen, now);
-        if relief != self.relief {
-            self.relief = relief;
-            self.look_at = Mono::default();
+        let automatic_order = self.automatic_order(seen, now);
+        if automatic_order != self.automatic_order {
+            self.automatic_order = automatic_order;
+            self.evaluate_at = Mono::default();
         }
     }
 
     /// Refuses the approval of an obsolete question, and orders that one person may not give alone. This is checked
     /// before an order is journaled, and never on replay.
-    pub fn still_asks(&self, Order { of, what, by }: &Order) -> Result<(), String> {
+    pub fn check_order_is_current(&self, Order { of, what, by }: &Order) -> Result<(), String> {
         let Subject::Stage { stage: name, .. } = of else { return Ok(()) };
         let Some(stage) = self.position(name).map(|position| &self.stages[position]) else { return Ok(()) };
-        stage.takes_others(*what, by)?;
-        match stage.settled_itself.as_ref().filter(|_| *what == Word::Approve) {
+        stage.check_enough_approvers(*what, by)?;
+        match stage.obsolete_question.as_ref().filter(|_| *what == Word::Approve) {
             None => Ok(()),
             Some(why) => Err(format!(
                 "{why}, so there is nothing to approve any more; to continue without an approval: {}",
@@ -58,12 +58,14 @@ impl Execution {
         }
     }
 
-    /// The order that the daemon gives because of `relief`, if that order is still valid.
-    pub fn relieve(&self) -> Option<Record> {
-        let (of, what, why) = match self.relief.as_ref()? {
-            Relief::Ends(why) => (Subject::Execution(self.id.clone()), Word::Cancel, why),
-            Relief::AsksAnew(stage, why) => (self.subject(&self.stages[*stage]), Word::Retry, why),
-            Relief::NotDone(stage, why) => (self.subject(&self.stages[*stage]), Word::NotApplied, why),
+    /// The order that the daemon gives because of `automatic_order`, if that order is still valid.
+    pub fn automatic_order_record(&self) -> Option<Record> {
+        let (of, what, why) = match self.automatic_order.as_ref()? {
+            AutomaticOrder::Ends(why) => (Subject::Execution(self.id.clone()), Word::Cancel, why),
+            AutomaticOrder::AsksAgain(stage, why) => (self.subject(&self.stages[*stage]), Word::Retry, why),
+            AutomaticOrder::NotDone(stage, why) => {
+                (self.subject(&self.stages[*stage]), Word::NotApplied, why)
+            }
         };
         let order = Order { of, what, by: By::itself(why) };
         self.may(&order.of, order.what).is_ok().then_some(Record::Order(order))
@@ -77,7 +79,7 @@ impl Execution {
         Some(format!("{gone}; it stays open, because {} may have changed something", changed.join(", ")))
     }
 
-    fn relief(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+    fn automatic_order(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
         if self.ending.is_some() {
             return self.not_done(seen, now);
         }
@@ -93,10 +95,12 @@ impl Execution {
                         format!(", and the capacity that `{}` has added stays", stage.plan.name)
                     });
                 let room: String = room.collect();
-                return Some(Relief::Ends(format!("{why}; neither a writer nor traffic was moved{room}")));
+                return Some(AutomaticOrder::Ends(format!(
+                    "{why}; neither a writer nor traffic was moved{room}"
+                )));
             }
         }
-        self.asks_anew(seen, now)
+        self.asks_again(seen, now)
     }
 
     /// Why the execution's reason no longer holds, and since when; `None` if it still holds.
@@ -104,13 +108,13 @@ impl Execution {
         let Cause::Flip { region: name, health, generation, .. } = &self.cause else {
             let mut waiting = self.stages.iter().filter(|stage| stage.waits_for_operator()).peekable();
             waiting.peek().filter(|_| self.hold.is_none())?;
-            let mut words = None;
+            let mut description = None;
             for stage in waiting {
                 let (why, since) = self.answers_again(stage, seen)?;
-                words = Some(why).filter(|_| now.since(since) >= LASTING);
-                words.as_ref()?;
+                description = Some(why).filter(|_| now.since(since) >= LASTING);
+                description.as_ref()?;
             }
-            return words;
+            return description;
         };
         let region = seen.regions.get(name)?;
         let since = moment(region.since);
@@ -131,7 +135,7 @@ impl Execution {
     /// Why the execution gives way: after an operator started it, a region was lost for which another workflow must
     /// run.
     fn gives_way(&self, seen: &Seen) -> Option<String> {
-        let (Cause::Person(_), Some((workflow, region))) = (&self.cause, &self.in_the_way_of) else {
+        let (Cause::Person(_), Some((workflow, region))) = (&self.cause, &self.blocks) else {
             return None;
         };
         let lost = seen.regions.get(region).filter(|lost| lost.since > self.started)?;
@@ -196,23 +200,23 @@ impl Execution {
 
     /// Retries a stage whose region is lost but whose old writer is reachable: the writer can be fenced, so no approval
     /// is needed. This does not apply if an operator has declined.
-    fn asks_anew(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+    fn asks_again(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
         let Cause::Flip { region, .. } = &self.cause else { return None };
         let lost = seen.regions.get(region).is_some_and(|region| !region.wavers);
         self.stages.iter().enumerate().filter(|_| lost && !self.held()).find_map(|(position, stage)| {
             let (why, since) = self.answers_again(stage, seen)?;
-            (now.since(since) >= LASTING_IN_A_LOST_REGION).then_some(Relief::AsksAnew(position, why))
+            (now.since(since) >= LASTING_IN_A_LOST_REGION).then_some(AutomaticOrder::AsksAgain(position, why))
         })
     }
 
     /// While the execution is ending: a promotion with an unknown outcome has turned out not to have happened.
-    fn not_done(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+    fn not_done(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
         self.stages.iter().enumerate().find_map(|(position, stage)| {
             match (stage.plan.op.itself(), &stage.phase) {
                 (Op::Database(database), Phase::Unresolved { .. }) => {
                     let region = self.still_writes(database, seen, now)?;
                     let why = format!("applications still write to `{}` in {region}", database.cluster);
-                    Some(Relief::NotDone(position, why))
+                    Some(AutomaticOrder::NotDone(position, why))
                 }
                 _ => None,
             }

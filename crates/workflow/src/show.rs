@@ -50,7 +50,7 @@ impl Execution {
         match (&self.ending, self.is_over()) {
             (Some(Ending::Failed { stage, why, .. }), over) => {
                 let state = if over { State::Failed } else { State::Failing };
-                (state, Some(format!("stage `{stage}` failed: {why}{}", self.undone_words())))
+                (state, Some(format!("stage `{stage}` failed: {why}{}", self.describe_rollback())))
             }
             (Some(Ending::Cancelled(by)), true) => (State::Cancelled, Some(by.to_string())),
             (Some(Ending::Cancelled(by)), false) => (State::Cancelling, Some(by.to_string())),
@@ -65,8 +65,12 @@ impl Execution {
                 }
                 (None, None) => match self.stages.iter().find(|stage| stage.waits_for_operator()) {
                     Some(stage) => {
-                        let why =
-                            format!("stage `{}` is {}: {}", stage.plan.name, stage.state(), stage.words);
+                        let why = format!(
+                            "stage `{}` is {}: {}",
+                            stage.plan.name,
+                            stage.state(),
+                            stage.description
+                        );
                         (State::Paused, Some(why))
                     }
                     None => (State::Running, None),
@@ -76,7 +80,7 @@ impl Execution {
     }
 
     /// What was undone after a failure, and what was not.
-    fn undone_words(&self) -> String {
+    fn describe_rollback(&self) -> String {
         let names = |done: bool| {
             let each = self.stages.iter().enumerate();
             let each = each.filter(|(at, _)| {
@@ -96,7 +100,7 @@ impl Execution {
     fn decisions(&self) -> Vec<Decision> {
         let whole = self.hold.as_ref().map(|hold| {
             let choices = vec![Word::Resume, Word::Cancel];
-            let commands = choices.iter().map(|word| command(*word, &self.id.0, None)).collect();
+            let commands = choices.iter().map(|order| command(*order, &self.id.0, None)).collect();
             Decision { stage: None, what: format!("paused ({hold})"), choices, commands, hazards: Vec::new() }
         });
         let ending = self.ending.is_some() || self.main_is_over();
@@ -104,18 +108,18 @@ impl Execution {
         let stages = self.stages.iter().filter(|stage| stage.waits_for_operator() && self.concerns(stage));
         let stages = stages.map(|stage| {
             let mut choices: Vec<Word> = stage.choices().to_vec();
-            choices.retain(|word| *word != Word::Skip || !stage.takes_several());
-            let mut what = format!("{}: {}", stage.state(), stage.words);
-            if let Some(why) = &stage.settled_itself {
+            choices.retain(|order| *order != Word::Skip || !stage.needs_several_approvers());
+            let mut what = format!("{}: {}", stage.state(), stage.description);
+            if let Some(why) = &stage.obsolete_question {
                 // There is nothing left to approve: the first choice is to check again.
-                choices.retain(|word| *word != Word::Approve);
+                choices.retain(|order| *order != Word::Approve);
                 choices.insert(0, Word::Retry);
                 what.push_str(&format!(" (Since then: {why})"));
             }
             if !ending {
                 choices.push(Word::Cancel);
             }
-            let commands = choices.iter().map(|word| self.command(*word, stage)).collect();
+            let commands = choices.iter().map(|order| self.command(*order, stage)).collect();
             let hazards = stage.hazards.clone().filter(|_| matches!(stage.phase, Phase::Asking { .. }));
             Decision {
                 stage: Some(stage.plan.name.clone()),
@@ -129,9 +133,9 @@ impl Execution {
     }
 
     /// The command that gives this order to a stage. It names the stage only where that is necessary.
-    pub fn command(&self, word: Word, stage: &Stage) -> String {
-        let plain = word == Word::Cancel || self.meant(word).is_ok_and(|of| of == self.subject(stage));
-        command(word, &self.id.0, (!plain).then_some(&stage.plan.name))
+    pub fn command(&self, order: Word, stage: &Stage) -> String {
+        let plain = order == Word::Cancel || self.meant(order).is_ok_and(|of| of == self.subject(stage));
+        command(order, &self.id.0, (!plain).then_some(&stage.plan.name))
     }
 
     fn stage_view(&self, stage: &Stage, now: Option<Now>) -> StageView {
@@ -152,7 +156,7 @@ impl Execution {
             agent: stage.plan.op.agent().to_owned(),
             state: stage.state(),
             attempts: stage.attempts,
-            why: stage.words.clone(),
+            why: stage.description.clone(),
             waits_for,
             began: stage.began,
             ended: stage.ended,
@@ -181,7 +185,7 @@ impl Obligation {
             stage: self.stage.clone(),
             since: self.since,
             attempts: self.attempts,
-            why: self.words.clone(),
+            why: self.description.clone(),
             next,
             waits_for_operator: self.waits_for_operator(),
         }

@@ -11,7 +11,7 @@
 //!      │       │            │              Declined ──approve────┘ │
 //!      │       ▼            └── unknown ─► Uncertain ◄─┐           │
 //!      │    failing                         │          │ inconclusive
-//!      │     ├ continue, abort              └ check ► Looking ─────┤ not applied
+//!      │     ├ continue, abort              └ check ► Checking ────┤ not applied
 //!      │     └ pause ─► Failed ─ retry ─► Backoff      │ │         │
 //!      │                  │ skip                       │ └─► Unresolved ── resolve not applied
 //!      ▼                  ▼                            ▼          │
@@ -19,7 +19,7 @@
 //! ```
 //! Only a check or an operator leads out of *uncertain*. `Fenced` (another owner controls the
 //! target) waits for an operator as `Failed` does; `skip` leads to `Settled` from every state in
-//! which nothing is under way.
+//! which no call is in flight.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,7 +47,7 @@ pub(super) enum Phase {
     /// at `until`.
     Uncertain { apply: u64, until: Mono },
     /// A check of the outcome is in flight.
-    Looking { apply: u64, intent: Token },
+    Checking { apply: u64, intent: Token },
     /// Only an operator can determine whether the stage took effect.
     Unresolved { apply: u64 },
     /// The agent needs an operator's approval to continue.
@@ -96,7 +96,7 @@ pub(super) struct Stage {
     /// Of those, the ones that count against `max_attempts`.
     pub tries: u32,
     /// Consecutive inconclusive checks.
-    pub looks: u32,
+    pub inconclusive_checks: u32,
     /// Whether an operator has approved the agent's question.
     pub approved: bool,
     /// Who has approved it so far, where several persons have to.
@@ -114,7 +114,7 @@ pub(super) struct Stage {
     /// When it ended.
     pub ended: Option<Timestamp>,
     /// The latest status message.
-    pub words: String,
+    pub description: String,
     pub outputs: BTreeMap<String, String>,
     /// Obligations that the stage has left and that have no record of their own yet.
     pub unfenced: Vec<Owed>,
@@ -129,7 +129,7 @@ pub(super) struct Stage {
     /// Since when it has waited for an operator.
     pub waits_since: Option<Timestamp>,
     /// Why the stage's question is obsolete, if it is. This is not journaled.
-    pub settled_itself: Option<String>,
+    pub obsolete_question: Option<String>,
     /// What this process knows beyond the journal; gone after a restart.
     pub in_flight: InFlight,
 }
@@ -142,7 +142,7 @@ impl Stage {
             phase: Phase::Waiting,
             attempts: 0,
             tries: 0,
-            looks: 0,
+            inconclusive_checks: 0,
             approved: false,
             approvers: Vec::new(),
             asked: String::new(),
@@ -151,7 +151,7 @@ impl Stage {
             clock: None,
             began: None,
             ended: None,
-            words: String::new(),
+            description: String::new(),
             outputs: BTreeMap::new(),
             unfenced: Vec::new(),
             touched: false,
@@ -159,7 +159,7 @@ impl Stage {
             shut: None,
             doubtful: false,
             waits_since: None,
-            settled_itself: None,
+            obsolete_question: None,
             in_flight: InFlight::default(),
         }
     }
@@ -176,7 +176,7 @@ impl Stage {
         match self.phase {
             Phase::Running { .. }
             | Phase::Uncertain { .. }
-            | Phase::Looking { .. }
+            | Phase::Checking { .. }
             | Phase::Unresolved { .. } => true,
             Phase::Waiting
             | Phase::Backoff { .. }
@@ -247,21 +247,22 @@ impl Stage {
             retry: &self.plan.policy.retry,
             act,
             tries: self.tries,
-            looks: self.looks,
+            inconclusive_checks: self.inconclusive_checks,
             elapsed,
             left: self.plan.policy.timeout.saturating_sub(elapsed),
             lost,
         };
         let then = judge::judge(&case, outcome, rng);
-        let looked_enough = act == Act::Observe && !lost && self.looks + 1 >= judge::LOOKS_MIN;
+        let checked_enough =
+            act == Act::Observe && !lost && self.inconclusive_checks + 1 >= judge::CHECKS_MIN;
         let then = match then {
             // Further checks would only avoid paging an operator, and this stage never waits for one.
-            Then::Look { .. } if looked_enough && self.plan.policy.on_failure == OnFailure::Continue => {
+            Then::Look { .. } if checked_enough && self.plan.policy.on_failure == OnFailure::Continue => {
                 Then::Unresolved
             }
             then => then,
         };
-        self.without_waiting(then, judge::words(outcome))
+        self.without_waiting(then, judge::outcome_text(outcome))
     }
 
     /// With `on_failure: continue` a stage never waits for an operator, so a decision that needs one becomes a failure.
@@ -292,8 +293,8 @@ impl Stage {
         }
         match &self.phase {
             Phase::Unresolved { apply } => {
-                let outcome = Outcome::Unknown { reason: self.words.clone(), shut: None };
-                let then = self.without_waiting(Then::Unresolved, &self.words);
+                let outcome = Outcome::Unknown { reason: self.description.clone(), shut: None };
+                let then = self.without_waiting(Then::Unresolved, &self.description);
                 Some(Record::Answer(Box::new(Answer { of, intent: *apply, outcome, then, lost: false })))
             }
             Phase::Asking { .. } | Phase::Declined | Phase::Fenced => {
@@ -327,7 +328,7 @@ impl Stage {
                 self.phase = Phase::Running { intent: token };
             }
             (Act::Observe, Phase::Uncertain { apply, .. }) => {
-                self.phase = Phase::Looking { apply: *apply, intent: token };
+                self.phase = Phase::Checking { apply: *apply, intent: token };
             }
             _ => return Err(self.illegal("no call can follow")),
         }
@@ -338,9 +339,9 @@ impl Stage {
     pub fn awaits(&self, intent: u64) -> Option<Act> {
         match &self.phase {
             Phase::Running { intent: running } if running.index == intent => Some(Act::Apply),
-            Phase::Looking { intent: look, .. } if look.index == intent => Some(Act::Observe),
+            Phase::Checking { intent: check, .. } if check.index == intent => Some(Act::Observe),
             // The agent that made the attempt may still report how it ended.
-            Phase::Uncertain { apply, .. } | Phase::Looking { apply, .. } | Phase::Unresolved { apply }
+            Phase::Uncertain { apply, .. } | Phase::Checking { apply, .. } | Phase::Unresolved { apply }
                 if *apply == intent =>
             {
                 Some(Act::Apply)
@@ -371,12 +372,12 @@ impl Stage {
         }
         let apply = match &self.phase {
             Phase::Running { intent } => intent.index,
-            Phase::Uncertain { apply, .. } | Phase::Looking { apply, .. } | Phase::Unresolved { apply } => {
+            Phase::Uncertain { apply, .. } | Phase::Checking { apply, .. } | Phase::Unresolved { apply } => {
                 *apply
             }
             _ => answer.intent,
         };
-        judge::words(&answer.outcome).clone_into(&mut self.words);
+        judge::outcome_text(&answer.outcome).clone_into(&mut self.description);
         let reached = !matches!(answer.outcome, Outcome::Unreachable { .. }) && !answer.lost;
         self.contacted |= reached;
         // An attempt does not count if a restart interrupted it, or if it reached no target and the stage can be
@@ -385,11 +386,11 @@ impl Stage {
         if act == Act::Apply && free {
             self.tries = self.tries.saturating_sub(1);
         }
-        let told = act == Act::Apply || matches!(answer.outcome, Outcome::NotApplied { .. });
-        self.looks = match (told, answer.lost) {
+        let is_conclusive = act == Act::Apply || matches!(answer.outcome, Outcome::NotApplied { .. });
+        self.inconclusive_checks = match (is_conclusive, answer.lost) {
             (true, _) => 0,
-            (false, true) => self.looks,
-            (false, false) => self.looks + 1,
+            (false, true) => self.inconclusive_checks,
+            (false, false) => self.inconclusive_checks + 1,
         };
         if let Outcome::Applied { outputs, owed, also_owed, .. } = &answer.outcome {
             self.unfenced.clone_from(also_owed);
@@ -409,8 +410,8 @@ impl Stage {
             (Outcome::NotApplied { .. }, _) => self.touched && act == Act::Apply,
             (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => self.touched,
         };
-        let told = Shut::told(&answer.outcome, &self.plan.op, &self.words, at);
-        self.shut = match (self.shut.take(), told) {
+        let reported = Shut::reported(&answer.outcome, &self.plan.op, &self.description, at);
+        self.shut = match (self.shut.take(), reported) {
             (_, Some(Shut { lifted: true, .. })) => None,
             (Some(earlier), Some(later)) => Some(Shut { since: earlier.since, ..later }),
             (earlier, later) => later.or(earlier),
@@ -420,12 +421,12 @@ impl Stage {
             Then::Again { after } => self.phase = Phase::Backoff { until: now + *after },
             Then::Look { after } => self.phase = Phase::Uncertain { apply, until: now + *after },
             Then::Ask => {
-                self.asked.clone_from(&self.words);
+                self.asked.clone_from(&self.description);
                 self.hazards = match &answer.outcome {
                     Outcome::Ask { hazards, .. } if !hazards.is_empty() => Some(hazards.clone()),
                     _ => None,
                 };
-                self.phase = Phase::Asking { question: self.words.clone() };
+                self.phase = Phase::Asking { question: self.description.clone() };
             }
             Then::Unresolved => self.phase = Phase::Unresolved { apply },
             Then::Fenced => self.phase = Phase::Fenced,
@@ -434,11 +435,11 @@ impl Stage {
                     Act::Apply => matches!(answer.outcome, Outcome::Unknown { .. }),
                     Act::Observe => !matches!(answer.outcome, Outcome::NotApplied { .. }),
                 };
-                why.clone_into(&mut self.words);
+                why.clone_into(&mut self.description);
                 self.fail(at);
             }
             Then::Defer(owed) => {
-                owed.what.clone_into(&mut self.words);
+                owed.what.clone_into(&mut self.description);
                 self.settle(Settled::Deferred, at);
             }
         }
@@ -462,11 +463,11 @@ impl Stage {
         }
         let heard = match self.phase {
             Phase::Asking { .. } => "nobody has decided",
-            _ if self.words.is_empty() => "the agent reported nothing",
-            _ => &self.words,
+            _ if self.description.is_empty() => "the agent reported nothing",
+            _ => &self.description,
         };
         let span = pointsman_base::show_span(self.plan.policy.timeout);
-        self.words = format!("timed out after {span}: {heard}");
+        self.description = format!("timed out after {span}: {heard}");
         self.fail(at);
         Ok(())
     }
@@ -480,7 +481,7 @@ impl Stage {
 
     /// The stage has failed, and an operator must decide although its `on_failure` says otherwise.
     pub fn needs_operator(&mut self, why: &str) {
-        self.words = format!("{}; {why}", self.words);
+        self.description = format!("{}; {why}", self.description);
         (self.phase, self.ended) = (Phase::Failed, None);
     }
 
@@ -496,7 +497,7 @@ impl Stage {
             Phase::Running { .. } => StageState::Running,
             Phase::Backoff { .. } => StageState::BackingOff,
             Phase::Uncertain { .. } => StageState::Uncertain,
-            Phase::Looking { .. } => StageState::Looking,
+            Phase::Checking { .. } => StageState::Looking,
             Phase::Unresolved { .. } => StageState::Unresolved,
             Phase::Asking { .. } => StageState::Asking,
             Phase::Declined => StageState::Declined,

@@ -261,7 +261,7 @@ impl ObligationView {
 
 impl ExecutionView {
     /// Describes when and why the execution ended.
-    pub(super) fn end_words(&self) -> String {
+    pub(super) fn describe_end(&self) -> String {
         let ended = self.ended.map_or_else(String::new, |ended| format!(" since {}", moment(ended)));
         let why = self.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
         format!("`{}` has been over{ended}{why}", self.id)

@@ -54,8 +54,8 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
     let soon = deadline.less(CLOSE_MAX.min(deadline.left() / 4));
     match soon.bound(asking.begin()).await {
         Err(_) => {
-            let why = asking.met(None).unwrap_or_else(|| "no answer in time".to_owned());
-            asking.unbegun(&format!("etcd: {why}"))
+            let why = asking.replace_obstacle(None).unwrap_or_else(|| "no answer in time".to_owned());
+            asking.not_started(&format!("etcd: {why}"))
         }
         Ok(Err(outcome)) => outcome,
         Ok(Ok((mut keys, opened))) => {
@@ -73,12 +73,12 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
 
 impl Asking<'_> {
     /// Stores the current error, and returns the previous one.
-    fn met(&self, obstacle: Option<String>) -> Option<String> {
+    fn replace_obstacle(&self, obstacle: Option<String>) -> Option<String> {
         std::mem::replace(&mut self.obstacle.lock().unwrap_or_else(PoisonError::into_inner), obstacle)
     }
 
     /// The outcome of a call that no agent can have started.
-    fn unbegun(&self, why: &str) -> Outcome {
+    fn not_started(&self, why: &str) -> Outcome {
         match self.act {
             Act::Apply => Outcome::Unreachable { reason: why.to_owned(), shut: None },
             Act::Observe => unknown(why),
@@ -88,19 +88,19 @@ impl Asking<'_> {
     /// Makes this the newest call of its stage, which supersedes all earlier calls. Returns `Err` with the outcome if
     /// no agent is needed.
     async fn begin(&self) -> Result<(Keys, Opened), Outcome> {
-        let mut keys = Keys::connect(&self.bus.etcd).await.map_err(|why| self.unbegun(&why))?;
+        let mut keys = Keys::connect(&self.bus.etcd).await.map_err(|why| self.not_started(&why))?;
         loop {
             match self.open(&keys).await {
                 Ok(Some(Opened::Answer(outcome))) => return Err(outcome),
                 Ok(Some(opened)) => {
-                    self.met(None);
+                    self.replace_obstacle(None);
                     return Ok((keys, opened));
                 }
                 // Something has changed meanwhile.
                 Ok(None) => {}
                 Err(why) => {
-                    self.met(Some(why));
-                    keys.mend().await;
+                    self.replace_obstacle(Some(why));
+                    keys.reconnect().await;
                 }
             }
         }
@@ -143,7 +143,7 @@ impl Asking<'_> {
                     Err(why) => Err(why.clone()),
                 };
                 if changed.is_err() {
-                    keys.mend().await;
+                    keys.reconnect().await;
                 }
             }
         };
@@ -160,7 +160,7 @@ impl Asking<'_> {
                 Err(why) => Err(why),
             };
             let arrived = sent.is_ok();
-            self.met(sent.err());
+            self.replace_obstacle(sent.err());
             if arrived {
                 return;
             }
@@ -175,7 +175,7 @@ impl Asking<'_> {
                 if let Some(outcome) = seen.answer(self.token) {
                     return outcome;
                 }
-                if let Some(outcome) = self.at_work(&seen) {
+                if let Some(outcome) = self.still_running(&seen) {
                     return outcome;
                 }
                 if let Some(Kept { value: request, .. }) = &seen.request {
@@ -185,22 +185,22 @@ impl Asking<'_> {
                     }
                 }
             }
-            keys.mend().await;
+            keys.reconnect().await;
         }
     }
 
-    fn at_work(&self, seen: &Seen) -> Option<Outcome> {
+    fn still_running(&self, seen: &Seen) -> Option<Outcome> {
         let started =
             seen.started.as_ref().filter(|started| seen.locked && started.value.token <= self.token)?;
         Some(unknown(format!("agent {} is still running", started.value.agent)))
     }
 
     fn unanswered(&self) -> Outcome {
-        match (self.act, self.met(None)) {
-            (_, Some(why)) => self.unbegun(&why),
+        match (self.act, self.replace_obstacle(None)) {
+            (_, Some(why)) => self.not_started(&why),
             (Act::Apply, None) => {
                 let topic = &self.bus.kafka.topic;
-                self.unbegun(&format!("no agent has taken it from topic `{topic}` in time"))
+                self.not_started(&format!("no agent has taken it from topic `{topic}` in time"))
             }
             (Act::Observe, None) => unknown("no agent checked the outcome in time"),
         }

@@ -3,8 +3,8 @@
 //! ```text
 //! PREFIX calls/EXECUTION/STAGE/request   the newest call                       daemon
 //!                              started   the last call that was begun          agent
-//!                              lock      an agent is at work (its lease)       agent
-//!                              result    what came of it                       agent
+//!                              lock      an agent runs it (its lease)          agent
+//!                              result    the outcome                           agent
 //!        leases/ID                       the lease of one day's calls          daemon
 //! ```
 
@@ -74,7 +74,7 @@ impl Keys {
     }
 
     /// Waits a moment, and then connects to a member that answers, if there is one.
-    pub async fn mend(&mut self) {
+    pub async fn reconnect(&mut self) {
         tokio::time::sleep(AGAIN).await;
         if let Ok(client) = Client::connect(&self.options).await {
             self.client = client;
@@ -264,7 +264,7 @@ async fn renew(mut keys: Keys, id: i64) {
                 }
             }
         }
-        keys.mend().await;
+        keys.reconnect().await;
     }
 }
 

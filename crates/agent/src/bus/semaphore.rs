@@ -81,7 +81,7 @@ pub(super) enum Turn {
     /// Perform the call.
     Act,
     /// Check the outcome of an earlier call.
-    Look,
+    Check,
     /// Decide at this time. Until then another agent may still be running the call without a lock.
     Wait(Timestamp),
     /// Nothing, because the call has expired.
@@ -202,7 +202,7 @@ impl Seen {
             (Some(other), _) if other.until < request.deadline => Turn::Wait(other.until),
             (Some(_), _) => Turn::Leave("another agent may be running the call until its deadline"),
             (None, Act::Apply) => Turn::Act,
-            (None, Act::Observe) => Turn::Look,
+            (None, Act::Observe) => Turn::Check,
         }
     }
 }
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_asks_agents_only_for_what_etcd_cannot_tell() {
+    fn a_daemon_asks_agents_only_if_etcd_has_no_answer() {
         let word = |opened: Result<Opened, Outcome>| match opened {
             Ok(Opened::Answer(outcome)) | Err(outcome) => outcome.words().0,
             Ok(Opened::Wait) => "wait",
@@ -342,7 +342,7 @@ mod tests {
     fn an_agent_acts_once_on_the_newest_call_alone() {
         let word = |turn| match turn {
             Turn::Act => "act",
-            Turn::Look => "look",
+            Turn::Check => "look",
             Turn::Wait(until) if until == at(50) => "wait",
             Turn::Wait(_) => "wait for what?",
             Turn::Late => "late",

@@ -30,7 +30,7 @@ use crate::remote::{Order, Worker};
 /// The maximum age of the commands that an agent reads when it starts. Older commands have expired.
 const OLDEST: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The time between two checks for new partitions.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// An agent that takes calls from a topic.
@@ -79,15 +79,15 @@ impl Taker {
         Box::pin(async move {
             tokio::select! {
                 () = self.register() => {}
-                () = self.tell_readiness() => {}
-                () = Arc::clone(&self).look_after() => {}
+                () = self.answer_readiness() => {}
+                () = Arc::clone(&self).read_partitions() => {}
             }
         })
     }
 
     /// Keeps this agent registered in etcd.
     async fn register(&self) {
-        let mut told = Told::default();
+        let mut failures = FailureLog::default();
         loop {
             let registered = async {
                 let keys = Keys::connect(&self.bus.etcd).await?;
@@ -97,11 +97,11 @@ impl Taker {
             };
             match registered.await {
                 Ok(mut lease) => {
-                    told.works("etcd");
+                    failures.works("etcd");
                     lease.lost().await;
                 }
                 Err(why) => {
-                    told.fails("etcd", &why);
+                    failures.fails("etcd", &why);
                     tokio::time::sleep(AGAIN).await;
                 }
             }
@@ -109,33 +109,33 @@ impl Taker {
     }
 
     /// Answers the readiness questions of daemons.
-    async fn tell_readiness(&self) {
+    async fn answer_readiness(&self) {
         let mut keys = self.keys().await;
         loop {
             // `register` logs it if etcd fails.
             let _ = readiness::answer(&keys, &self.bus.kafka.topic, &self.name, &self.worker).await;
-            self.mend(&mut keys).await;
+            self.reconnect(&mut keys).await;
         }
     }
 
     /// Reads each partition, also those that are added later.
-    async fn look_after(self: Arc<Self>) {
-        let mut told = Told::default();
+    async fn read_partitions(self: Arc<Self>) {
+        let mut failures = FailureLog::default();
         let (mut known, mut readers) = (BTreeSet::new(), JoinSet::new());
         let from = Clock.now().wall.saturating_sub(OLDEST).unwrap_or(Timestamp::MIN);
         loop {
             let pause = match Topic::connect(&Net::new(), &self.bus.kafka).await {
                 Ok(topic) => {
-                    told.works("the topic");
+                    failures.works("the topic");
                     for number in topic.partitions {
                         if known.insert(number) {
                             readers.spawn(Arc::clone(&self).read(number, From::Time(from)));
                         }
                     }
-                    LOOK_EVERY
+                    POLL_INTERVAL
                 }
                 Err(why) => {
-                    told.fails("the topic", &why);
+                    failures.fails("the topic", &why);
                     AGAIN
                 }
             };
@@ -149,11 +149,11 @@ impl Taker {
 
     async fn read(self: Arc<Self>, number: i32, mut from: From) {
         let what = format!("partition {number}");
-        let (mut told, mut reader) = (Told::default(), None);
+        let (mut failures, mut reader) = (FailureLog::default(), None);
         loop {
             match self.next(number, from, &mut reader).await {
                 Ok(found) => {
-                    told.works(&what);
+                    failures.works(&what);
                     for Found { offset, message } in found {
                         match message.and_then(|message| message.read()) {
                             Ok(command) => Arc::clone(&self).take(command).await,
@@ -167,7 +167,7 @@ impl Taker {
                     }
                 }
                 Err(why) => {
-                    told.fails(&what, &why);
+                    failures.fails(&what, &why);
                     reader = None;
                     tokio::time::sleep(AGAIN).await;
                 }
@@ -202,7 +202,7 @@ impl Taker {
                     warn!(event = "agent.missed", %call, "{call} has expired before etcd answered: {why}");
                     return;
                 }
-                Err(_) => self.mend(&mut keys).await,
+                Err(_) => self.reconnect(&mut keys).await,
             }
         }
     }
@@ -224,7 +224,7 @@ impl Taker {
                 let late = show_span(now.duration_since(command.expires).unsigned_abs());
                 warn!(event = "agent.late", %call, "{call} is ignored: it is {late} late by the clock of this host");
             }
-            Turn::Look => drop(tokio::spawn(Arc::clone(self).look(keys.clone(), command.clone(), seen))),
+            Turn::Check => drop(tokio::spawn(Arc::clone(self).check(keys.clone(), command.clone(), seen))),
             Turn::Act => {
                 // The ledger may know more about an earlier call than etcd does.
                 if let Some(outcome) = self.worker.foresee(order).await {
@@ -261,8 +261,8 @@ impl Taker {
     async fn act(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen, revision: i64, lease: Lease) {
         let call = command.call();
         let outcome = self.worker.take(command.order.clone()).await;
-        let (word, words) = outcome.words();
-        info!(event = "agent.outcome", %call, outcome = word, "{call}: {word}: {words}");
+        let (kind, description) = outcome.words();
+        info!(event = "agent.outcome", %call, outcome = kind, "{call}: {kind}: {description}");
         let result = self.concluded(&command, outcome);
         // Only this agent knows the outcome, so it retries until etcd has stored it.
         loop {
@@ -272,13 +272,13 @@ impl Taker {
                     warn!(event = "agent.superseded", %call, "{call} was restarted by another agent before this attempt ended");
                     break;
                 }
-                Err(_) => self.mend(&mut keys).await,
+                Err(_) => self.reconnect(&mut keys).await,
             }
         }
         keys.release(lease).await;
     }
 
-    async fn look(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen) {
+    async fn check(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen) {
         let call = command.call();
         let other =
             seen.started.as_ref().map(|kept| &kept.value).filter(|started| started.agent != self.name);
@@ -291,7 +291,7 @@ impl Taker {
         let order = in_time(&command, Clock.now().wall);
         let result = self.concluded(&command, self.worker.take(order).await);
         while keys.answer(&call, &seen, &result).await.is_err() && Clock.now().wall < command.expires {
-            self.mend(&mut keys).await;
+            self.reconnect(&mut keys).await;
         }
     }
 
@@ -314,8 +314,8 @@ impl Taker {
         }
     }
 
-    async fn mend(&self, keys: &mut Keys) {
-        keys.mend().await;
+    async fn reconnect(&self, keys: &mut Keys) {
+        keys.reconnect().await;
         *self.keys.lock().await = Some(keys.clone());
     }
 }
@@ -329,9 +329,9 @@ fn in_time(command: &Command, now: Timestamp) -> Order {
 
 /// Logs a failure once, and logs the recovery.
 #[derive(Default)]
-struct Told(bool);
+struct FailureLog(bool);
 
-impl Told {
+impl FailureLog {
     fn fails(&mut self, what: &str, why: &str) {
         if !std::mem::replace(&mut self.0, true) {
             warn!(event = "agent.cut_off", "{what} cannot be read: {why}");

@@ -93,8 +93,8 @@ impl Topic {
                     KafkaMechanism::ScramSha512 => SaslConfig::ScramSha512(shown),
                 });
             }
-            let client = builder.build().await.map_err(|why| words(&why))?;
-            let topics = client.list_topics().await.map_err(|why| words(&why))?;
+            let client = builder.build().await.map_err(|why| describe_error(&why))?;
+            let topics = client.list_topics().await.map_err(|why| describe_error(&why))?;
             let topic =
                 topics.into_iter().find(|topic| topic.name == kafka.topic && !topic.partitions.is_empty());
             let topic = topic.ok_or_else(|| format!("there is no topic `{}`", kafka.topic))?;
@@ -105,7 +105,7 @@ impl Topic {
 
     async fn partition(&self, number: i32) -> Result<PartitionClient, String> {
         let client = self.client.partition_client(&self.name, number, UnknownTopicHandling::Error);
-        client.await.map_err(|why| words(&why))
+        client.await.map_err(|why| describe_error(&why))
     }
 
     /// Returns once all replicas that are in sync have the message. It may be there after an error, or twice.
@@ -119,7 +119,10 @@ impl Topic {
         };
         bound(async {
             let partition = self.partition(self.partitions[at as usize]).await?;
-            partition.produce(vec![record], Compression::NoCompression).await.map_err(|why| words(&why))
+            partition
+                .produce(vec![record], Compression::NoCompression)
+                .await
+                .map_err(|why| describe_error(&why))
         })
         .await
         .map(drop)
@@ -129,7 +132,7 @@ impl Topic {
     pub async fn read(&self, number: i32, from: From) -> Result<Reader, String> {
         bound(async {
             let client = self.partition(number).await?;
-            let offset = async |at| client.get_offset(at).await.map_err(|why| words(&why));
+            let offset = async |at| client.get_offset(at).await.map_err(|why| describe_error(&why));
             let next = match from {
                 From::Offset(next) => next,
                 From::Time(time) => match offset(OffsetAt::Timestamp(moment(time))).await? {
@@ -169,15 +172,15 @@ impl Reader {
             // Old messages were deleted, or the topic was recreated.
             Err(Error::ServerError { protocol_error: ProtocolError::OffsetOutOfRange, .. }) => {
                 let first = self.client.get_offset(OffsetAt::Earliest);
-                self.next = bound(async { first.await.map_err(|why| words(&why)) }).await?;
+                self.next = bound(async { first.await.map_err(|why| describe_error(&why)) }).await?;
                 Ok(Vec::new())
             }
             Err(why) if is_unreadable(&why) => {
                 let offset = self.next;
                 self.next += 1;
-                Ok(vec![Found { offset, message: Err(words(&why)) }])
+                Ok(vec![Found { offset, message: Err(describe_error(&why)) }])
             }
-            Err(why) => Err(words(&why)),
+            Err(why) => Err(describe_error(&why)),
         }
     }
 
@@ -210,7 +213,7 @@ fn moment(at: Timestamp) -> DateTime<Utc> {
     DateTime::from_timestamp_millis(at.as_millisecond()).unwrap_or_default()
 }
 
-fn words(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     let mut inner: &dyn std::error::Error = error;
     while let Some(source) = inner.source() {
         inner = source;

@@ -85,7 +85,7 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
     let message = trial.message("next", Act::Apply);
     trial.ask("next", &message, |_| {}).await?;
     let next = trial.answered("next").await?;
-    let looked = trial.look("looked").await?;
+    let checked = trial.check("looked").await?;
 
     let mut tried = vec![
         ("performs a valid call", applied(&once)),
@@ -98,7 +98,7 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
     }
     let silent = || Err("it does not answer".to_owned());
     tried.push(("continues after an unreadable message", next.as_ref().map_or_else(silent, applied)));
-    tried.push(("checks the outcome of another agent's call", looked.map_or_else(silent, |_| Ok(()))));
+    tried.push(("checks the outcome of another agent's call", checked.map_or_else(silent, |_| Ok(()))));
     if let Some(restart) = restart {
         restart()?;
         trial.send(&first).await?;
@@ -177,7 +177,7 @@ impl Trial {
     }
 
     /// Asks about a call that another agent has begun and not ended.
-    async fn look(&self, stage: &str) -> Result<Option<Seen>, String> {
+    async fn check(&self, stage: &str) -> Result<Option<Seen>, String> {
         let (call, message) = (self.call(stage), self.message(stage, Act::Observe));
         self.request(stage, &message, |request| request.token.index -= 1).await?;
         let earlier = Token { index: TOKEN.index - 1, ..TOKEN };

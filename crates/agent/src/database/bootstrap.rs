@@ -14,7 +14,7 @@ use pointsman_io::{Class, Contact, Deadline, Net, TrustFiles};
 use pointsman_workflow::{Act, BootstrapOp, Call, Finding, Hazard, Outcome, Retry};
 use tokio::task::JoinSet;
 
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 const STATUS: &str = "SHOW GLOBAL STATUS WHERE Variable_name IN ('wsrep_cluster_status', 'wsrep_cluster_state_uuid', \
     'wsrep_last_committed', 'wsrep_ready')";
@@ -39,7 +39,7 @@ enum Next {
     /// The cluster has a quorum.
     Nothing,
     /// The member at the first position can bootstrap the cluster. The members at the other positions are stopped.
-    Found(usize, Vec<usize>),
+    Bootstrap(usize, Vec<usize>),
     /// The member at this position prevents a bootstrap, for this reason.
     Not(usize, String),
 }
@@ -48,8 +48,8 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &BootstrapOp, deadline: 
     run(net, call, op, deadline).await.unwrap_or_else(|outcome| outcome)
 }
 
-async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> Step<Outcome> {
-    let next = next(&look(net, op, deadline).await);
+async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> CallResult<Outcome> {
+    let next = next(&inspect(net, op, deadline).await);
     let (first, stopped) = match (next, call.act) {
         (Next::Nothing, _) => return Ok(done(op, "has a quorum", None)),
         (_, Act::Observe) => {
@@ -58,7 +58,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
         (Next::Not(member, why), Act::Apply) => {
             return Err(not_applied(format!("{} {why}", place(op, member)), Retry::Backoff));
         }
-        (Next::Found(first, stopped), Act::Apply) => (first, stopped),
+        (Next::Bootstrap(first, stopped), Act::Apply) => (first, stopped),
     };
     let question = question(op, first, &stopped);
     let stopped = stopped.iter().map(|member| place(op, *member)).collect();
@@ -77,7 +77,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
         Err(error) if error.code.is_some() => return Err(refused(error)),
         Err(error) => return Err(unknown(format!("{member} was asked to bootstrap the cluster: {error}"))),
     }
-    while self::next(&look(net, op, deadline).await) != Next::Nothing {
+    while self::next(&inspect(net, op, deadline).await) != Next::Nothing {
         if !super::task::pause(deadline).await {
             return Err(unknown(format!(
                 "{member} was asked to bootstrap the cluster, and has no quorum yet"
@@ -113,7 +113,7 @@ fn question(op: &BootstrapOp, first: usize, stopped: &[usize]) -> String {
 
 /// The problems that would stop a future bootstrap, such as a failing login.
 pub(crate) async fn ready(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<Finding> {
-    let states = look(net, op, deadline).await;
+    let states = inspect(net, op, deadline).await;
     let troubles = states.iter().enumerate().filter_map(|(member, state)| match state {
         State::Unknown(why) => {
             Some(Finding::stops(format!("{} cannot be inspected: {why}", place(op, member))))
@@ -150,19 +150,19 @@ fn next(members: &[State]) -> Next {
         }
     }
     match best {
-        Some((first, ..)) => Next::Found(first, stopped),
+        Some((first, ..)) => Next::Bootstrap(first, stopped),
         None => Next::Not(0, "does not run, and neither does any other member: start the one with the highest position (`mariadbd --wsrep-recover`) by `galera_new_cluster`".to_owned()),
     }
 }
 
-async fn look(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<State> {
-    let mut looking = JoinSet::new();
+async fn inspect(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<State> {
+    let mut inspections = JoinSet::new();
     for (at, (_, address)) in op.members.iter().enumerate() {
         let (net, op, address) = (net.clone(), op.clone(), address.clone());
-        looking.spawn(async move { (at, state(&net, &op, &address, deadline).await) });
+        inspections.spawn(async move { (at, state(&net, &op, &address, deadline).await) });
     }
     let mut states = vec![State::Unknown("it was not inspected".to_owned()); op.members.len()];
-    for (at, state) in looking.join_all().await {
+    for (at, state) in inspections.join_all().await {
         states[at] = state;
     }
     states
@@ -174,21 +174,21 @@ async fn state(net: &Net, op: &BootstrapOp, address: &HostPort, deadline: Deadli
         let mut session = open(&mut contact, net, op, address).await?;
         let status = session.query(&contact, STATUS).await?;
         // A member takes seconds to notice that the others are gone. This sends a message through the group.
-        let mut goes_on = Ok(());
+        let mut group_write = Ok(());
         for question in ["SET SESSION wsrep_sync_wait = 1", "START TRANSACTION", "ROLLBACK"] {
-            if goes_on.is_ok() {
-                goes_on = session.query(&contact, question).await.map(drop);
+            if group_write.is_ok() {
+                group_write = session.query(&contact, question).await.map(drop);
             }
         }
-        Ok::<_, MysqlFailure>((status, goes_on))
+        Ok::<_, MysqlFailure>((status, group_write))
     };
     match status.await {
-        Ok((rows, goes_on)) => {
+        Ok((rows, group_write)) => {
             let pairs = rows.into_iter().filter_map(|row| {
                 let mut columns = row.into_iter();
                 Some((columns.next()??.to_ascii_lowercase(), columns.next()??))
             });
-            match (read(&pairs.collect()), goes_on) {
+            match (read(&pairs.collect()), group_write) {
                 (State::Primary, Err(why)) => {
                     State::Unknown(format!("it has yet to notice that others are gone: {why}"))
                 }
@@ -237,11 +237,11 @@ mod tests {
     }
 
     #[test]
-    fn the_most_advanced_member_once_no_other_can_go_on() {
+    fn chooses_the_most_advanced_member_if_no_primary_can_exist() {
         let unknown = || State::Unknown("no answer".to_owned());
         assert_eq!(next(&[without(5), State::Primary, unknown()]), Next::Nothing);
-        assert_eq!(next(&[without(5), without(7), without(7)]), Next::Found(1, vec![]));
-        assert_eq!(next(&[State::Stopped, without(7), State::Stopped]), Next::Found(1, vec![0, 2]));
+        assert_eq!(next(&[without(5), without(7), without(7)]), Next::Bootstrap(1, vec![]));
+        assert_eq!(next(&[State::Stopped, without(7), State::Stopped]), Next::Bootstrap(1, vec![0, 2]));
         assert!(
             matches!(next(&[without(5), unknown()]), Next::Not(1, why) if why.contains("stop its server"))
         );

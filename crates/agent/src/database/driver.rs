@@ -93,7 +93,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         call.act == Act::Apply && op.role == DatabaseRole::Writer && op.spanning_patroni().is_none()
     }
 
-    async fn run(mut self) -> crate::Step<Outcome> {
+    async fn run(mut self) -> crate::CallResult<Outcome> {
         if self.promotes() {
             let snapshot = self.survey.snapshot();
             for id in promotion::shut_out(snapshot, &self.request()) {
@@ -112,7 +112,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         Err(outcome)
     }
 
-    async fn converge(&mut self) -> crate::Step<Outcome> {
+    async fn converge(&mut self) -> crate::CallResult<Outcome> {
         let task = self.task;
         let (stream, settled) = (task.catch_up(), task.deadline.within(SETTLES_WITHIN));
         self.observe(false).await?;
@@ -177,7 +177,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
     }
 
     /// Takes a snapshot that the rules can rely on. `retry`: servers that have not answered are tried again.
-    async fn observe(&mut self, mut retry: bool) -> crate::Step<()> {
+    async fn observe(&mut self, mut retry: bool) -> crate::CallResult<()> {
         loop {
             // Without the lock, the candidate may show the middle of another attempt.
             if let Some(id) = self.unlocked_candidate() {
@@ -203,7 +203,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         promotion::candidate(snapshot, &request).filter(|id| may_lock && !self.survey.is_locked(*id))
     }
 
-    async fn perform(&mut self, plan: &Plan, step: &Step) -> crate::Step<()> {
+    async fn perform(&mut self, plan: &Plan, step: &Step) -> crate::CallResult<()> {
         let task = self.task;
         let (guards, cluster) = (&task.agents.guards, &task.op.cluster);
         let region = |id: &ServerId| task.op.nodes[*id].region.as_str();
@@ -249,14 +249,14 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         }
     }
 
-    async fn replay(&mut self, standby: ServerId, of: ServerId, until: Deadline) -> crate::Step<()> {
+    async fn replay(&mut self, standby: ServerId, of: ServerId, until: Deadline) -> crate::CallResult<()> {
         let Some(log) = self.survey.snapshot().state(of).map(|state| state.log.clone()) else {
             return Ok(());
         };
         self.survey.session(standby)?.replay(self.task, &log, until).await
     }
 
-    async fn fence(&mut self, id: ServerId, fencing: Fencing) -> crate::Step<()> {
+    async fn fence(&mut self, id: ServerId, fencing: Fencing) -> crate::CallResult<()> {
         let (task, mut shut) = (self.task, None);
         let session = self.survey.locked(id).await?;
         let fenced = session.fence(task, fencing, &mut shut).await;
@@ -265,13 +265,13 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             self.report.shut_out(id, roles);
         }
         let fence = fenced.map_err(|outcome| self.report.unfenceable(id, outcome))?;
-        let state = self.survey.look(id).await?;
+        let state = self.survey.read_state(id).await?;
         self.report.fenced(id, fence, state);
         self.fenced.push((id, state.clone()));
         Ok(())
     }
 
-    async fn admit(&mut self, id: ServerId, plan: &Plan, admission: Admission) -> crate::Step<()> {
+    async fn admit(&mut self, id: ServerId, plan: &Plan, admission: Admission) -> crate::CallResult<()> {
         let task = self.task;
         let nodes = || plan.unfenced.iter().map(|id| &task.op.nodes[*id]);
         let owed = nodes().map(|node| node.region.as_str()).find(|region| *region != task.op.region);
@@ -297,11 +297,16 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         let roles = session.admit(task, &entry).await?;
         let proof = session.prove(task, &entry).await?;
         self.report.admitted(&roles, proof);
-        self.survey.look(id).await.map(drop)
+        self.survey.read_state(id).await.map(drop)
     }
 
     /// A count that fails does not fail a stage, because clients wait for the next one. An obligation is retried.
-    async fn count(&mut self, plan: &Plan, id: ServerId, against: Option<&TookOver>) -> crate::Step<()> {
+    async fn count(
+        &mut self,
+        plan: &Plan,
+        id: ServerId,
+        against: Option<&TookOver>,
+    ) -> crate::CallResult<()> {
         let Some(cut) = against.or(self.took_over.as_ref()) else { return Ok(()) };
         let counted = match self.survey.session(id) {
             Ok(session) => session.count(self.task, cut).await.map_err(|error| error.failure.words),

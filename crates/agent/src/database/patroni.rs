@@ -20,7 +20,7 @@ use serde::Deserialize;
 
 use super::server::Depth;
 use super::task::Task;
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 /// Time limit of one request. Patroni asks its store before it answers some of them.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -138,7 +138,7 @@ pub(super) async fn switch_over(
     at: &DatabaseNode,
     (leader, candidate): &(String, String),
     requested: &mut bool,
-) -> Step<()> {
+) -> CallResult<()> {
     let Some(rest) = task.op.patroni.as_deref() else { return Ok(()) };
     configuration(task, rest, at).await?;
     let body = serde_json::json!({"leader": leader, "candidate": candidate}).to_string();
@@ -189,7 +189,7 @@ impl Configuration {
 }
 
 /// Reads the configuration with an empty change, which also tests the permission to change it.
-async fn configuration(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Step<Configuration> {
+async fn configuration(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> CallResult<Configuration> {
     let region = &node.region;
     let answer = change(task, rest, node, r#"{"pointsman": null}"#).await;
     let answer = answer.map_err(|outcome| match outcome {
@@ -203,12 +203,12 @@ async fn configuration(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) 
 }
 
 /// Makes a region's Patroni stop following another cluster.
-pub(super) async fn promote(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> Step<()> {
+pub(super) async fn promote(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode) -> CallResult<()> {
     change(task, rest, node, r#"{"standby_cluster": null}"#).await.map(|_| ())
 }
 
 /// Changes the dynamic configuration of a region.
-async fn change(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, what: &str) -> Step<Answer> {
+async fn change(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, what: &str) -> CallResult<Answer> {
     let region = &node.region;
     let answer = ask(task, rest, node, Method::PATCH, "/config", what).await;
     let answer = answer.map_err(|failure| unknown(format!("{region}: {}", failure.words)))?;

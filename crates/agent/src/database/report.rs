@@ -13,7 +13,7 @@ use pointsman_workflow::{
 
 use super::server::Fence;
 use super::task::Task;
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 pub(super) struct Report<'a> {
     task: Task<'a>,
@@ -180,7 +180,7 @@ impl<'a> Report<'a> {
     }
 
     /// The outcome of a plan whose steps are done.
-    pub fn finished(&mut self, plan: &Plan, snapshot: &Snapshot) -> Step<Outcome> {
+    pub fn finished(&mut self, plan: &Plan, snapshot: &Snapshot) -> CallResult<Outcome> {
         let op = self.task.op;
         let writer =
             plan.writer.and_then(|id| snapshot.state(id)).filter(|_| op.role == DatabaseRole::Writer);

@@ -8,7 +8,7 @@ use pointsman_workflow::{DatabaseNode, TookOver};
 
 use super::pulse::Pulse;
 use super::task::Task;
-use crate::Step;
+use crate::CallResult;
 
 /// A session at one server.
 pub(super) trait Server: Sized {
@@ -19,17 +19,17 @@ pub(super) trait Server: Sized {
     async fn record(&mut self, task: Task<'_>) -> Result<Option<Record>, NoAnswer>;
 
     /// Reads role, log, record and replication.
-    async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer>;
+    async fn read_state(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer>;
 
     /// Finds problems with privileges, settings and sessions. `state` is the result of [`Server::read_state`].
     async fn inspect(&mut self, task: Task<'_>, state: &State, depth: Depth)
     -> Result<Vec<Defect>, NoAnswer>;
 
     /// Takes the lock by which one attempt at a time acts on the server. It ends with the session.
-    async fn lock(&mut self, task: Task<'_>) -> Step<()>;
+    async fn lock(&mut self, task: Task<'_>) -> CallResult<()>;
 
     /// Lets a standby connect to its source now, if the product would wait for long or an earlier attempt stopped it.
-    async fn reconnect(&mut self, _task: Task<'_>) -> Step<()> {
+    async fn reconnect(&mut self, _task: Task<'_>) -> CallResult<()> {
         Ok(())
     }
 
@@ -40,22 +40,22 @@ pub(super) trait Server: Sized {
         task: Task<'_>,
         fencing: Fencing,
         shut: &mut Option<Vec<String>>,
-    ) -> Step<Fence>;
+    ) -> CallResult<Fence>;
 
     /// Waits until a standby has replayed all of this log.
-    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> Step<()>;
+    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()>;
 
     /// Ends a standby's replication, and returns what it had. `requested` is true while that may take effect.
-    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> Step<TookOver>;
+    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver>;
 
     /// The current transactions of a primary whose promotion this attempt did not observe.
-    async fn cut(&mut self, task: Task<'_>) -> Step<TookOver>;
+    async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver>;
 
     /// Records that the server is the writer, and lets applications write. Returns the roles that may log in again.
-    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>>;
+    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>>;
 
     /// Proves that a commit is acknowledged, and records that. Returns a description.
-    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<String>;
+    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String>;
 
     /// Counts the server's commits beyond `cut`.
     async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer>;

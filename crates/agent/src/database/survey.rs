@@ -12,7 +12,7 @@ use super::patroni::{self, Leadership};
 use super::pulse::Pulse;
 use super::server::{Depth, NoAnswer, Server};
 use super::task::Task;
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// A server counts as unreachable after this many tries, so that one lost packet decides nothing.
 const TRIES: u32 = 3;
@@ -82,15 +82,15 @@ impl<'a, S: Server> Survey<'a, S> {
         // Primaries once more, after all standbys.
         let is_primary = |slot: &Slot<S>| slot.seen.as_ref().is_ok_and(State::is_primary);
         let primaries = self.slots.iter_mut().enumerate().filter(|(_, slot)| is_primary(slot));
-        join_all(primaries.map(|(id, slot)| slot.look(task, id))).await;
+        join_all(primaries.map(|(id, slot)| slot.read_state(task, id))).await;
         self.publish();
         self.ask_others(depth).await;
     }
 
     /// Observes one server again, after a step has changed it.
-    pub async fn look(&mut self, id: ServerId) -> Step<&State> {
+    pub async fn read_state(&mut self, id: ServerId) -> CallResult<&State> {
         let slot = &mut self.slots[id];
-        slot.look(self.task, id).await;
+        slot.read_state(self.task, id).await;
         let state = slot.seen.as_ref().map_err(|failure| lost(self.task, id, failure))?;
         self.snapshot.servers[id] = promotion::Server::Answers(state.clone());
         Ok(state)
@@ -104,14 +104,14 @@ impl<'a, S: Server> Survey<'a, S> {
     }
 
     /// The session at a server.
-    pub fn session(&mut self, id: ServerId) -> Step<&mut S> {
+    pub fn session(&mut self, id: ServerId) -> CallResult<&mut S> {
         let Slot { session, seen, .. } = &mut self.slots[id];
         let closed = Failure::refused("the session has ended");
         session.as_mut().ok_or_else(|| lost(self.task, id, seen.as_ref().err().unwrap_or(&closed)))
     }
 
     /// The session at a server, holding its lock.
-    pub async fn locked(&mut self, id: ServerId) -> Step<&mut S> {
+    pub async fn locked(&mut self, id: ServerId) -> CallResult<&mut S> {
         if !self.is_locked(id) {
             let task = self.task;
             self.session(id)?.lock(task).await?;
@@ -198,12 +198,12 @@ impl<S: Server> Slot<S> {
     }
 
     /// Reads the server's state, and keeps the defects that were found before.
-    async fn look(&mut self, task: Task<'_>, id: ServerId) {
+    async fn read_state(&mut self, task: Task<'_>, id: ServerId) {
         for is_last in [false, true] {
             let Some(session) = &mut self.session else { return };
             // A server that hangs must not use up the attempt's time.
             let within = task.deadline.within((task.call.timeout / 4).min(PATIENCE_MAX));
-            match session.look(Task { deadline: within, ..task }).await {
+            match session.read_state(Task { deadline: within, ..task }).await {
                 Ok((mut state, pulse)) => {
                     state.defects =
                         self.seen.as_mut().map(|seen| std::mem::take(&mut seen.defects)).unwrap_or_default();
@@ -219,7 +219,7 @@ impl<S: Server> Slot<S> {
     }
 
     async fn observe(&mut self, task: Task<'_>, id: ServerId, depth: Depth) {
-        self.look(task, id).await;
+        self.read_state(task, id).await;
         let (Some(session), Ok(state), true) = (&mut self.session, &mut self.seen, depth > Depth::State)
         else {
             return;

@@ -17,7 +17,7 @@ use super::trust::{Doubt, Permission, Trust};
 use super::{ALLOWED, BARRED, Record, Stored, all, below, delete, key, now, put, reading};
 
 /// How often to check the server's role and to notify systemd's watchdog.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the sites are asked while the lease is not renewed. They take some seconds to notice that etcd is lost.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// Time limit for asking etcd or the sites once.
@@ -96,7 +96,7 @@ impl Guard {
     ///
     /// # Errors
     /// The reason why the server must stop.
-    pub async fn keep(self, tell: impl Fn(bool, &str)) -> Result<(), String> {
+    pub async fn keep(self, notify: impl Fn(bool, &str)) -> Result<(), String> {
         let (report, held) = watch::channel(Held::default());
         let role = self.server.clone().watch().await;
         let (guard, its_role) = (self.clone(), role.clone());
@@ -110,17 +110,17 @@ impl Guard {
             let verdict = judge(&role.borrow(), &held.borrow(), now() + self.stops_within);
             match &verdict {
                 Verdict::Runs => {
-                    tell(true, "the server may run");
+                    notify(true, "the server may run");
                     runs = true;
                 }
                 Verdict::Not(why) if runs => {
                     renewing.abort();
                     return Err(why.clone());
                 }
-                Verdict::Not(why) => tell(false, why),
+                Verdict::Not(why) => notify(false, why),
             }
             tokio::select! {
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
                 _ = end.recv() => break,
             }
         }

@@ -11,10 +11,10 @@ use pointsman_io::{Clock, Deadline};
 use pointsman_workflow::Retry;
 
 use super::{ALLOWED, BARRED, Bar, CLOCK_RATE, MARGIN, Stored, all, below, delete, key, of_cluster, put};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// How often to check whether a lease has expired.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The store in which guards keep their leases. The default has no store, and so no guards.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +61,13 @@ impl Guards {
 
     /// Forbids a region to have the writer, and waits until any writer there must have stopped. `by`: the stage that
     /// moves the writer.
-    pub(crate) async fn close(&self, cluster: &str, region: &str, by: &str, until: Deadline) -> Step<()> {
+    pub(crate) async fn close(
+        &self,
+        cluster: &str,
+        region: &str,
+        by: &str,
+        until: Deadline,
+    ) -> CallResult<()> {
         let Some(shared) = &self.0 else { return Ok(()) };
         let lost = |why: String| {
             not_applied(
@@ -77,7 +83,7 @@ impl Guards {
             if stored.leases.is_empty() {
                 break;
             }
-            if until.sleep(LOOK_EVERY).await.is_err() {
+            if until.sleep(POLL_INTERVAL).await.is_err() {
                 let span = show_span(lease);
                 let why = format!("the guard in {region} stops its server, and its lease ends within {span}");
                 return Err(not_applied(why, Retry::After(lease)));
@@ -110,7 +116,7 @@ impl Guards {
     }
 
     /// Forbids a region to have the writer if the cluster has guards anywhere, without waiting. Returns whether it has.
-    pub(crate) async fn bar(&self, cluster: &str, region: &str, by: &str) -> Step<bool> {
+    pub(crate) async fn bar(&self, cluster: &str, region: &str, by: &str) -> CallResult<bool> {
         let lost =
             |why: String| not_applied(format!("cannot notify the guards in {region}: {why}"), Retry::Backoff);
         match &self.0 {
@@ -122,7 +128,7 @@ impl Guards {
     }
 
     /// Allows a region to have the writer, which it is about to get.
-    pub(crate) async fn open(&self, cluster: &str, region: &str, until: Deadline) -> Step<()> {
+    pub(crate) async fn open(&self, cluster: &str, region: &str, until: Deadline) -> CallResult<()> {
         let Some(shared) = &self.0 else { return Ok(()) };
         let lost =
             |why: String| not_applied(format!("cannot ask for the guard in {region}: {why}"), Retry::Backoff);
@@ -133,7 +139,7 @@ impl Guards {
         // Any of several guards may be the new writer's. One that has no lease after two of its renewals does not run.
         let renewed = Clock.deadline(stored.longest() / 2);
         while stored.leases.len() < stored.guards.len() && (stored.leases.is_empty() || !renewed.over()) {
-            if until.sleep(LOOK_EVERY).await.is_err() {
+            if until.sleep(POLL_INTERVAL).await.is_err() {
                 let why =
                     format!("the guard in {region} has no lease, and would stop the new writer at once");
                 return Err(not_applied(why, Retry::Backoff));

@@ -12,10 +12,15 @@ use pointsman_config::MailTls;
 use pointsman_io::Deadline;
 use pointsman_workflow::{Call, Mailboxes, NotifyOp, Outcome, Retry};
 
-use super::super::{Step, applied, not_applied, unknown};
+use super::super::{CallResult, applied, not_applied, unknown};
 use super::text;
 
-pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline: Deadline) -> Step<Outcome> {
+pub(super) async fn send(
+    call: &Call,
+    op: &NotifyOp,
+    mail: &Mailboxes,
+    deadline: Deadline,
+) -> CallResult<Outcome> {
     let never = |why: String| not_applied(why, Retry::Never);
     let message = message(call, op, mail).map_err(never)?;
     let host = mail.server.host.clone();
@@ -37,25 +42,25 @@ pub(super) async fn send(call: &Call, op: &NotifyOp, mail: &Mailboxes, deadline:
         server = server.credentials(Credentials::new(user.clone(), text(password, deadline).await?));
     }
     let (server, text) = (server.build(), message.formatted());
-    let words = |why: &dyn std::fmt::Display| format!("{} for `{}`: {why}", mail.server, op.channel);
+    let describe = |why: &dyn std::fmt::Display| format!("{} for `{}`: {why}", mail.server, op.channel);
     // One envelope for each recipient, because one refused address would otherwise stop the mail for all.
     let (mut taken, mut refused, mut again) = (false, Vec::new(), false);
     for to in message.envelope().to() {
         let envelope = Envelope::new(message.envelope().from().cloned(), vec![to.clone()]);
-        let envelope = envelope.map_err(|why| never(words(&why)))?;
+        let envelope = envelope.map_err(|why| never(describe(&why)))?;
         match deadline.bound(server.send_raw(&envelope, &text)).await {
             Ok(Ok(_)) => taken = true,
             Ok(Err(why)) => {
                 again |= !why.is_permanent();
                 refused.push(format!("{to}: {why}"));
             }
-            Err(_) => return Err(unknown(words(&"no answer in time"))),
+            Err(_) => return Err(unknown(describe(&"no answer in time"))),
         }
     }
     let refused = refused.join("; ");
     match (taken, again) {
-        (_, true) => Err(not_applied(words(&refused), Retry::Backoff)),
-        (false, false) => Err(never(words(&refused))),
+        (_, true) => Err(not_applied(describe(&refused), Retry::Backoff)),
+        (false, false) => Err(never(describe(&refused))),
         (true, false) => {
             let but = if refused.is_empty() { refused } else { format!(", but not for {refused}") };
             Ok(applied(format!("`{}` was notified ({} took the mail{but})", op.channel, mail.server)))

@@ -15,19 +15,19 @@ use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
 
 use super::web::{headers, post_json, text, unexpected, url};
-use super::{Step, applied, unknown};
+use super::{CallResult, applied, unknown};
 
 /// The maximum length of a PagerDuty summary, in characters.
 const SUMMARY_MAX: usize = 1024;
 
 pub(super) async fn perform(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Outcome {
     match call.act {
-        Act::Apply => tell(net, call, op, deadline).await.unwrap_or_else(|outcome| outcome),
+        Act::Apply => notify(net, call, op, deadline).await.unwrap_or_else(|outcome| outcome),
         Act::Observe => unknown(format!("it is unknown whether `{}` got the message", op.channel)),
     }
 }
 
-async fn tell(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Step<Outcome> {
+async fn notify(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> CallResult<Outcome> {
     let address = format!("the address of channel `{}`", op.channel);
     let (to, further, body) = match &op.to {
         Receiver::Mail { mail } => return mail::send(call, op, mail, deadline).await,
@@ -71,7 +71,7 @@ async fn post(
     (url, further): (Url, BTreeMap<String, Text>),
     body: &Value,
     deadline: Deadline,
-) -> Step<Outcome> {
+) -> CallResult<Outcome> {
     let headers: HeaderMap = headers(call, &further, deadline).await?;
     let answer = post_json(net, url, headers, body, deadline).await?;
     match answer.status.is_success() {

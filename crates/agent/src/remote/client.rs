@@ -9,7 +9,7 @@ use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
 use super::wire::Order;
 use crate::web::{unexpected, url};
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 /// Where an agent takes calls.
 #[derive(Clone, Copy)]
@@ -75,7 +75,7 @@ async fn ask(
     path: &str,
     body: &serde_json::Value,
     deadline: Deadline,
-) -> Step<Answer> {
+) -> CallResult<Answer> {
     let mut url = url(place.url, "the agent's `url`")?;
     let base = url.path().trim_end_matches('/').to_owned();
     url.set_path(&format!("{base}/{path}"));

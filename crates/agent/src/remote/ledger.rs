@@ -39,7 +39,7 @@ pub(super) enum Next {
     /// Perform the call.
     Act,
     /// Check whether the call took effect, with the operation's own check.
-    Look,
+    Check,
     /// Wait for the running call.
     Join,
     /// The outcome is known.
@@ -81,7 +81,7 @@ pub(super) fn next(
         (Act::Apply, State::Begun(_)) if token == *newest => unknown("the agent was killed during the call"),
         (Act::Apply, State::NeverCame) if token == *newest => not_applied("it was given up"),
         (Act::Apply, _) => Next::Act,
-        (Act::Observe, State::Begun(_) | State::Ended(Outcome::Unknown { .. })) => Next::Look,
+        (Act::Observe, State::Begun(_) | State::Ended(Outcome::Unknown { .. })) => Next::Check,
         (Act::Observe, State::Ended(outcome)) => not_applied(outcome.words().1),
         (Act::Observe, State::NeverCame) => not_applied("the call never came"),
     }
@@ -150,10 +150,10 @@ mod tests {
         Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut: None }
     }
 
-    fn word(next: &Next) -> &str {
+    fn label(next: &Next) -> &str {
         match next {
             Next::Act => "act",
-            Next::Look => "look",
+            Next::Check => "look",
             Next::Join => "join",
             Next::Answer(outcome) => outcome.words().0,
         }
@@ -182,7 +182,7 @@ mod tests {
             let calls = [(4, Act::Apply), (5, Act::Apply), (6, Act::Apply), (6, Act::Observe)];
             let found =
                 calls.map(|(index, act)| next(known.as_ref(), (token(index), act), under_way, Some(now)));
-            assert_eq!(found.each_ref().map(word), expected, "{state:?} {under_way}");
+            assert_eq!(found.each_ref().map(label), expected, "{state:?} {under_way}");
         }
     }
 

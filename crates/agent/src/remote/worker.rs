@@ -52,7 +52,7 @@ impl Worker {
         let orphans = self.may_have_orphans(&call).then_some(now);
         let (known, next) = match self.next(&call, under_way.contains_key(&key), orphans) {
             Ok(next) => next,
-            Err(why) => return forgetful(&why, call.act),
+            Err(why) => return ledger_failed(&why, call.act),
         };
         let mut outcome = match next {
             Next::Answer(outcome) if call.act == Act::Apply => return outcome,
@@ -61,22 +61,22 @@ impl Worker {
                 let state = known.map_or(State::NeverCame, |entry| entry.state);
                 return match self.ledger.write(&Entry { key, token: call.token, state }) {
                     Ok(()) => outcome,
-                    Err(why) => forgetful(&why, call.act),
+                    Err(why) => ledger_failed(&why, call.act),
                 };
             }
             Next::Join => match under_way.get(&key) {
                 Some(outcome) => outcome.clone(),
                 None => return Outcome::Unknown { reason: "it has just ended".to_owned(), shut: None },
             },
-            Next::Act | Next::Look => {
+            Next::Act | Next::Check => {
                 let state = match (call.act, known) {
                     (Act::Observe, Some(entry)) => entry.state,
                     _ => State::Begun(now + call.broken_off_after()),
                 };
                 if let Err(why) = self.ledger.write(&Entry { key: key.clone(), token: call.token, state }) {
-                    return forgetful(&why, call.act);
+                    return ledger_failed(&why, call.act);
                 }
-                let (tell, outcome) = watch::channel(None);
+                let (sender, outcome) = watch::channel(None);
                 under_way.insert(key.clone(), outcome.clone());
                 let worker = Arc::clone(self);
                 tokio::spawn(async move {
@@ -85,7 +85,7 @@ impl Worker {
                         outcome =
                             Outcome::Unknown { reason: format!("{}; {why}", outcome.words().1), shut: None };
                     }
-                    tell.send_replace(Some(outcome));
+                    sender.send_replace(Some(outcome));
                 });
                 outcome
             }
@@ -131,7 +131,7 @@ impl Worker {
         let known = self.ledger.read(&call.idempotency_key())?;
         let next = match (next(known.as_ref(), (call.token, call.act), under_way, now), &known) {
             // The operation has no check, so the operator needs to know how the call ended.
-            (Next::Look, Some(Entry { state: State::Ended(outcome), .. }))
+            (Next::Check, Some(Entry { state: State::Ended(outcome), .. }))
                 if recovery(&call.op) == Recovery::Ask =>
             {
                 Next::Answer(outcome.clone())
@@ -149,12 +149,12 @@ impl Worker {
         let is_under_way = outcome.is_some_and(|outcome| outcome.borrow().is_none());
         // `take` waits for a program that may still run.
         match self.next(&call, is_under_way, None) {
-            Ok((_, Next::Act | Next::Look)) => None,
+            Ok((_, Next::Act | Next::Check)) => None,
             Ok((_, Next::Answer(outcome))) => Some(outcome),
             Ok((_, Next::Join)) => {
                 Some(Outcome::Unknown { reason: "it is still running".to_owned(), shut: None })
             }
-            Err(why) => Some(forgetful(&why, call.act)),
+            Err(why) => Some(ledger_failed(&why, call.act)),
         }
     }
 
@@ -182,7 +182,7 @@ fn ended() -> Outcome {
 }
 
 /// The outcome if the ledger is unusable. Without the ledger, a call could take effect twice.
-fn forgetful(why: &io::Error, act: Act) -> Outcome {
+fn ledger_failed(why: &io::Error, act: Act) -> Outcome {
     let reason = format!("the agent cannot use its directory, so it performs no calls: {why}");
     match act {
         Act::Apply => Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None },

@@ -106,8 +106,8 @@ pub(super) fn pending(pods: &Value) -> String {
         }
     }
     reasons.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
-    let words = reasons.iter().take(2).map(|(count, reason)| format!("{count} × {reason}"));
-    words.collect::<Vec<_>>().join("; ")
+    let describe = reasons.iter().take(2).map(|(count, reason)| format!("{count} × {reason}"));
+    describe.collect::<Vec<_>>().join("; ")
 }
 
 /// Why a pod is not ready; `None` if it is.
@@ -116,7 +116,7 @@ fn reason(pod: &Value) -> Option<String> {
         let all = pod["status"]["conditions"].as_array().into_iter().flatten();
         all.into_iter().find(|condition| condition["type"] == kind)
     };
-    let words = |about: &Value| {
+    let describe = |about: &Value| {
         let texts = ["reason", "message"].map(|key| about[key].as_str().unwrap_or_default());
         let text = texts.iter().filter(|text| !text.is_empty()).copied().collect::<Vec<_>>().join(": ");
         text.chars().take(200).collect::<String>()
@@ -125,13 +125,13 @@ fn reason(pod: &Value) -> Option<String> {
         return None;
     }
     if let Some(scheduled) = condition("PodScheduled").filter(|scheduled| scheduled["status"] == "False") {
-        return Some(words(scheduled));
+        return Some(describe(scheduled));
     }
     let containers = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
     let waiting =
         containers.map(|container| &container["state"]["waiting"]).find(|waiting| !waiting.is_null());
     Some(match waiting {
-        Some(waiting) => words(waiting),
+        Some(waiting) => describe(waiting),
         None => pod["status"]["phase"].as_str().unwrap_or("not created").to_lowercase(),
     })
 }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_why_pods_are_not_ready() {
+    fn reports_why_pods_are_not_ready() {
         let unscheduled = json!({"status": {"phase": "Pending", "conditions": [
             {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no room"}]}});
         let pulling = json!({"status": {"phase": "Pending", "containerStatuses": [

@@ -14,10 +14,10 @@ use pointsman_workflow::{Act, Call, CapacityOp, Outcome, Retry, Workloads};
 use serde_json::{Value, json};
 
 use self::goal::{Goal, goals, pending};
-use super::{Step, applied, not_applied};
+use super::{CallResult, applied, not_applied};
 
 /// The time between two checks of the pods.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that is reserved for finding out why pods are missing.
 const REASONS_TIME: Duration = Duration::from_secs(3);
 /// How often a change is tried again because somebody else changed the same object.
@@ -56,7 +56,12 @@ pub(super) async fn perform(
 }
 
 /// Tests whether the workloads could be scaled now, with a dry run of each change.
-pub(super) async fn ready(net: &Net, op: &CapacityOp, wanted: &Workloads, deadline: Deadline) -> Step<()> {
+pub(super) async fn ready(
+    net: &Net,
+    op: &CapacityOp,
+    wanted: &Workloads,
+    deadline: Deadline,
+) -> CallResult<()> {
     let cluster = Cluster::open(net, wanted, deadline).await?;
     for goal in cluster.goals(wanted, op.percent).await?.0 {
         cluster.scale(&goal, true).await?;
@@ -73,7 +78,7 @@ struct Cluster<'n> {
 }
 
 impl<'n> Cluster<'n> {
-    async fn open(net: &'n Net, wanted: &Workloads, deadline: Deadline) -> Step<Self> {
+    async fn open(net: &'n Net, wanted: &Workloads, deadline: Deadline) -> CallResult<Self> {
         let api = Api::open(wanted.kubeconfig.as_ref(), wanted.context.as_deref(), deadline);
         let api = api.await.map_err(|failure| not_applied(failure.words, Retry::Backoff))?;
         let namespace = wanted.namespace.clone().unwrap_or_else(|| api.namespace.clone());
@@ -85,7 +90,7 @@ impl<'n> Cluster<'n> {
     }
 
     /// The workloads to scale, and descriptions of the autoscaled workloads that are skipped.
-    async fn goals(&self, wanted: &Workloads, percent: u32) -> Step<(Vec<Goal>, Vec<String>)> {
+    async fn goals(&self, wanted: &Workloads, percent: u32) -> CallResult<(Vec<Goal>, Vec<String>)> {
         let path = format!("/apis/autoscaling/v2/namespaces/{}/horizontalpodautoscalers", self.namespace);
         let list = self.get(&path, "the autoscalers").await?;
         let never = |why: String| not_applied(format!("namespace {}: {why}", self.namespace), Retry::Never);
@@ -115,7 +120,7 @@ impl<'n> Cluster<'n> {
         }
     }
 
-    async fn get(&self, path: &str, what: &str) -> Step<Value> {
+    async fn get(&self, path: &str, what: &str) -> CallResult<Value> {
         self.api.get(self.net, path, self.deadline).await.map_err(|trouble| self.outcome(what, &trouble))
     }
 
@@ -135,7 +140,7 @@ impl<'n> Cluster<'n> {
     }
 
     /// Scales a workload, and returns the changes. `try_only` makes it a dry run.
-    async fn scale(&self, goal: &Goal, try_only: bool) -> Step<Vec<String>> {
+    async fn scale(&self, goal: &Goal, try_only: bool) -> CallResult<Vec<String>> {
         let mut changes = Vec::new();
         if let Some(scaler) = &goal.autoscaler {
             let path = format!(
@@ -195,11 +200,11 @@ impl<'n> Cluster<'n> {
     }
 
     /// Waits until all workloads have their pods, and says how many each has.
-    async fn wait(&self, goals: &[Goal]) -> Step<Vec<String>> {
+    async fn wait(&self, goals: &[Goal]) -> CallResult<Vec<String>> {
         let mut sizes = Vec::new();
         let mut missing: Vec<(&Goal, u64)> = goals.iter().map(|goal| (goal, 0)).collect();
         loop {
-            let is_last = self.deadline.left() <= REASONS_TIME + LOOK_EVERY;
+            let is_last = self.deadline.left() <= REASONS_TIME + POLL_INTERVAL;
             let mut still = Vec::new();
             for (goal, known) in missing {
                 let workload = match self.get(&self.path(&goal.name), &goal.name).await {
@@ -226,21 +231,21 @@ impl<'n> Cluster<'n> {
             if is_last {
                 return Err(self.shortage(&missing).await);
             }
-            let _ = self.deadline.sleep(LOOK_EVERY).await;
+            let _ = self.deadline.sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Says which pods are missing, and why.
     async fn shortage(&self, missing: &[(&Goal, u64)]) -> Outcome {
-        let mut words = Vec::new();
+        let mut description = Vec::new();
         for (goal, available) in missing {
             let mut text = format!("{}: {available} of {} pods are available", goal.name, goal.pods);
             if let Some(why) = self.reasons(goal).await {
                 text.push_str(&format!(" ({why})"));
             }
-            words.push(text);
+            description.push(text);
         }
-        not_applied(words.join(", "), Retry::Backoff)
+        not_applied(description.join(", "), Retry::Backoff)
     }
 
     async fn reasons(&self, goal: &Goal) -> Option<String> {

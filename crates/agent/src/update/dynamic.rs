@@ -12,7 +12,7 @@ use pointsman_wire::{Class, Message, Name, Opcode, Rcode, RecordType};
 use pointsman_workflow::{Call, Outcome, Retry, UpdateKey, UpdateOp};
 
 use super::{FENCE, Fence, records};
-use crate::{Step, applied, not_applied, unknown};
+use crate::{CallResult, applied, not_applied, unknown};
 
 /// The class for "no such record set" and "delete this record" (RFC 2136 §2.4.3, §2.5.4).
 const NONE: u16 = 254;
@@ -28,23 +28,23 @@ pub(super) async fn ready(
     server: SocketAddr,
     key: &UpdateKey,
     deadline: Deadline,
-) -> Step<()> {
+) -> CallResult<()> {
     let key = read_key(key, deadline).await?;
-    let standing = standing(op, server, deadline).await?;
-    let mut update = Update::new(&name(&op.zone)?, &standing);
-    update.delete(standing.name.as_wire(), RecordType::TXT, &txt("a check that changes nothing"));
-    match send(update, op, server, &key, &standing, deadline).await {
+    let current_fence = current_fence(op, server, deadline).await?;
+    let mut update = Update::new(&name(&op.zone)?, &current_fence);
+    update.delete(current_fence.name.as_wire(), RecordType::TXT, &txt("a check that changes nothing"));
+    match send(update, op, server, &key, &current_fence, deadline).await {
         // A stage has changed the fence meanwhile.
-        Err(Outcome::NotApplied { .. }) if has_changed(op, server, &standing, deadline).await => Ok(()),
+        Err(Outcome::NotApplied { .. }) if has_changed(op, server, &current_fence, deadline).await => Ok(()),
         sent => sent,
     }
 }
 
-fn name(text: &str) -> Step<Name> {
+fn name(text: &str) -> CallResult<Name> {
     Name::parse(text).map_err(|why| not_applied(format!("`{text}`: {why}"), Retry::Never))
 }
 
-async fn read_key(key: &UpdateKey, deadline: Deadline) -> Step<Arc<Key>> {
+async fn read_key(key: &UpdateKey, deadline: Deadline) -> CallResult<Arc<Key>> {
     let never = |why: String| not_applied(why, Retry::Never);
     let secret = read_secret(&key.secret, deadline).await;
     let secret = secret.map_err(|failure| not_applied(failure.words, Retry::Backoff))?;
@@ -54,18 +54,18 @@ async fn read_key(key: &UpdateKey, deadline: Deadline) -> Step<Arc<Key>> {
 }
 
 /// The current fence record on the server.
-struct Standing {
+struct CurrentFence {
     name: Name,
     /// The data of the TXT record; `None` if there is none.
     rdata: Option<Vec<u8>>,
     fence: Fence,
 }
 
-pub(super) async fn fence(op: &UpdateOp, server: SocketAddr, deadline: Deadline) -> Step<Fence> {
-    standing(op, server, deadline).await.map(|standing| standing.fence)
+pub(super) async fn fence(op: &UpdateOp, server: SocketAddr, deadline: Deadline) -> CallResult<Fence> {
+    current_fence(op, server, deadline).await.map(|current_fence| current_fence.fence)
 }
 
-async fn standing(op: &UpdateOp, server: SocketAddr, deadline: Deadline) -> Step<Standing> {
+async fn current_fence(op: &UpdateOp, server: SocketAddr, deadline: Deadline) -> CallResult<CurrentFence> {
     let name = name(&format!("{FENCE}.{}", op.zone))?;
     let answer = dns::ask_server(server, &name, RecordType::TXT, false, deadline).await;
     let answer = answer.map_err(|why| not_applied(why, Retry::Backoff))?;
@@ -81,12 +81,12 @@ async fn standing(op: &UpdateOp, server: SocketAddr, deadline: Deadline) -> Step
         Some((record.rdata.clone(), Fence::read(str::from_utf8(record.rdata.get(1..)?).ok()?)?))
     });
     let (rdata, fence) = fences.next().unzip();
-    Ok(Standing { name, rdata, fence: fence.unwrap_or_default() })
+    Ok(CurrentFence { name, rdata, fence: fence.unwrap_or_default() })
 }
 
 /// Whether the fence record is known to have changed.
-async fn has_changed(op: &UpdateOp, server: SocketAddr, before: &Standing, deadline: Deadline) -> bool {
-    standing(op, server, deadline).await.is_ok_and(|now| now.rdata != before.rdata)
+async fn has_changed(op: &UpdateOp, server: SocketAddr, before: &CurrentFence, deadline: Deadline) -> bool {
+    current_fence(op, server, deadline).await.is_ok_and(|now| now.rdata != before.rdata)
 }
 
 pub(super) async fn apply(
@@ -95,19 +95,19 @@ pub(super) async fn apply(
     server: SocketAddr,
     key: &UpdateKey,
     deadline: Deadline,
-) -> Step<Outcome> {
+) -> CallResult<Outcome> {
     let records = records(op).map_err(|why| not_applied(why, Retry::Never))?;
     let key = read_key(key, deadline).await?;
-    let standing = standing(op, server, deadline).await?;
-    standing.fence.admit(call, op)?;
-    let mut update = Update::new(records.apex(), &standing);
+    let current_fence = current_fence(op, server, deadline).await?;
+    current_fence.fence.admit(call, op)?;
+    let mut update = Update::new(records.apex(), &current_fence);
     for owner in records.owners() {
         for set in owner.sets() {
             update.replace(owner.name(), set.rtype(), set.ttl(), set.rdatas());
         }
     }
-    update.replace(standing.name.as_wire(), RecordType::TXT, 0, [&txt(&Fence::text(call))[..]]);
-    send(update, op, server, &key, &standing, deadline).await?;
+    update.replace(current_fence.name.as_wire(), RecordType::TXT, 0, [&txt(&Fence::text(call))[..]]);
+    send(update, op, server, &key, &current_fence, deadline).await?;
     Ok(applied(format!("{} has the records of {} ({server})", op.zone, op.region)))
 }
 
@@ -117,9 +117,9 @@ async fn send(
     op: &UpdateOp,
     server: SocketAddr,
     key: &Arc<Key>,
-    Standing { name: fence, .. }: &Standing,
+    CurrentFence { name: fence, .. }: &CurrentFence,
     deadline: Deadline,
-) -> Step<()> {
+) -> CallResult<()> {
     let mut signer = Signer::of_request(key);
     signer.sign(&mut message, u64::from(Clock.seconds()));
     let answer = dns::tell_server(server, &message, deadline).await.map_err(|why| match why {
@@ -127,11 +127,11 @@ async fn send(
         dns::NotTold::After(why) => unknown(why),
     })?;
     let read = Message::read(&answer).map_err(|why| unknown(format!("{server}: {why}")))?;
-    let words = format!("{server} answers {} to the update of {}", read.rcode(), op.zone);
-    let (cure, retry) = match read.rcode() {
+    let description = format!("{server} answers {} to the update of {}", read.rcode(), op.zone);
+    let (hint, retry) = match read.rcode() {
         Rcode::NOERROR => {
             let verified = signer.verify(&answer, u64::from(Clock.seconds()));
-            return verified.map_err(|why| unknown(format!("{words}, and {why}")));
+            return verified.map_err(|why| unknown(format!("{description}, and {why}")));
         }
         Rcode::NXRRSET | Rcode::YXRRSET => (
             format!(
@@ -149,7 +149,7 @@ async fn send(
         ),
         _ => (String::new(), Retry::Never),
     };
-    Err(not_applied(words + &cure, retry))
+    Err(not_applied(description + &hint, retry))
 }
 
 /// The data of a TXT record with one string.
@@ -161,13 +161,14 @@ fn txt(text: &str) -> Vec<u8> {
 struct Update(Vec<u8>);
 
 impl Update {
-    fn new(apex: &Name, standing: &Standing) -> Self {
+    fn new(apex: &Name, current_fence: &CurrentFence) -> Self {
         let id = (fastrand::u16(..)).to_be_bytes();
         let mut out = vec![id[0], id[1], Opcode::UPDATE.0 << 3, 0, 0, 1, 0, 1, 0, 0, 0, 0];
         out.extend_from_slice(apex.as_wire());
         out.extend([RecordType::SOA.0, Class::IN.0].map(u16::to_be_bytes).as_flattened());
-        let (class, rdata) = standing.rdata.as_ref().map_or((NONE, &[][..]), |rdata| (Class::IN.0, rdata));
-        push(&mut out, standing.name.as_wire(), RecordType::TXT, class, 0, rdata);
+        let (class, rdata) =
+            current_fence.rdata.as_ref().map_or((NONE, &[][..]), |rdata| (Class::IN.0, rdata));
+        push(&mut out, current_fence.name.as_wire(), RecordType::TXT, class, 0, rdata);
         Self(out)
     }
 

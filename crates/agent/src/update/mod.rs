@@ -13,7 +13,7 @@ use pointsman_wire::Name;
 use pointsman_workflow::{Act, Call, Outcome, Retry, UpdateOp, ZoneHost};
 use pointsman_zone::{self as zone, Zone};
 
-use super::{Step, applied, not_applied, unknown};
+use super::{CallResult, applied, not_applied, unknown};
 
 /// The fence's name below the zone's apex.
 const FENCE: &str = "_pointsman";
@@ -37,7 +37,7 @@ pub(super) async fn perform(net: &Net, call: &Call, op: &UpdateOp, deadline: Dea
 }
 
 /// Whether the zone can be read, and could be changed.
-pub(super) async fn ready(net: &Net, op: &UpdateOp, deadline: Deadline) -> Step<()> {
+pub(super) async fn ready(net: &Net, op: &UpdateOp, deadline: Deadline) -> CallResult<()> {
     match &op.host {
         ZoneHost::Server { server, key } => dynamic::ready(op, *server, key, deadline).await,
         ZoneHost::Route53 { route53 } => route53::ready(net, op, route53, deadline).await,
@@ -79,7 +79,7 @@ impl Fence {
 
     /// Ends a call that a newer call has overtaken. All stages share the fence of a zone, so concurrent stages of one
     /// daemon overtake each other. Such a stage is retried with a newer token.
-    fn admit(&self, call: &Call, op: &UpdateOp) -> Step<()> {
+    fn admit(&self, call: &Call, op: &UpdateOp) -> CallResult<()> {
         if self.token <= call.token {
             return Ok(());
         }
@@ -91,7 +91,7 @@ impl Fence {
     }
 }
 
-fn observed(call: &Call, op: &UpdateOp, fence: Step<Fence>) -> Step<Outcome> {
+fn observed(call: &Call, op: &UpdateOp, fence: CallResult<Fence>) -> CallResult<Outcome> {
     let fence = fence.map_err(|outcome| unknown(outcome.words().1))?;
     Ok(match fence.key == call.idempotency_key() {
         true => applied(format!("{} has the records of {}", op.zone, op.region)),

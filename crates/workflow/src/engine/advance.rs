@@ -9,7 +9,7 @@ use super::observe::Due;
 use super::terms::entry;
 use super::{Claim, Done, Engine, Gate, Implausible, Receipt, Step, StoreHealth, whole};
 use crate::cause::{By, Word};
-use crate::execution::{Around, Next};
+use crate::execution::{Context, Next};
 use crate::obligation::Obligation;
 use crate::record::{Order, Owes, Record, Stamp, Subject};
 use crate::{ExecutionId, Jitter, Op, RetryPolicy, Token};
@@ -46,8 +46,8 @@ impl Engine {
     pub fn advance(&mut self, now: Now, gate: &Gate, rng: &mut fastrand::Rng) -> Vec<Step> {
         let mono = now.mono;
         self.hold(gate, mono);
-        self.excuse_disarmed(mono);
-        self.mute = matches!(gate, Gate::StoreFailing(_));
+        self.extend_timeouts_while_disarmed(mono);
+        self.store_unavailable = matches!(gate, Gate::StoreFailing(_));
         self.advanced = mono;
         let open = self.held.is_none();
         let may_append = self.batch.is_none() && self.may_append(mono);
@@ -60,7 +60,7 @@ impl Engine {
             let late = self.late.drain(..).map(|owes| Record::Owes(Box::new(owes)));
             batch.extend(late.map(|record| (None, now.wall, record)));
         }
-        let spoken: BTreeSet<Subject> = batch.iter().filter_map(|(_, _, record)| whole(record)).collect();
+        let ordered: BTreeSet<Subject> = batch.iter().filter_map(|(_, _, record)| whole(record)).collect();
         let not_due = self.not_due(mono);
         let never = |open: &Obligation| match not_due.get(&open.id.0) {
             Some(Due::Never(why)) => {
@@ -79,7 +79,7 @@ impl Engine {
             .map(|open| open.execution.clone())
             .collect();
         let (inherited, armed) = (self.inherited, self.disarmed.is_none());
-        let mut around = Around { now: mono, epoch: self.epoch, inherited, plan, open, armed, rng };
+        let mut context = Context { now: mono, epoch: self.epoch, inherited, plan, open, armed, rng };
         let (records_max, octets_max) = self.batch_max;
         let mut octets: usize = batch.iter().map(|(_, _, record)| octets_of(record, octets_max)).sum();
         // Records that do not fit are computed again for the next batch.
@@ -96,31 +96,33 @@ impl Engine {
             for execution in self.executions.values_mut() {
                 // An operator's order in this batch takes effect before anything new is computed
                 // for its subject.
-                if execution.look_at > mono || spoken.contains(&Subject::Execution(execution.id.clone())) {
+                if execution.evaluate_at > mono || ordered.contains(&Subject::Execution(execution.id.clone()))
+                {
                     continue;
                 }
                 if waits_for.contains(&execution.id) {
                     continue;
                 }
-                let Next { records, calls, mut wake } = execution.next(&mut around);
+                let Next { records, calls, mut wake } = execution.next(&mut context);
                 for (position, call) in calls {
                     let overdue = execution.stages[position].in_flight.send(&call, mono);
                     wake = Some(wake.map_or(overdue, |wake| wake.min(overdue)));
                     steps.push(Step::Perform(Box::new(call)));
                 }
-                execution.look_at = if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
+                execution.evaluate_at =
+                    if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
                 let owner = &self.owner;
                 let records = fitting(&batch, records);
                 batch.extend(records.into_iter().map(|record| (None, now.wall, owned(record, owner))));
             }
             for obligation in self.obligations.values_mut() {
-                if obligation.look_at > mono || spoken.contains(&Subject::Obligation(obligation.id)) {
+                if obligation.evaluate_at > mono || ordered.contains(&Subject::Obligation(obligation.id)) {
                     continue;
                 }
-                let armed = around.armed || !matches!(obligation.owed.op, Op::Database(_));
-                around.plan = plan && armed && !not_due.contains_key(&obligation.id.0);
-                around.open = open && armed;
-                let Next { mut records, calls, mut wake } = obligation.next(&mut around);
+                let armed = context.armed || !matches!(obligation.owed.op, Op::Database(_));
+                context.plan = plan && armed && !not_due.contains_key(&obligation.id.0);
+                context.open = open && armed;
+                let Next { mut records, calls, mut wake } = obligation.next(&mut context);
                 if records.is_empty() {
                     records.extend(never(obligation));
                 }
@@ -128,7 +130,8 @@ impl Engine {
                     wake = Some(obligation.in_flight.send(&call, mono));
                     steps.push(Step::Perform(Box::new(call)));
                 }
-                obligation.look_at = if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
+                obligation.evaluate_at =
+                    if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
                 let records = fitting(&batch, records);
                 batch.extend(records.into_iter().map(|record| (None, now.wall, record)));
             }
@@ -204,16 +207,16 @@ impl Engine {
         if self.fault.is_some() {
             return None;
         }
-        let looks = self.executions.values().map(|execution| execution.look_at);
-        let looks = looks.chain(self.obligations.values().map(|obligation| obligation.look_at));
+        let wake_times = self.executions.values().map(|execution| execution.evaluate_at);
+        let wake_times = wake_times.chain(self.obligations.values().map(|obligation| obligation.evaluate_at));
         let asked = (!self.asked.is_empty() || !self.late.is_empty()).then_some(Mono::default());
-        if self.batch.is_some() || self.mute {
+        if self.batch.is_some() || self.store_unavailable {
             // Work that is already due waits for the store, so only future times count.
-            return looks.filter(|at| *at > Mono::default() && *at < NEVER).min();
+            return wake_times.filter(|at| *at > Mono::default() && *at < NEVER).min();
         }
         match &self.store {
             StoreHealth::Failing { until, .. } if *until > self.advanced => Some(*until),
-            _ => looks.chain(asked).filter(|at| *at < NEVER).min(),
+            _ => wake_times.chain(asked).filter(|at| *at < NEVER).min(),
         }
     }
 
@@ -222,7 +225,7 @@ impl Engine {
             StoreHealth::Fine => true,
             StoreHealth::Failing { until, .. } => now >= *until,
         };
-        rested && self.fault.is_none() && !self.mute
+        rested && self.fault.is_none() && !self.store_unavailable
     }
 
     /// Tracks whether new work is allowed. Time during which it is not allowed counts against no timeout.
@@ -237,7 +240,7 @@ impl Engine {
             }
             (None, Some((_, since))) => {
                 for execution in self.executions.values_mut() {
-                    execution.excuse(now.since(since));
+                    execution.extend_timeouts(now.since(since));
                 }
                 self.touch_all();
             }
@@ -253,8 +256,8 @@ impl Engine {
     }
 
     pub(super) fn touch_all(&mut self) {
-        self.executions.values_mut().for_each(|execution| execution.look_at = Mono::default());
-        self.obligations.values_mut().for_each(|obligation| obligation.look_at = Mono::default());
+        self.executions.values_mut().for_each(|execution| execution.evaluate_at = Mono::default());
+        self.obligations.values_mut().for_each(|obligation| obligation.evaluate_at = Mono::default());
     }
 
     /// Moves requests into the batch: all starts, but only one order for each execution or obligation. Each order is
@@ -265,11 +268,11 @@ impl Engine {
         steps: &mut Vec<Step>,
         at: Timestamp,
     ) {
-        let mut spoken = BTreeSet::new();
+        let mut ordered = BTreeSet::new();
         let (mut later, mut octets) = (VecDeque::new(), 0);
         while let Some((receipt, record)) = self.asked.pop_front() {
             let about = whole(&record);
-            let waits = about.as_ref().is_some_and(|about| spoken.contains(about));
+            let waits = about.as_ref().is_some_and(|about| ordered.contains(about));
             if waits || batch.len() >= self.batch_max.0 || octets >= self.batch_max.1 / 2 {
                 later.push_back((receipt, record));
                 continue;
@@ -280,7 +283,7 @@ impl Engine {
                 steps.push(Step::Refuse(receipt, refusal));
                 continue;
             }
-            spoken.extend(about);
+            ordered.extend(about);
             octets += octets_of(&record, self.batch_max.1);
             batch.push((Some(receipt), at, record));
         }

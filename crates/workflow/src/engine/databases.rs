@@ -43,7 +43,7 @@ impl Engine {
             .iter()
             .filter(|it| it.plan.op.database().is_some_and(|op| op.cluster == cluster));
         let changes_roles = own.any(|stage| match stage.phase {
-            Phase::Running { .. } | Phase::Looking { .. } | Phase::Uncertain { .. } => true,
+            Phase::Running { .. } | Phase::Checking { .. } | Phase::Uncertain { .. } => true,
             Phase::Backoff { .. } => proceeds,
             _ => !stage.unfenced.is_empty(),
         });
@@ -89,7 +89,7 @@ impl Engine {
             self.restorable.insert(cluster.to_owned(), promotion);
         }
         let own = self.obligations.values_mut().filter(|open| restores_in(&open.owed) == Some(cluster));
-        own.for_each(|open| open.look_at = Default::default());
+        own.for_each(|open| open.evaluate_at = Default::default());
     }
 
     /// When an obligation that restores a fence is due; `None` if it is another obligation.

@@ -15,13 +15,13 @@ impl Engine {
     }
 
     /// Time spent disarmed does not count against the timeouts of executions that move a database.
-    pub(super) fn excuse_disarmed(&mut self, now: Mono) {
+    pub(super) fn extend_timeouts_while_disarmed(&mut self, now: Mono) {
         match (&self.disarmed, self.disarmed_since) {
             (Some(_), None) => self.disarmed_since = Some(now),
             (None, Some(since)) => {
                 self.disarmed_since = None;
                 let own = self.executions.values_mut().filter(|it| it.plan.clusters().next().is_some());
-                own.for_each(|execution| execution.excuse(now.since(since)));
+                own.for_each(|execution| execution.extend_timeouts(now.since(since)));
             }
             _ => {}
         }

@@ -80,7 +80,7 @@ pub struct Engine {
     /// Why new work is not allowed, and since when.
     held: Option<(String, Mono)>,
     /// The owner has reported that the store is failing, so nothing can be recorded.
-    mute: bool,
+    store_unavailable: bool,
     /// When [`Engine::advance`] was last called.
     advanced: Mono,
     /// Set if the journal contradicts the state. The engine then does nothing more.
@@ -125,7 +125,7 @@ impl Engine {
             batch: None,
             store: StoreHealth::Fine,
             held: None,
-            mute: false,
+            store_unavailable: false,
             advanced: Mono::default(),
             claims: BTreeMap::new(),
             promotions: BTreeMap::new(),
@@ -210,7 +210,7 @@ impl Engine {
         }
         if let Err(refusal) = self.admits(&plan, gate) {
             if let (Refusal::Busy { .. }, Cause::Flip { region, .. }) = (&refusal, &cause) {
-                self.wants_way(&plan, region);
+                self.mark_blocking(&plan, region);
             }
             return Err(refusal);
         }
@@ -260,8 +260,12 @@ impl Engine {
         }
         let paying = self.obligations.values_mut().find(|obligation| obligation.awaits(intent));
         if let Some(obligation) = paying {
-            obligation.look_at = Mono::default();
-            return if obligation.in_flight.hear(intent, &outcome) { Heard::Taken } else { Heard::Late };
+            obligation.evaluate_at = Mono::default();
+            return if obligation.in_flight.accept_answer(intent, &outcome) {
+                Heard::Taken
+            } else {
+                Heard::Late
+            };
         }
         let execution = call.execution.number().and_then(|number| self.executions.get_mut(&number));
         let Some(execution) = execution.filter(|execution| execution.id == call.execution) else {
@@ -269,8 +273,8 @@ impl Engine {
         };
         let stage = execution.stages.iter_mut().find(|stage| stage.plan.name == call.stage);
         let Some(stage) = stage else { return Heard::Late };
-        if stage.awaits(intent).is_some() && stage.in_flight.hear(intent, &outcome) {
-            execution.look_at = Mono::default();
+        if stage.awaits(intent).is_some() && stage.in_flight.accept_answer(intent, &outcome) {
+            execution.evaluate_at = Mono::default();
             return Heard::Taken;
         }
         // The answer is too late for the stage, but its obligations must still be met.
@@ -328,10 +332,10 @@ impl Engine {
                 match self.executions.get(&number).filter(|execution| execution.id == *id) {
                     Some(execution) => execution
                         .may(&order.of, order.what)
-                        .and_then(|()| execution.still_asks(order))
+                        .and_then(|()| execution.check_order_is_current(order))
                         .map_err(Refusal::Unfit),
                     None => Err(match self.settled.get(&number).filter(|view| view.id == *id) {
-                        Some(view) => Refusal::Over(view.end_words()),
+                        Some(view) => Refusal::Over(view.describe_end()),
                         None => Refusal::NoSuchExecution(id.to_string()),
                     }),
                 }
@@ -340,11 +344,11 @@ impl Engine {
     }
 
     /// Marks the executions that block a plan, so that they can give way to the failover of `region`.
-    fn wants_way(&mut self, plan: &Plan, region: &str) {
+    fn mark_blocking(&mut self, plan: &Plan, region: &str) {
         for what in claimed(plan) {
             let Some(Claim::Execution(id)) = self.claims.get(&what) else { continue };
             if let Some(execution) = id.number().and_then(|number| self.executions.get_mut(&number)) {
-                execution.in_the_way_of = Some((plan.workflow.clone(), region.to_owned()));
+                execution.blocks = Some((plan.workflow.clone(), region.to_owned()));
             }
         }
     }

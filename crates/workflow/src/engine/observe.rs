@@ -55,11 +55,11 @@ impl Engine {
     pub fn look(&mut self, seen: Seen, now: Mono) {
         for number in &self.watched {
             if let Some(execution) = self.executions.get_mut(number) {
-                execution.look(&seen, now);
+                execution.observe(&seen, now);
             }
         }
         if self.seen != seen {
-            self.obligations.values_mut().for_each(|open| open.look_at = open.look_at.min(now));
+            self.obligations.values_mut().for_each(|open| open.evaluate_at = open.evaluate_at.min(now));
         }
         self.seen = seen;
     }
@@ -72,7 +72,7 @@ impl Engine {
             false => self.watched.remove(&number),
         };
         let own = self.obligations.values_mut().filter(|open| open.execution.number() == Some(number));
-        own.for_each(|open| open.look_at = Mono::default());
+        own.for_each(|open| open.evaluate_at = Mono::default());
     }
 
     /// Obligations that are not due now, by number.

@@ -12,7 +12,7 @@ use crate::record::{Record, Started, Thread};
 use crate::{Call, ExecutionId, Outcome};
 
 /// The maximum length in bytes of an agent's text, which is stored in the journal.
-const WORDS_MAX: usize = 4096;
+const TEXT_BYTES_MAX: usize = 4096;
 const OUTPUTS_MAX: usize = 64;
 
 /// Whether new work is allowed.
@@ -232,8 +232,8 @@ pub(super) fn entry(at: Timestamp, record: &Record) -> Entry {
 /// Truncates an agent's texts and outputs, because they are stored in the journal.
 pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
     let clip = |text: &mut String| {
-        if text.len() > WORDS_MAX {
-            let cut = (0..=WORDS_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
+        if text.len() > TEXT_BYTES_MAX {
+            let cut = (0..=TEXT_BYTES_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
             text.truncate(cut);
             text.push('…');
         }

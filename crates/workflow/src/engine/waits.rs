@@ -43,8 +43,8 @@ impl Engine {
     /// Ends a wait with this outcome instead of the outcome of its call.
     pub fn end_wait(&mut self, WaitId(number, position, intent): WaitId, outcome: &Outcome) {
         if let Some(execution) = self.executions.get_mut(&number) {
-            execution.stages[position].in_flight.hear(intent, outcome);
-            execution.look_at = Mono::default();
+            execution.stages[position].in_flight.accept_answer(intent, outcome);
+            execution.evaluate_at = Mono::default();
         }
     }
 
@@ -53,7 +53,7 @@ impl Engine {
         let matters = || {
             let execution = self.executions.get(&call.execution.number()?)?;
             let stage = &execution.stages[execution.position(&call.stage)?];
-            stage.awaits(call.token.index).filter(|_| execution.has_turn(stage))
+            stage.awaits(call.token.index).filter(|_| execution.is_in_active_part(stage))
         };
         matches!(call.op.itself(), Op::Wait(_)) && matters().is_none()
     }

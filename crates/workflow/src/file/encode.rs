@@ -11,7 +11,7 @@ pub(super) enum Place {
     /// Free text, or a name that is looked up in the configuration.
     Text,
     /// A program's argument or variable, a host name, a file path or a DNS record. These have no quoting.
-    Word,
+    Unquoted,
     Url,
     /// The mapping of headers. Its keys are names that the user chose.
     Headers,
@@ -31,7 +31,7 @@ pub(super) enum Trust {
     Caller,
 }
 
-const WORD_KEYS: [&str; 14] = [
+const UNQUOTED_KEYS: [&str; 14] = [
     "address",
     "command",
     "credential",
@@ -54,13 +54,13 @@ impl Place {
         match (self, key) {
             (Self::Stages, _) => Self::Text,
             (Self::Headers, _) => Self::Header,
-            (Self::Word | Self::Header, _) => Self::Word,
+            (Self::Unquoted | Self::Header, _) => Self::Unquoted,
             (_, "url") => Self::Url,
             (_, "observe") if value.get("url").is_some() => Self::Text,
             (_, "headers") => Self::Headers,
             (_, "body") => Self::of_body(parent, value),
             (_, "query") => Self::Promql,
-            (_, key) if WORD_KEYS.contains(&key) => Self::Word,
+            (_, key) if UNQUOTED_KEYS.contains(&key) => Self::Unquoted,
             _ => Self::Text,
         }
     }
@@ -77,7 +77,7 @@ impl Place {
             let key = headers.keys().find(|key| key.text.eq_ignore_ascii_case("content-type"))?;
             headers.get(&key.text).map(text)
         });
-        let is = |word: &str| kind.as_ref().is_some_and(|kind| kind.contains(word));
+        let is = |name: &str| kind.as_ref().is_some_and(|kind| kind.contains(name));
         let body = super::template::fill(text(body).trim(), &|_| Some("0".to_owned()));
         match body.as_bytes() {
             _ if is("json") => Self::Json,
@@ -96,7 +96,7 @@ impl Place {
     pub(super) fn encode(self, before: &str, value: &str, trust: Trust) -> Result<String, String> {
         match self {
             Self::Stages | Self::Text => Ok(value.to_owned()),
-            Self::Word => word(value, trust, "a command, a host name, a file path or a record"),
+            Self::Unquoted => unquoted(value, trust, "a command, a host name, a file path or a record"),
             Self::Url => url(before, value, trust),
             Self::Headers | Self::Header
                 if value.contains(|char: char| char.is_control() && char != '\t') =>
@@ -126,12 +126,12 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Where nothing can be quoted, a caller's value must not look like an option, a path, or syntax of a shell.
-fn word(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
+fn unquoted(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    let is_word = value.bytes().next().is_some_and(plain)
+    let is_safe = value.bytes().next().is_some_and(plain)
         && value.bytes().all(|byte| plain(byte) || b".:-".contains(&byte))
         && !value.contains("..");
-    match is_word || trust == Trust::Operator {
+    match is_safe || trust == Trust::Operator {
         true => Ok(value.to_owned()),
         false => Err(format!(
             "is used in {used_in}, so a webhook may give it only ASCII letters, digits, `_`, and after those `.`, `:` and `-`. \
@@ -149,7 +149,7 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
         return Ok(percent(value, b",/:@"));
     }
     if !before.split_once("://").is_some_and(|(_, rest)| rest.contains('/')) {
-        return word(value, trust, "the host of a URL");
+        return unquoted(value, trust, "the host of a URL");
     }
     // No encoding helps here: a URL's parser removes `%2e%2e` as it removes `..`.
     if value.split('/').any(|segment| matches!(segment, "." | "..")) {
@@ -168,9 +168,9 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
 fn percent(value: &str, kept: &[u8]) -> String {
     let out = pointsman_base::percent_encoded(value, &[b"~", kept].concat());
     // These placeholders are filled in later, with names that need no encoding.
-    super::template::WORDS
+    super::template::PLACEHOLDERS
         .iter()
-        .fold(out, |out, word| out.replace(&format!("%24%7B{word}%7D"), &format!("${{{word}}}")))
+        .fold(out, |out, name| out.replace(&format!("%24%7B{name}%7D"), &format!("${{{name}}}")))
 }
 
 fn xml(value: &str) -> String {
@@ -180,7 +180,7 @@ fn xml(value: &str) -> String {
 
 fn promql(before: &str, value: &str, trust: Trust) -> Result<String, String> {
     match open_quote(before, &['"', '\'', '`']) {
-        None => word(value, trust, "a Prometheus query outside quotes"),
+        None => unquoted(value, trust, "a Prometheus query outside quotes"),
         Some('`') if value.contains('`') => {
             Err("is used between backticks in a Prometheus query, so it cannot contain one".to_owned())
         }

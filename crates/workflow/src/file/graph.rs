@@ -18,14 +18,14 @@ impl Parser<'_> {
         last: bool,
     ) -> Option<Vec<(Stage, Hints)>> {
         let mut positions: HashMap<&str, usize> = HashMap::new();
-        let mut sound = true;
+        let mut is_valid = true;
         for (position, draft) in drafts.iter().enumerate() {
             if positions.insert(&draft.name.value, position).is_some() {
                 self.diagnostics.error(
                     &draft.name.place,
                     format!("there is already a stage named `{}`", draft.name.value),
                 );
-                sound = false;
+                is_valid = false;
             }
         }
         let mut needs: Vec<Vec<usize>> = Vec::with_capacity(drafts.len());
@@ -47,7 +47,7 @@ impl Parser<'_> {
                                 self.diagnostics
                                     .error(&name.place, format!("there is no stage `{}`", name.value))
                                     .maybe_help(help);
-                                sound = false;
+                                is_valid = false;
                             }
                         }
                     }
@@ -94,14 +94,14 @@ impl Parser<'_> {
             self.diagnostics
                 .error(&place, format!("these stages wait for each other: {}", names.join(" → ")))
                 .help("each stage needs the next one, so none can start: remove one of these `needs`");
-            sound = false;
+            is_valid = false;
         }
         let mut stages = Vec::with_capacity(drafts.len());
         for ((mut draft, needs), failed) in drafts.into_iter().zip(needs).zip(failed) {
             draft.when.only.failed = failed;
             let hints = Hints { written: draft.written, nodes: draft.nodes };
             let Some(spec) = draft.spec else {
-                sound = false;
+                is_valid = false;
                 continue;
             };
             let (name, place) = (draft.name.value, draft.name.place);
@@ -109,7 +109,7 @@ impl Parser<'_> {
             let stage = Stage { name, description, needs, policy, spec, runs_on, when, rollback, place };
             stages.push((stage, hints));
         }
-        sound.then_some(stages)
+        is_valid.then_some(stages)
     }
 }
 

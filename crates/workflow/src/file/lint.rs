@@ -120,7 +120,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
         let wish = Wish::of(trigger);
         let moves = possible(workflow, wish, config);
         if moves.is_empty() {
-            nowhere(workflow, use_, trigger, config, diagnostics);
+            report_trigger_without_move(workflow, use_, trigger, config, diagnostics);
             continue;
         }
         let region = config.regions.name(trigger.region);
@@ -130,7 +130,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
             if trigger.leaves() && ends.activate == trigger.region {
                 found
                     .warn(&trigger.place, format!("this moves to {region}, and it starts {starts}"))
-                    .help("no execution would start: `deactivate` is the region that is left");
+                    .help("no execution would start: `deactivate` must be the source region");
             }
             match workflow.plan(config, ends) {
                 Ok(plan) => {
@@ -159,12 +159,12 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
         }
     }
     if use_.when.is_empty() {
-        by_hand(workflow, use_, config, diagnostics);
+        check_manual_moves(workflow, use_, config, diagnostics);
     }
 }
 
 /// Reports a trigger that starts nothing, because it does not lead from one region to another.
-fn nowhere(
+fn report_trigger_without_move(
     workflow: &Workflow,
     use_: &WorkflowUse,
     trigger: &Trigger,
@@ -192,7 +192,12 @@ fn nowhere(
 }
 
 /// Checks a workflow without triggers: at least one direction must be possible, and one must be free of contradictions.
-fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
+fn check_manual_moves(
+    workflow: &Workflow,
+    use_: &WorkflowUse,
+    config: &Config,
+    diagnostics: &mut Diagnostics,
+) {
     let moves = possible(workflow, Wish::default(), config);
     let (mut failed, mut wrong, tried) = (Vec::new(), Vec::new(), moves.len());
     for ends in moves {

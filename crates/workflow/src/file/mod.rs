@@ -197,7 +197,7 @@ impl Parser<'_> {
                 Placed { value, place: SourceSpan::whole(self.source) }
             }
         };
-        self.word(&name, "a workflow");
+        self.check_name(&name, "a workflow");
         let drafts = self.stages(&file.stages, form, &file.defaults, false);
         let names: Vec<String> = drafts.iter().map(|draft| draft.name.value.clone()).collect();
         let last = match &file.finally {
@@ -330,7 +330,7 @@ impl Parser<'_> {
                 return None;
             }
         };
-        self.word(&name, "a stage");
+        self.check_name(&name, "a stage");
         let directory = self.use_.file.parent().unwrap_or(Path::new(""));
         let mut reader = Reader { config: self.config, directory, diagnostics: self.diagnostics };
         let agent = stage.agent.value;
@@ -347,7 +347,7 @@ impl Parser<'_> {
         if let Some(name) = &stage.runs_on {
             reader.runs_on(name, agent);
         }
-        self.after_the_rest(&stage.agent, stage.rollback.as_ref(), stage.on_failure.as_ref(), last);
+        self.check_cleanup_stage(&stage.agent, stage.rollback.as_ref(), stage.on_failure.as_ref(), last);
         let limits = Limits {
             timeout: stage.timeout,
             attempt_timeout: stage.attempt_timeout,
@@ -410,7 +410,7 @@ impl Parser<'_> {
     }
 
     /// Checks that stages under `finally` and `rollback` neither move clients or databases nor wait for approval.
-    fn after_the_rest(
+    fn check_cleanup_stage(
         &mut self,
         agent: &Placed<Agent>,
         rollback: Option<&shape::Rollback>,
@@ -438,7 +438,7 @@ impl Parser<'_> {
     }
 
     /// Names become part of ids, idempotency keys, metric labels and commands.
-    fn word(&mut self, name: &Placed<String>, what: &str) {
+    fn check_name(&mut self, name: &Placed<String>, what: &str) {
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         if name.value.is_empty() || name.value.len() > 63 || !name.value.bytes().all(fine) {
             self.diagnostics

@@ -68,11 +68,11 @@ fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
     };
     for (name, default) in entries {
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        if template::WORDS.contains(&name.text.as_str())
+        if template::PLACEHOLDERS.contains(&name.text.as_str())
             || !name.text.bytes().all(fine)
             || name.text.is_empty()
         {
-            let others = template::WORDS.join(", ");
+            let others = template::PLACEHOLDERS.join(", ");
             diagnostics
                 .error(&name.place, format!("`{}` cannot name a parameter", name.text))
                 .help(format!("letters, digits, `-` and `_`; and not one of {others}"));
@@ -139,9 +139,11 @@ fn set(
         }
         (Ok(value), _) if value == parameter.value => {}
         (Ok(_), _) if trust.is_some() && template::fault(text).is_some() => {
-            let words = template::WORDS.join(", ");
-            diagnostics
-                .error(by, format!("parameter `{name}` may contain `${{…}}` only with one of {words}"));
+            let placeholders = template::PLACEHOLDERS.join(", ");
+            diagnostics.error(
+                by,
+                format!("parameter `{name}` may contain `${{…}}` only with one of {placeholders}"),
+            );
         }
         (Ok(_), Some((regex, pattern))) if !regex.is_match(text) => {
             diagnostics

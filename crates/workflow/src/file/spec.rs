@@ -403,9 +403,10 @@ impl Reader<'_> {
 
     fn template(&mut self, text: &Placed<String>) {
         if let Some(fault) = template::fault(&text.value) {
-            self.diagnostics
-                .error(&text.place, fault)
-                .help(format!("one of {}", template::WORDS.map(|word| format!("`${{{word}}}`")).join(", ")));
+            self.diagnostics.error(&text.place, fault).help(format!(
+                "one of {}",
+                template::PLACEHOLDERS.map(|word| format!("`${{{word}}}`")).join(", ")
+            ));
         }
     }
 

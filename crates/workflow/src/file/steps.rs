@@ -34,7 +34,7 @@ impl Reader<'_> {
         if let Some(Spec::Dial { shares: Shares::Percent(_), .. }) = spec {
             self.diagnostics
                 .error(&node.place, "`steps` lead to one region")
-                .help("leave out `shares`; `region` names another region than the one that is moved to");
+                .help("leave out `shares`; `region` selects a region other than the target");
         }
         let percent = &steps.percent;
         let grows = percent.windows(2).all(|pair| pair[0].value < pair[1].value);

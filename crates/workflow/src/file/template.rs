@@ -8,11 +8,11 @@ use serde_json::Value;
 use crate::{CapacityOp, Op, Provider, Text, Until};
 
 /// The names that may appear between `${` and `}`.
-pub(crate) const WORDS: [&str; 5] = ["activate", "deactivate", "execution", "stage", "workflow"];
+pub(crate) const PLACEHOLDERS: [&str; 5] = ["activate", "deactivate", "execution", "stage", "workflow"];
 
 /// Fills in the placeholders that `value` knows, and leaves the others unchanged.
 pub(crate) fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
-    fill_after(text, &mut |_, word| value(word))
+    fill_after(text, &mut |_, placeholder| value(placeholder))
 }
 
 /// Like [`fill`], but `value` also gets the result up to the placeholder.
@@ -21,7 +21,8 @@ pub(super) fn fill_after(text: &str, value: &mut dyn FnMut(&str, &str) -> Option
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
         out.push_str(before);
-        let known = after.split_once('}').and_then(|(word, after)| Some((value(&out, word)?, after)));
+        let known =
+            after.split_once('}').and_then(|(placeholder, after)| Some((value(&out, placeholder)?, after)));
         match known {
             Some((value, after)) => {
                 out.push_str(&value);
@@ -41,11 +42,11 @@ pub(super) fn fill_after(text: &str, value: &mut dyn FnMut(&str, &str) -> Option
 pub(super) fn fault(text: &str) -> Option<String> {
     let mut rest = text;
     while let Some((_, after)) = rest.split_once("${") {
-        let Some((word, after)) = after.split_once('}') else {
+        let Some((placeholder, after)) = after.split_once('}') else {
             return Some("`${` without a `}` after it".to_owned());
         };
-        if !WORDS.contains(&word) {
-            return Some(format!("`${{{word}}}` is not a known placeholder"));
+        if !PLACEHOLDERS.contains(&placeholder) {
+            return Some(format!("`${{{placeholder}}}` is not a known placeholder"));
         }
         rest = after;
     }
@@ -112,7 +113,7 @@ mod tests {
 
     #[test]
     fn fills_what_is_known_once() {
-        let value = |word: &str| match word {
+        let value = |placeholder: &str| match placeholder {
             "stage" => Some("dial".to_owned()),
             // A value that looks like `${…}` is not filled in again.
             "activate" => Some("${stage}".to_owned()),
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_what_stands_for_nothing() {
+    fn reports_unknown_placeholders() {
         assert_eq!(fault("to ${activate} from ${deactivate}, $HOME, }"), None);
         assert_eq!(fault("${activat}").as_deref(), Some("`${activat}` is not a known placeholder"));
         assert_eq!(fault("${stage} ${").as_deref(), Some("`${` without a `}` after it"));

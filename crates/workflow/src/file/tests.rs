@@ -92,14 +92,14 @@ channels:
 "#;
 
 fn config(text: &str) -> Config {
-    let around = Environment {
+    let context = Environment {
         directory: "/etc/pointsman".into(),
         state: None,
         runtime: None,
         processors: 2,
         site: None,
     };
-    match config::parse(&SourceText::new("pointsman.yaml", text), &around) {
+    match config::parse(&SourceText::new("pointsman.yaml", text), &context) {
         Ok((config, _)) => config,
         Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }
@@ -113,7 +113,7 @@ fn load(text: &str) -> Result<(Workflow, Diagnostics), Diagnostics> {
     load_with(text, &config(CONFIG))
 }
 
-fn sound(text: &str) -> Workflow {
+fn valid(text: &str) -> Workflow {
     match load(text) {
         Ok((workflow, warnings)) => {
             assert!(warnings.is_empty(), "{}", warnings.render(false));
@@ -170,7 +170,7 @@ fn the_article_runs_unchanged() {
 }
 
 #[test]
-fn the_shipped_example_loads_without_a_word() {
+fn the_shipped_example_loads_without_warnings() {
     let root = pointsman_test_support::repository().join("config");
     let config = config(&std::fs::read_to_string(root.join("pointsman.yaml")).unwrap());
     let text = std::fs::read_to_string(root.join("workflows/petstore-failover.yaml")).unwrap();
@@ -221,7 +221,7 @@ fn a_wave_waits_for_all_of_the_wave_before_and_for_the_stage_above() {
     ];
     let stage = |(n, keys)| format!("  - {{name: s{n}, agent: wait, spec: {{for: 1s}}, {keys}}}\n");
     let workflow =
-        sound(&format!("version: 1\nstages:\n{}", String::from_iter(stages.iter().enumerate().map(stage))));
+        valid(&format!("version: 1\nstages:\n{}", String::from_iter(stages.iter().enumerate().map(stage))));
     let needs = workflow.stages.iter().map(|stage| {
         let mut names: Vec<&str> = stage.needs.iter().map(|at| workflow.stages[*at].name.as_str()).collect();
         names.sort_unstable();
@@ -249,7 +249,7 @@ fn stages_may_be_a_list_in_both_forms() {
     let list =
         "stages:\n- {name: b, agent: wait, spec: {for: 1s}}\n- {name: a, agent: wait, spec: {for: 1s}}\n";
     for text in [list.to_owned(), format!("version: 1\n{list}")] {
-        let workflow = sound(&text);
+        let workflow = valid(&text);
         let stages: Vec<_> = workflow.stages.iter().map(|s| (s.name.as_str(), s.needs.as_slice())).collect();
         assert_eq!(stages, [("b", &[] as &[usize]), ("a", &[0])]);
     }
@@ -262,7 +262,7 @@ fn defaults_are_those_of_the_form_and_what_is_written_comes_first() {
             "version: 1\n{extra}stages: {{it: {{agent: exec, spec: {{command: [x], idempotent: true}}}}}}\n"
         )
     };
-    let policy = |text: &str| sound(text).stages[0].policy;
+    let policy = |text: &str| valid(text).stages[0].policy;
     let plain = policy(&wait(""));
     assert_eq!(plain.timeout, Duration::from_secs(600));
     assert_eq!(plain.attempt_timeout, Duration::from_secs(120));
@@ -275,22 +275,22 @@ fn defaults_are_those_of_the_form_and_what_is_written_comes_first() {
     assert_eq!((some.retry.max_attempts, some.retry.jitter), (2, Jitter::None));
     assert_eq!((some.retry.multiplier, some.on_failure), (2.0, OnFailure::Continue));
     // An inherited `attempt_timeout` never exceeds the stage's timeout.
-    let short = sound(
+    let short = valid(
         "version: 1\nstages: {it: {agent: dial, timeout: 1m, retry: {max_attempts: 1}, spec: {service: petstore}}}\n",
     );
     assert_eq!(short.stages[0].policy.attempt_timeout, Duration::from_secs(60));
     assert_eq!(short.timeout, Duration::from_secs(60));
-    let long = sound("version: 1\ntimeout: 2h\nstages: {it: {agent: wait, spec: {for: 1h}}}\n");
+    let long = valid("version: 1\ntimeout: 2h\nstages: {it: {agent: wait, spec: {for: 1h}}}\n");
     assert_eq!(long.timeout, Duration::from_secs(7200));
     assert_eq!(long.stages[0].policy.timeout, Duration::from_secs(3660));
     assert_eq!(long.stages[0].policy.attempt_timeout, Duration::from_secs(3660));
     // A failing notification never fails a failover, whatever the defaults.
-    let notify = sound(
+    let notify = valid(
         "version: 1\ndefaults: {on_failure: abort}\nstages: {it: {agent: notify, spec: {channel: on-call, message: hi}}}\n",
     );
     assert_eq!(notify.stages[0].policy.on_failure, OnFailure::Continue);
     assert_eq!(
-        sound("stages: {it: {agent: notify, spec: {channel: on-call, message: hi}}}").stages[0]
+        valid("stages: {it: {agent: notify, spec: {channel: on-call, message: hi}}}").stages[0]
             .policy
             .on_failure,
         OnFailure::Continue
@@ -345,7 +345,7 @@ stages:
 #[test]
 fn waits_read_what_they_wait_for() {
     let wait = |spec: &str| {
-        let workflow = sound(&one(&format!("{{agent: wait, spec: {spec}}}")));
+        let workflow = valid(&one(&format!("{{agent: wait, spec: {spec}}}")));
         let Spec::Fixed(Op::Wait(wait)) = workflow.stages[0].spec.clone() else { panic!() };
         (wait.until, wait.interval.as_millis(), wait.consecutive)
     };
@@ -363,7 +363,7 @@ fn waits_read_what_they_wait_for() {
 
 /// Each message of the parser and of the lint, once: the file, the message, and whether the file loads.
 #[test]
-fn every_message_has_its_place_and_its_cure() {
+fn every_diagnostic_has_a_location_and_a_hint() {
     use Severity::{Error, Warning};
     let article = |from: &str, to: &str| {
         assert!(ARTICLE.contains(from), "{from}");
@@ -512,21 +512,21 @@ fn every_message_has_its_place_and_its_cure() {
         ("version: 1\nstages:\n  a: {agent: wait, spec: {for: 1s}}\n  b: {agent: wait, spec: {for: 1s}}\n  c: {agent: wait, spec: {for: 1s}}\n".into(), Warning, "was this file sorted by a formatter?", "write the stages as a list"),
     ];
     let mut wrong = Vec::new();
-    for (text, severity, what, cure) in &cases {
+    for (text, severity, what, hint) in &cases {
         let result = load(text);
         let found = messages(&result);
         let same: Vec<_> = found.iter().filter(|(level, _)| level == severity).collect();
-        let told =
-            matches!(same.as_slice(), [(_, message)] if message.contains(what) && message.contains(cure));
-        if !told || result.is_err() != (*severity == Error) {
-            wrong.push(format!("{what} … {cure}\nin {text}\n{found:#?}"));
+        let reported =
+            matches!(same.as_slice(), [(_, message)] if message.contains(what) && message.contains(hint));
+        if !reported || result.is_err() != (*severity == Error) {
+            wrong.push(format!("{what} … {hint}\nin {text}\n{found:#?}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }
 
 #[test]
-fn every_mistake_of_a_file_is_told_at_once() {
+fn all_errors_of_a_file_are_reported_at_once() {
     let text = r#"
 version: 1
 stages:
@@ -587,7 +587,7 @@ fn what_the_configuration_forbids_is_refused() {
             "`deactivate`",
         ),
     ];
-    for (changes, what, cure) in cases {
+    for (changes, what, hint) in cases {
         let mut text = CONFIG.to_owned();
         for (from, to) in changes {
             assert!(text.contains(from), "{from}");
@@ -595,7 +595,7 @@ fn what_the_configuration_forbids_is_refused() {
         }
         let found = messages(&load_with(flow, &config(&text)));
         assert_eq!(found.len(), 1, "{found:#?}");
-        assert!(found[0].1.contains(what) && found[0].1.contains(cure), "{found:#?}");
+        assert!(found[0].1.contains(what) && found[0].1.contains(hint), "{found:#?}");
         assert_eq!(found[0].0, Severity::Error);
     }
     // A service that follows health and, by default, fails back automatically.
@@ -643,7 +643,7 @@ fn what_the_configuration_forbids_is_refused() {
 /// Regions written into the short form fit one direction only; a trigger for the other direction gets a warning for
 /// each.
 #[test]
-fn names_against_the_direction_are_told() {
+fn regions_that_contradict_the_direction_are_reported() {
     let warned = |file: &str, changes: &[(&str, &str)]| {
         let text = changes.iter().fold(CONFIG.to_owned(), |text, (from, to)| {
             assert!(text.contains(from), "{from}");
@@ -651,10 +651,10 @@ fn names_against_the_direction_are_told() {
         });
         let found = messages(&load_with(file, &config(&text)));
         assert!(found.iter().all(|(severity, _)| *severity == Severity::Warning), "{found:#?}");
-        let against = |words: &&String| {
-            words.contains("follows the direction of the move") || words.contains("`activate`")
+        let against = |description: &&String| {
+            description.contains("follows the direction of the move") || description.contains("`activate`")
         };
-        found.iter().map(|(_, words)| words).filter(against).cloned().collect::<Vec<_>>()
+        found.iter().map(|(_, description)| description).filter(against).cloned().collect::<Vec<_>>()
     };
     let other_way = ("when: {region: region-b", "when: {region: region-a");
     assert!(warned(ARTICLE, &[]).is_empty());
@@ -778,7 +778,7 @@ stages:
         let Op::Notify(tell) = &plan.stages[1].op else { panic!() };
         (percent, tell.message.clone())
     };
-    let workflow = sound(text);
+    let workflow = valid(text);
     assert_eq!(room(&workflow), (80, "ops: 80 percent in region-a".to_owned()));
     let with = |name: &str, value: &str| {
         workflow.with(&[(name.to_owned(), value.to_owned())].into(), &config.workflows[0], &config)
@@ -800,7 +800,7 @@ stages:
 /// What a stage's operation is as JSON once `x` has this value, or why a webhook may not give it.
 fn with_x(declared: &str, stage: &str, value: &str) -> Result<String, String> {
     let (workflow, config) = (
-        sound(&format!("version: 1\nparameters: {{x: {declared}}}\nstages:\n  url: {stage}\n")),
+        valid(&format!("version: 1\nparameters: {{x: {declared}}}\nstages:\n  url: {stage}\n")),
         config(CONFIG),
     );
     let given = [("x".to_owned(), value.to_owned())].into();
@@ -871,7 +871,7 @@ fn a_given_value_is_encoded_for_its_place_or_refused() {
 #[test]
 fn an_operator_may_give_a_program_any_value() {
     let stage = "{agent: exec, spec: {command: [run, '${x}'], idempotent: true}}";
-    let workflow = sound(&format!("version: 1\nparameters: {{x: a}}\nstages:\n  it: {stage}\n"));
+    let workflow = valid(&format!("version: 1\nparameters: {{x: a}}\nstages:\n  it: {stage}\n"));
     let (config, given) = (config(CONFIG), [("x".to_owned(), "--to /a b".to_owned())].into());
     let plan = plan_of(&workflow.with(&given, &config.workflows[0], &config).unwrap(), &config);
     assert!(matches!(&plan.stages[0].op, Op::Exec(exec) if exec.argv == ["run", "--to /a b"]));
@@ -906,14 +906,14 @@ fn what_comes_after_the_stages_has_rules_of_its_own() {
 
 #[test]
 fn what_needs_a_stage_needs_its_verification_too() {
-    let workflow = sound(
+    let workflow = valid(
         r#"
 version: 1
 stages:
   move: {agent: dial, spec: {service: catalogue}, verify: {until: {tcp: {address: "127.0.0.1:80"}}}}
   beside: {agent: exec, needs: [], spec: {command: [beside], idempotent: true}}
   after: {agent: exec, needs: [move], spec: {command: [after], idempotent: true}}
-  mend: {agent: exec, needs: [], when: {failed: beside}, spec: {command: [mend], idempotent: true}}
+  repair: {agent: exec, needs: [], when: {failed: beside}, spec: {command: [repair], idempotent: true}}
 "#,
     );
     let needs: Vec<_> =
@@ -923,7 +923,7 @@ stages:
         ("move.verify", vec![0]),
         ("beside", vec![]),
         ("after", vec![0, 1]),
-        ("mend", vec![2]),
+        ("repair", vec![2]),
     ];
     assert_eq!(needs, expected);
 }
@@ -933,7 +933,7 @@ stages:
 fn a_stage_may_be_called_a_rollback_where_nothing_is_undone() {
     let exec = "{agent: exec, spec: {command: [x], idempotent: true}}";
     let text = format!("version: 1\nstages:\n  freeze: {exec}\n  freeze.rollback: {exec}\n");
-    sound(&text);
+    valid(&text);
     let found = messages(&load(&text.replace("stages:", "defaults: {on_failure: rollback}\nstages:")));
     assert!(
         found.iter().any(|(_, found)| found.contains("reserved for the name of a rollback")),

@@ -163,14 +163,14 @@ mod tests {
     use crate::Op;
 
     #[test]
-    fn the_plan_for_postgresql_is_written_as_ever() {
+    fn the_serialised_plan_for_postgresql_is_unchanged() {
         let text = r#"{"database":{"cluster":"db","role":"writer","region":"us","nodes":[{"region":"us","target":{"address":{"host":"db1","port":5432},"user":"p","database":"postgres","tls":"disable"}}],"password":null,"ca":null,"application":{"roles":[],"proof":null,"database":null},"unreachable_writer":"ask","maximum_lag":{"bytes":1048576,"time":{"secs":10,"nanos":0}}}}"#;
         let op: Op = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&op).unwrap(), text);
     }
 
     #[test]
-    fn a_plan_of_a_version_that_knew_no_bounds_is_held_to_the_usual_ones() {
+    fn a_plan_without_lag_bounds_gets_the_defaults() {
         let old = r#"{"database": {"cluster": "db", "role": "writer", "region": "us", "nodes": [], "password": null,
             "ca": null, "application": {"roles": [], "proof": null, "database": null}, "unreachable_writer": "promote"}}"#;
         let Op::Database(op) = serde_json::from_str(old).unwrap() else { panic!() };

@@ -54,9 +54,9 @@ impl Op {
             Self::Wait(op) => match (&op.until, &op.holds) {
                 (Until::Elapsed(span), None) => format!("waits for {}", show_span(*span)),
                 (Until::Elapsed(span), Some(holds)) => {
-                    format!("checks for {} that {}", show_span(*span), holds.words())
+                    format!("checks for {} that {}", show_span(*span), holds.describe())
                 }
-                (until, _) => format!("waits until {}", until.words()),
+                (until, _) => format!("waits until {}", until.describe()),
             },
         }
     }
@@ -64,7 +64,7 @@ impl Op {
 
 impl Until {
     /// Describes the condition, as in "ADDRESS accepts connections".
-    fn words(&self) -> String {
+    fn describe(&self) -> String {
         match self {
             Self::Elapsed(span) => format!("{} have passed", show_span(*span)),
             Self::Http { url, .. } => format!("{} returns an expected status", without_query(url)),
@@ -87,7 +87,7 @@ mod tests {
     use crate::DialOp;
 
     #[test]
-    fn a_dial_names_who_goes_where() {
+    fn a_dial_names_its_services_and_regions() {
         let shares = |shares: &[(&str, u32)]| -> BTreeMap<String, u32> {
             shares.iter().map(|(region, share)| ((*region).to_owned(), *share)).collect()
         };
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(one.does(), "sends the clients of shop to us");
         let with = vec!["cart".to_owned()];
         let both = DialOp { with, ..DialOp::of("shop", shares(&[("eu", 30), ("us", 70)])) };
-        let words = Op::Dial(both).does();
-        assert_eq!(words, "sends the clients of shop, cart to eu (30 percent), us (70 percent)");
+        let describe = Op::Dial(both).does();
+        assert_eq!(describe, "sends the clients of shop, cart to eu (30 percent), us (70 percent)");
     }
 }

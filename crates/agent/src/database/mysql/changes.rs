@@ -13,11 +13,11 @@ use super::proof::{self, Writes};
 use super::record;
 use crate::database::server::Entry;
 use crate::database::task::{Task, pause, stopped};
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 /// Resumes a replica's replication, once per session. A replica that is waiting to reconnect (one minute by default)
 /// reconnects now. A replica is started if an earlier attempt stopped it, but not if somebody else did.
-pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> Step<()> {
+pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> CallResult<()> {
     let Some(source) = target.state.source.as_ref().filter(|_| !target.nudged) else { return Ok(()) };
     let Some(trouble) = source.trouble() else { return Ok(()) };
     let key = task.call.idempotency_key();
@@ -39,7 +39,12 @@ pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> Step<()> {
 }
 
 /// Waits until a server has applied these transactions.
-pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: &GtidSet, until: Deadline) -> Step<()> {
+pub(super) async fn replay(
+    target: &mut Node,
+    task: Task<'_>,
+    to: &GtidSet,
+    until: Deadline,
+) -> CallResult<()> {
     let region = target.region().to_owned();
     loop {
         let state = target.current(task).await?;
@@ -86,7 +91,7 @@ async fn blockers(target: &mut Node, task: Task<'_>) -> Result<Option<String>, M
 
 /// Ends a replica's replication. `requested` is set once it may have forgotten its source: from then on only another
 /// attempt can continue.
-pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> Step<()> {
+pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> CallResult<()> {
     let drained = async {
         stop_replicating(target, task, "STOP REPLICA IO_THREAD").await?;
         // Apply everything that was received, because resetting the source discards it.
@@ -108,7 +113,7 @@ pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut b
 
 /// Writes the record, and lets applications write. MySQL keeps the server read-only at its next start, as MariaDB's
 /// configuration does: by then another one may be the writer.
-pub(super) async fn accept_writes(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> Step<()> {
+pub(super) async fn accept_writes(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<()> {
     seal(target, task).await?;
     unseal(target, task).await?;
     record::write(target, task, Stage::Writer, entry).await?;
@@ -130,7 +135,7 @@ pub(super) fn half(region: &str, outcome: Outcome) -> Outcome {
 }
 
 /// Proves that the new writer acknowledges a commit, and that applications may write. Returns a description.
-pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
     let region = target.region().to_owned();
     let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
     let cannot = |why: &str| {
@@ -155,7 +160,7 @@ pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) 
 
 /// Stops replication, or one of its threads. A server that crashed while its source was being reset has nothing to
 /// stop.
-pub(super) async fn stop_replicating(target: &mut Node, task: Task<'_>, statement: &str) -> Step<()> {
+pub(super) async fn stop_replicating(target: &mut Node, task: Task<'_>, statement: &str) -> CallResult<()> {
     /// The server is not a replica, or its source metadata is unreadable.
     const NO_SOURCE: [u16; 2] = [1200, 1201];
     let stop = target.of_replica(statement);

@@ -21,7 +21,7 @@ use super::settings::starts_read_only;
 use super::{record, writers};
 use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// How long `read_only` may wait for statements that hold locks, before their sessions are ended.
 const COMMITS_END_WITHIN: &str = "SET SESSION lock_wait_timeout = 1";
@@ -48,7 +48,7 @@ pub(super) async fn fence(
     task: Task<'_>,
     fencing: Fencing,
     begun: &mut Option<Vec<String>>,
-) -> Step<Fence> {
+) -> CallResult<Fence> {
     let region = node.region().to_owned();
     let (wrote, recorded) = (node.role() != ServerRole::Idle, fencing.record);
     let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
@@ -66,7 +66,7 @@ pub(super) async fn fence(
     shut(node, task).await?;
     pointsman_log::info!(region, "the server refuses writes");
     end_sessions(node, task).await.map_err(|error| unfinished(&region, &error))?;
-    let mut words = match proof::writes(node, task).await {
+    let mut description = match proof::writes(node, task).await {
         Writes::Refused { user } => format!("a write as `{user}` is refused"),
         Writes::Accepted { user } => {
             let why = format!(
@@ -83,22 +83,22 @@ pub(super) async fn fence(
     }
     seal(node, task).await?;
     if comes_back {
-        words.push_str(
+        description.push_str(
             "; it would accept writes again after a restart: write `read_only = ON` into its configuration",
         );
     }
     let executed = node.current(task).await?.executed.clone();
-    pointsman_log::info!(region, %executed, proof = words, "fenced");
+    pointsman_log::info!(region, %executed, proof = description, "fenced");
     let position = ("fence_gtids", executed.to_string());
     node.fenced_at = Some(executed);
     if may_bypass {
         let _ = task.deadline.sleep(RECONNECTS_WITHIN).await;
     }
-    Ok(Fence { proof: words, position })
+    Ok(Fence { proof: description, position })
 }
 
 /// Lets administrators write again, which is needed to write the fence record.
-pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> Step<()> {
+pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     if node.state.product != Product::Mysql {
         return Ok(());
     }
@@ -106,14 +106,14 @@ pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> Step<()> {
 }
 
 /// Shuts out administrators as well, now and after every restart.
-pub(super) async fn seal(node: &mut Node, task: Task<'_>) -> Step<()> {
+pub(super) async fn seal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     if node.state.product != Product::Mysql {
         return Ok(());
     }
     node.change(task, "cannot keep the fence over restarts", "SET PERSIST super_read_only = ON").await
 }
 
-async fn shut(node: &mut Node, task: Task<'_>) -> Step<()> {
+async fn shut(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     let region = node.region().to_owned();
     let until = task.deadline.within(SHUT_TIME_MAX);
     node.change(task, "cannot fence", COMMITS_END_WITHIN).await?;

@@ -8,7 +8,7 @@ use pointsman_workflow::DatabaseNode;
 use super::changes::stop_replicating;
 use super::fence::seal;
 use super::node::Node;
-use crate::Step;
+use crate::CallResult;
 use crate::database::task::Task;
 
 /// The longest password that MySQL's `CHANGE REPLICATION SOURCE` takes (error 3056).
@@ -45,7 +45,7 @@ pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNod
     }
 }
 
-async fn change(node: &mut Node, task: Task<'_>, statements: &[String]) -> Step<()> {
+async fn change(node: &mut Node, task: Task<'_>, statements: &[String]) -> CallResult<()> {
     for statement in statements {
         match statement.starts_with("STOP") {
             true => stop_replicating(node, task, statement).await?,

@@ -12,7 +12,7 @@ use pointsman_workflow::Retry;
 use super::node::Node;
 use super::record;
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// How long to wait until an earlier attempt's session has ended, after it was killed.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
@@ -21,7 +21,7 @@ const NO_SUCH_SESSION: u16 = 1094;
 
 impl Node {
     /// Takes the lock and reads the fence record again, because an earlier read may have seen an intermediate state.
-    pub(super) async fn take_lock(&mut self, task: Task<'_>) -> Step<()> {
+    pub(super) async fn take_lock(&mut self, task: Task<'_>) -> CallResult<()> {
         let until = task.deadline.within(LOCK_TIME_MAX);
         let region = self.region().to_owned();
         let failed = |error: MysqlFailure| stopped(&format!("cannot lock {region}"), &error);
@@ -47,7 +47,7 @@ impl Node {
     }
 
     /// Whether a session of another attempt holds the lock.
-    pub(super) async fn others_at_work(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
+    pub(super) async fn is_locked_by_another(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
         Ok(self.holder(task).await?.is_some())
     }
 

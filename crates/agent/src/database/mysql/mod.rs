@@ -40,7 +40,7 @@ use self::settings::Settings;
 use super::pulse::Pulse;
 use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
 use super::task::Task;
-use crate::Step;
+use crate::CallResult;
 
 /// Too many connections, of all users or of this one.
 const NO_ROOM: [u16; 3] = [1040, 1203, 1226];
@@ -95,7 +95,7 @@ impl Server for Node {
         Ok(self.record.clone())
     }
 
-    async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
+    async fn read_state(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
         let record = self.record(task).await?;
         let role = match self.refresh(task).await?.role() {
             ServerRole::Writer | ServerRole::WritableReplica => Role::Writer,
@@ -109,7 +109,7 @@ impl Server for Node {
             stream,
             stalled: self.state.source.as_ref().filter(|_| role == Role::Standby).and_then(Source::trouble),
             late_commits: self.fenced_at.as_ref().map_or(0, |fenced| fenced.lacks(&self.state.executed)),
-            busy: task.call.act == Act::Observe && self.others_at_work(task).await?,
+            busy: task.call.act == Act::Observe && self.is_locked_by_another(task).await?,
             ..State::new(role, self.log())
         };
         Ok((state, pulse))
@@ -119,11 +119,11 @@ impl Server for Node {
         Ok(inspect::defects(self, task, depth).await?)
     }
 
-    async fn lock(&mut self, task: Task<'_>) -> Step<()> {
+    async fn lock(&mut self, task: Task<'_>) -> CallResult<()> {
         self.take_lock(task).await
     }
 
-    async fn reconnect(&mut self, task: Task<'_>) -> Step<()> {
+    async fn reconnect(&mut self, task: Task<'_>) -> CallResult<()> {
         changes::connect(self, task).await
     }
 
@@ -132,26 +132,26 @@ impl Server for Node {
         task: Task<'_>,
         fencing: Fencing,
         shut: &mut Option<Vec<String>>,
-    ) -> Step<Fence> {
+    ) -> CallResult<Fence> {
         fence::fence(self, task, fencing, shut).await
     }
 
-    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> Step<()> {
+    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()> {
         let Log::Gtids { received, .. } = log else { return Ok(()) };
         changes::replay(self, task, received, until).await
     }
 
-    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> Step<TookOver> {
+    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver> {
         changes::promote(self, task, requested).await?;
         self.cut(task).await.map_err(|outcome| changes::half(self.region(), outcome))
     }
 
-    async fn cut(&mut self, task: Task<'_>) -> Step<TookOver> {
+    async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver> {
         self.current(task).await?;
         Ok(self.log().as_cut().unwrap_or_default())
     }
 
-    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
+    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
         match self.role() {
             ServerRole::Writer => {
                 record::write(self, task, pointsman_promotion::Stage::Writer, entry).await?
@@ -163,7 +163,7 @@ impl Server for Node {
         Ok(Vec::new())
     }
 
-    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
         changes::prove(self, task, entry).await
     }
 

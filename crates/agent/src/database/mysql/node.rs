@@ -11,7 +11,7 @@ use pointsman_io::{Contact, Failure, Phases, TrustFiles};
 use pointsman_promotion::Record;
 use pointsman_workflow::DatabaseNode;
 
-use crate::Step;
+use crate::CallResult;
 use crate::database::task::{Task, stopped};
 
 /// The oldest supported versions. They have roles in the binary log, and the privileges that a fence needs.
@@ -100,7 +100,7 @@ impl Node {
     }
 
     /// Runs a statement that changes something. `doing` is the prefix of the error message.
-    pub(super) async fn change(&mut self, task: Task<'_>, doing: &str, sql: &str) -> Step<()> {
+    pub(super) async fn change(&mut self, task: Task<'_>, doing: &str, sql: &str) -> CallResult<()> {
         let done = self.sql(task, sql).await;
         done.map(drop).map_err(|error| stopped(&format!("{}: {doing}", self.region()), &error))
     }
@@ -113,7 +113,7 @@ impl Node {
     }
 
     /// Like [`Self::refresh`], but a failure ends the attempt.
-    pub(super) async fn current(&mut self, task: Task<'_>) -> Step<&ServerState> {
+    pub(super) async fn current(&mut self, task: Task<'_>) -> CallResult<&ServerState> {
         let region = self.region().to_owned();
         self.refresh(task).await.map_err(|error| stopped(&format!("cannot inspect {region}"), &error))
     }

@@ -13,8 +13,8 @@ use crate::database::task::Task;
 pub(super) const SUPER_IS_LESS_SINCE: (u32, u32, u32) = (10, 11, 0);
 
 /// A global privilege, and what it is needed for.
-type Right = (&'static str, &'static str);
-const OF_MYSQL: [Right; 6] = [
+type Privilege = (&'static str, &'static str);
+const OF_MYSQL: [Privilege; 6] = [
     ("SYSTEM_VARIABLES_ADMIN", "refuse and accept writes"),
     ("CONNECTION_ADMIN", "end sessions, and write where applications may not"),
     ("REPLICATION_SLAVE_ADMIN", "stop and start replication"),
@@ -22,7 +22,7 @@ const OF_MYSQL: [Right; 6] = [
     ("REPLICATION CLIENT", "read the replication status"),
     ("PROCESS", "see the applications' sessions"),
 ];
-const OF_MARIADB: [Right; 6] = [
+const OF_MARIADB: [Privilege; 6] = [
     ("READ_ONLY ADMIN", "refuse and accept writes"),
     ("CONNECTION ADMIN", "end sessions"),
     ("REPLICATION SLAVE ADMIN", "stop and start replication"),
@@ -44,12 +44,12 @@ pub(super) struct Lacking {
 impl Node {
     /// Every privilege that is missing on this server.
     pub(super) async fn lacking(&mut self, task: Task<'_>) -> Result<Vec<Lacking>, MysqlFailure> {
-        const RIGHTS: &str = "
+        const PRIVILEGES: &str = "
             SELECT '', privilege_type FROM information_schema.user_privileges
              WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')
             UNION SELECT REPLACE(table_schema, '\\\\', ''), privilege_type FROM information_schema.schema_privileges
              WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')";
-        let rows = self.sql(task, RIGHTS).await?;
+        let rows = self.sql(task, PRIVILEGES).await?;
         let pairs = rows.into_iter().filter_map(|row| {
             let mut cells = row.into_iter();
             Some((cells.next()??, cells.next()??))
@@ -77,28 +77,31 @@ fn missing(
     has: &BTreeSet<(String, String)>,
     user: &str,
 ) -> Vec<Lacking> {
-    let has = |schema: &str, right: &str| {
-        [right, "ALL PRIVILEGES"].iter().any(|right| has.contains(&(schema.to_owned(), (*right).to_owned())))
+    let has = |schema: &str, privilege: &str| {
+        [privilege, "ALL PRIVILEGES"]
+            .iter()
+            .any(|privilege| has.contains(&(schema.to_owned(), (*privilege).to_owned())))
     };
-    let rights = if product == Product::Mysql { OF_MYSQL } else { OF_MARIADB };
-    let by_super = |right: &str| {
-        let split = right.ends_with("ADMIN") || right.ends_with("MONITOR");
+    let privileges = if product == Product::Mysql { OF_MYSQL } else { OF_MARIADB };
+    let by_super = |privilege: &str| {
+        let split = privilege.ends_with("ADMIN") || privilege.ends_with("MONITOR");
         product == Product::Mariadb && version < SUPER_IS_LESS_SINCE && split && has("", "SUPER")
     };
     // MariaDB grants this privilege by either name, and lists it by the old name.
-    let listed = |right: &str| has("", right) || (right == "REPLICA MONITOR" && has("", "SLAVE MONITOR"));
-    let global = rights.into_iter().filter(|(right, _)| !listed(right) && !by_super(right));
+    let listed =
+        |privilege: &str| has("", privilege) || (privilege == "REPLICA MONITOR" && has("", "SLAVE MONITOR"));
+    let global = privileges.into_iter().filter(|(privilege, _)| !listed(privilege) && !by_super(privilege));
     let mut lacking: Vec<Lacking> = global
-        .map(|(right, what)| Lacking {
+        .map(|(privilege, what)| Lacking {
             what: what.to_owned(),
-            grant: format!("GRANT {right} ON *.* TO {user};"),
+            grant: format!("GRANT {privilege} ON *.* TO {user};"),
         })
         .collect();
-    if ON_RECORD.iter().any(|right| !has("", right) && !has("pointsman", right)) {
-        let rights = ON_RECORD.join(", ");
+    if ON_RECORD.iter().any(|privilege| !has("", privilege) && !has("pointsman", privilege)) {
+        let privileges = ON_RECORD.join(", ");
         lacking.push(Lacking {
             what: "write the fence record".to_owned(),
-            grant: format!("GRANT {rights} ON pointsman.* TO {user};"),
+            grant: format!("GRANT {privileges} ON pointsman.* TO {user};"),
         });
     }
     if product == Product::Mysql && !has("", "SELECT") && !has("performance_schema", "SELECT") {
@@ -115,14 +118,15 @@ mod tests {
     use super::*;
 
     fn grants(product: Product, version: (u32, u32, u32), has: &[(&str, &str)]) -> Vec<String> {
-        let has = has.iter().map(|(schema, right)| ((*schema).to_owned(), (*right).to_owned())).collect();
+        let has =
+            has.iter().map(|(schema, privilege)| ((*schema).to_owned(), (*privilege).to_owned())).collect();
         missing(product, version, &has, "`p`@`%`").into_iter().map(|lacking| lacking.grant).collect()
     }
 
     #[test]
     fn names_what_is_missing_with_the_statement_that_grants_it() {
-        let record = ON_RECORD.map(|right| ("pointsman", right));
-        let mut all: Vec<_> = OF_MARIADB.map(|(right, _)| ("", right)).into();
+        let record = ON_RECORD.map(|privilege| ("pointsman", privilege));
+        let mut all: Vec<_> = OF_MARIADB.map(|(privilege, _)| ("", privilege)).into();
         all.extend(record);
         let new = (11, 4, 2);
         assert_eq!(grants(Product::Mariadb, new, &all), Vec::<String>::new());
@@ -130,7 +134,7 @@ mod tests {
         let by_super = [&[("", "SUPER"), ("", "RELOAD"), ("", "PROCESS")], &record[..]].concat();
         assert_eq!(grants(Product::Mariadb, (10, 6, 12), &by_super), Vec::<String>::new());
         assert_eq!(grants(Product::Mariadb, new, &by_super).len(), 4);
-        let mut all: Vec<_> = OF_MYSQL.map(|(right, _)| ("", right)).into();
+        let mut all: Vec<_> = OF_MYSQL.map(|(privilege, _)| ("", privilege)).into();
         all.push(("performance_schema", "SELECT"));
         assert_eq!(
             grants(Product::Mysql, (8, 0, 36), &all),

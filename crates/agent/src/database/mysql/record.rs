@@ -9,7 +9,7 @@ use pointsman_workflow::{Outcome, Retry};
 use super::node::Node;
 use crate::database::server::Entry;
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// There is no such database, or no such table.
 const NOT_THERE: [u16; 2] = [1049, 1146];
@@ -58,7 +58,12 @@ fn record(row: &Row) -> Option<Record> {
 
 /// Writes the record, unless a newer token was seen there. The caller holds the server's lock. While one execution
 /// continues its fence, the record keeps the time at which the fence began.
-pub(super) async fn write(node: &mut Node, task: Task<'_>, stage: Stage, entry: &Entry<'_>) -> Step<()> {
+pub(super) async fn write(
+    node: &mut Node,
+    task: Task<'_>,
+    stage: Stage,
+    entry: &Entry<'_>,
+) -> CallResult<()> {
     let region = node.region().to_owned();
     let failed = |error: MysqlFailure| stopped(&format!("{region}: cannot write the fence record"), &error);
     let key = task.call.idempotency_key();
@@ -111,7 +116,7 @@ pub(super) async fn write(node: &mut Node, task: Task<'_>, stage: Stage, entry: 
 }
 
 /// Refuses to continue on a server whose record has a newer token.
-pub(super) fn not_stale(node: &Node, task: Task<'_>) -> Step<()> {
+pub(super) fn not_stale(node: &Node, task: Task<'_>) -> CallResult<()> {
     match node.record.as_ref().map(|record| record.token).filter(|token| *token > task.call.token) {
         None => Ok(()),
         Some(token) => Err(Outcome::Stale {

@@ -5,7 +5,7 @@ use pointsman_promotion::{Counted, Stage};
 use pointsman_workflow::TookOver;
 
 use super::node::Node;
-use crate::Step;
+use crate::CallResult;
 use crate::database::task::{Task, stopped};
 
 /// The maximum number of transactions that are checked individually.
@@ -16,7 +16,7 @@ const OPEN_MAX: i64 = 1000;
 const LATE_MAX: i64 = 1000;
 
 /// The transactions that the server has now.
-pub(super) async fn cut(node: &Node, task: Task<'_>) -> Step<TookOver> {
+pub(super) async fn cut(node: &Node, task: Task<'_>) -> CallResult<TookOver> {
     let read = async {
         let snapshot =
             node.session.row("SELECT txid_current_snapshot()::text", &[], task.statement()).await?.get(0);

@@ -22,7 +22,7 @@ use super::record::{self, fenced_roles, in_transaction, quoted};
 use super::sessions;
 use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// A role that a fence shuts out.
 pub(super) struct Role {
@@ -72,7 +72,7 @@ pub(super) async fn fence(
     task: Task<'_>,
     fencing: Fencing,
     shut: &mut Option<Vec<String>>,
-) -> Step<Fence> {
+) -> CallResult<Fence> {
     let region = node.region();
     let unread = |error: SqlFailure| stopped(&format!("{region}: cannot read the fence"), &error);
     let roles = roles(node, task).await.map_err(unread)?;
@@ -123,7 +123,7 @@ pub(super) async fn fence(
 }
 
 /// Within a transaction: takes the roles' LOGIN, and records which roles had it.
-async fn take_logins(node: &Node, task: Task<'_>, roles: &[Role], entry: &Entry<'_>) -> Step<()> {
+async fn take_logins(node: &Node, task: Task<'_>, roles: &[Role], entry: &Entry<'_>) -> CallResult<()> {
     const RECORD: &str = "
         INSERT INTO pointsman.fenced_role (cluster, role) SELECT $1, unnest($2::text[]) ON CONFLICT DO NOTHING";
     record::prepare(node, task).await?;

@@ -11,14 +11,14 @@ use pointsman_workflow::{Outcome, Retry};
 
 use super::node::{NAME, Node};
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// How long to wait until an older attempt's session has ended, after it was terminated.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 impl Node {
     /// Takes the lock that lets one attempt at a time act on this node. The lock ends with the session. If an older
     /// attempt holds it, this attempt terminates that session and finishes its work.
-    pub(super) async fn take_lock(&self, task: Task<'_>) -> Step<()> {
+    pub(super) async fn take_lock(&self, task: Task<'_>) -> CallResult<()> {
         let key = lock_key(&task.op.cluster);
         let until = task.deadline.within(LOCK_TIME_MAX);
         let failed = |error: SqlFailure| stopped(&format!("cannot lock {}", self.region()), &error);
@@ -52,7 +52,7 @@ impl Node {
     }
 
     /// Whether a session of another attempt holds the lock.
-    pub(super) async fn others_at_work(&self, task: Task<'_>) -> Result<bool, SqlFailure> {
+    pub(super) async fn is_locked_by_another(&self, task: Task<'_>) -> Result<bool, SqlFailure> {
         let key = lock_key(&task.op.cluster);
         Ok(!holders(&self.session, key, task.statement()).await?.is_empty())
     }

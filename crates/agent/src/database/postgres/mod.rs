@@ -30,7 +30,7 @@ use pointsman_workflow::{Act, DatabaseNode, TookOver};
 use super::pulse::Pulse;
 use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
 use super::task::{Task, stopped};
-use crate::Step;
+use crate::CallResult;
 
 impl From<SqlFailure> for NoAnswer {
     fn from(error: SqlFailure) -> Self {
@@ -51,7 +51,7 @@ impl Server for Node {
         Ok(self.record.clone())
     }
 
-    async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
+    async fn read_state(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
         let mut record = self.record(task).await?;
         // Release 0.1 does not record the open transactions, so read them from the new writer.
         if let Some(cut) = record.as_mut().and_then(|record| record.notes.took_over.as_mut())
@@ -89,7 +89,7 @@ impl Server for Node {
             last_commit: facts.last_commit,
             shut_out: fence::shut_out(&roles),
             late_commits,
-            busy: task.call.act == Act::Observe && self.others_at_work(task).await?,
+            busy: task.call.act == Act::Observe && self.is_locked_by_another(task).await?,
             ..State::new(role, log)
         };
         Ok((state, pulse))
@@ -104,7 +104,7 @@ impl Server for Node {
         Ok(inspect::defects(self, task, state, depth).await?)
     }
 
-    async fn lock(&mut self, task: Task<'_>) -> Step<()> {
+    async fn lock(&mut self, task: Task<'_>) -> CallResult<()> {
         self.take_lock(task).await
     }
 
@@ -113,19 +113,19 @@ impl Server for Node {
         task: Task<'_>,
         fencing: Fencing,
         shut: &mut Option<Vec<String>>,
-    ) -> Step<Fence> {
+    ) -> CallResult<Fence> {
         fence::fence(self, task, fencing, shut).await
     }
 
-    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> Step<()> {
+    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()> {
         takeover::replay(self, task, log.position().into(), until).await
     }
 
-    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> Step<TookOver> {
+    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver> {
         takeover::promote(self, task, requested).await
     }
 
-    async fn cut(&mut self, task: Task<'_>) -> Step<TookOver> {
+    async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver> {
         let unread = |error| stopped(&format!("{}: cannot read its branch point", self.region()), &error);
         if let Some(cut) = branch::recall(self, task).await.map_err(unread)? {
             return Ok(cut);
@@ -141,13 +141,13 @@ impl Server for Node {
         Ok(TookOver { position: fork.map_or(cut.position, u64::from), timeline, late: true, ..cut })
     }
 
-    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
+    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
         let roles = takeover::give_logins(self, task, entry).await?;
         branch::forget(self);
         Ok(roles)
     }
 
-    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
         takeover::prove(self, task, entry).await
     }
 

@@ -118,7 +118,7 @@ impl Node {
         // A little longer than the attempt, so that the server never gives up first.
         let longest = format!("{}ms", (task.call.timeout + Duration::from_secs(10)).as_millis());
         session.query(SETTINGS, &[&longest], contact.deadline()).await?;
-        let mut facts = look(&session, spec, contact.deadline()).await?;
+        let mut facts = read_facts(&session, spec, contact.deadline()).await?;
         let received_timeline = match facts.in_recovery {
             true => received_timeline(&session, contact.deadline()).await?,
             false => 0,
@@ -147,7 +147,7 @@ impl Node {
 
     /// Reads the server's facts again.
     pub(super) async fn refresh(&mut self, deadline: Deadline) -> Result<&Facts, SqlFailure> {
-        let facts = look(&self.session, &self.spec, deadline).await?;
+        let facts = read_facts(&self.session, &self.spec, deadline).await?;
         self.facts = Facts { timeline: facts.timeline.max(self.received_timeline), ..facts };
         Ok(&self.facts)
     }
@@ -187,7 +187,7 @@ async fn received_timeline(session: &Session, deadline: Deadline) -> Result<u32,
     }
 }
 
-async fn look(session: &Session, spec: &DatabaseNode, deadline: Deadline) -> Result<Facts, SqlFailure> {
+async fn read_facts(session: &Session, spec: &DatabaseNode, deadline: Deadline) -> Result<Facts, SqlFailure> {
     let row = match session.row(QUESTION, &[], deadline).await {
         // The node was promoted while it evaluated the query: ask again.
         Err(error) if error.is(&SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) => {

@@ -13,7 +13,7 @@ use tokio_postgres::error::SqlState;
 use super::node::Node;
 use crate::database::server::Entry;
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// Reads the record, if there is one.
 pub(super) async fn read(
@@ -59,7 +59,7 @@ fn timestamp(seconds: f64) -> Timestamp {
 }
 
 /// Creates the schema and its tables, if they do not exist.
-pub(super) async fn prepare(node: &Node, task: Task<'_>) -> Step<()> {
+pub(super) async fn prepare(node: &Node, task: Task<'_>) -> CallResult<()> {
     let failed = |error: SqlFailure| {
         stopped(&format!("{}: cannot prepare schema `pointsman` for the fence record", node.region()), &error)
     };
@@ -110,7 +110,7 @@ pub(super) async fn foreign_owner(node: &Node, task: Task<'_>) -> Result<Option<
 
 /// Writes the record, unless a newer token was seen there. While one execution continues its fence,
 /// the record keeps the time at which the fence began.
-pub(super) async fn write(node: &Node, task: Task<'_>, stage: Stage, entry: &Entry<'_>) -> Step<()> {
+pub(super) async fn write(node: &Node, task: Task<'_>, stage: Stage, entry: &Entry<'_>) -> CallResult<()> {
     const WRITE: &str = "
         INSERT INTO pointsman.fence AS old (cluster, epoch, index, key, stage, region, timeline, owed, since, notes)
         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9::text::timestamptz,
@@ -185,8 +185,8 @@ pub(super) async fn in_transaction<T>(
     node: &Node,
     task: Task<'_>,
     doing: &str,
-    work: impl Future<Output = Step<T>>,
-) -> Step<T> {
+    work: impl Future<Output = CallResult<T>>,
+) -> CallResult<T> {
     let failed = |error: SqlFailure| stopped(&format!("{}: {doing}", node.region()), &error);
     let session: &Session = &node.session;
     session.simple("BEGIN", task.statement()).await.map_err(failed)?;

@@ -8,25 +8,25 @@ use tokio_postgres::error::SqlState;
 
 use super::node::Node;
 use crate::database::task::{Task, pause, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// How long sessions may take to end after they were terminated.
 const SESSIONS_END_MAX: Duration = Duration::from_secs(15);
 /// Time between the two checks that must both find no session.
-const SECOND_LOOK_AFTER: Duration = Duration::from_millis(200);
+const SECOND_CHECK_AFTER: Duration = Duration::from_millis(200);
 /// How long logins that started before the fence may take to finish, before they are terminated.
-const LOGINS_END_BY_THEMSELVES: Duration = Duration::from_secs(2);
+const LOGIN_GRACE: Duration = Duration::from_secs(2);
 
 /// Ends the sessions of the roles, until two checks in a row find none, and no login that may have been granted before
 /// the fence is still being set up.
-pub(super) async fn end(node: &Node, task: Task<'_>, roles: &[String]) -> Step<()> {
+pub(super) async fn end(node: &Node, task: Task<'_>, roles: &[String]) -> CallResult<()> {
     const END: &str = "
         SELECT pid, usename::text, pg_terminate_backend(pid)
           FROM pg_stat_activity WHERE usename = ANY ($1::text[]) AND pid <> pg_backend_pid()";
     let (region, until) = (node.region(), task.deadline.within(SESSIONS_END_MAX));
     let failed =
         |error: SqlFailure| stopped(&format!("{region}: cannot end the applications' sessions"), &error);
-    let hurry = task.deadline.within(LOGINS_END_BY_THEMSELVES);
+    let hurry = task.deadline.within(LOGIN_GRACE);
     let mut under_way = logins_under_way(node, task).await.map_err(failed)?;
     let mut found_none = false;
     loop {
@@ -38,11 +38,11 @@ pub(super) async fn end(node: &Node, task: Task<'_>, roles: &[String]) -> Step<(
             (None, Some(login)) => format!("a login under way, process {}", login.pid),
         };
         found_none = rows.is_empty() && under_way.is_empty();
-        let goes_on = match found_none {
-            true => until.sleep(SECOND_LOOK_AFTER).await.is_ok(),
+        let has_time = match found_none {
+            true => until.sleep(SECOND_CHECK_AFTER).await.is_ok(),
             false => pause(until).await,
         };
-        if !goes_on {
+        if !has_time {
             let why =
                 format!("{region}: the applications' sessions do not end in time ({left} is still there)");
             return Err(not_applied(why, Retry::Backoff));

@@ -15,7 +15,7 @@ use super::{commits, fence, proof, written};
 use crate::database::patroni;
 use crate::database::server::Entry;
 use crate::database::task::{Task, pause, stopped};
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 /// Time limit for opening a lost session again at a node that is being promoted, each time.
 const OPEN_TIME_MAX: Duration = Duration::from_secs(3);
@@ -26,29 +26,29 @@ const PROMOTE_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// The number of consecutive checks that must find replay waiting at the same position, with all of the log received.
 /// After fewer checks, replay may have been about to continue.
-const STARVED_LOOKS: u32 = 4;
+const STARVED_CHECKS: u32 = 4;
 
 /// Waits until a standby has replayed every record of the log that ends before a position.
 ///
 /// The position itself may never be reached. A primary writes its log in whole pages, ahead of any commit, so that a
 /// position can lie within a record; the rest of that record never arrives if the primary is gone. Replay then waits
 /// for it, and has replayed everything that is complete.
-pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: Deadline) -> Step<()> {
+pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: Deadline) -> CallResult<()> {
     let region = target.region().to_owned();
-    let (mut last, mut starved_looks) = (None, 0);
+    let (mut last, mut starved_checks) = (None, 0);
     loop {
         let facts = target.refresh(task.statement()).await;
         let facts =
             facts.map_err(|error| stopped(&format!("{region}: cannot read its replay position"), &error))?;
         let seen = Some((facts.replayed, facts.received));
         let starved = facts.starved && facts.received >= to && seen == last;
-        starved_looks = if starved { starved_looks + 1 } else { 0 };
+        starved_checks = if starved { starved_checks + 1 } else { 0 };
         last = seen;
         if !facts.in_recovery {
             let why = format!("{region} was promoted by somebody else meanwhile");
             return Err(not_applied(why, Retry::Backoff));
         }
-        if facts.replayed >= to || starved_looks >= STARVED_LOOKS {
+        if facts.replayed >= to || starved_checks >= STARVED_CHECKS {
             return Ok(());
         }
         if facts.paused {
@@ -98,7 +98,7 @@ async fn blockers(target: &Node, task: Task<'_>) -> Result<Option<String>, SqlFa
 }
 
 /// Promotes a standby. `requested` is true while the promotion may take effect.
-pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> Step<TookOver> {
+pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver> {
     // Unless the standby has replayed a fence, applications may commit as soon as it is promoted, under the ids of the
     // old writer's lost transactions.
     let roles = fence::roles(target, task).await;
@@ -124,7 +124,7 @@ pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut b
 }
 
 /// Requests the promotion, and waits until it has happened.
-async fn request(target: &mut Node, task: Task<'_>) -> Step<()> {
+async fn request(target: &mut Node, task: Task<'_>) -> CallResult<()> {
     let before = target.facts.timeline;
     match &task.op.patroni {
         Some(rest) => match patroni::promote(task, rest, &target.spec).await {
@@ -157,7 +157,12 @@ async fn ask_to_promote(target: &Node, task: Task<'_>) -> Option<Outcome> {
 }
 
 /// Checks until the node is out of recovery and on a newer timeline.
-async fn confirm(target: &mut Node, task: Task<'_>, before: u32, mut refused: Option<Outcome>) -> Step<()> {
+async fn confirm(
+    target: &mut Node,
+    task: Task<'_>,
+    before: u32,
+    mut refused: Option<Outcome>,
+) -> CallResult<()> {
     let region = target.region().to_owned();
     let mut last;
     loop {
@@ -194,7 +199,7 @@ async fn confirm(target: &mut Node, task: Task<'_>, before: u32, mut refused: Op
 }
 
 /// Records that this server is the writer, and gives back the logins that a fence has taken, in one transaction.
-pub(super) async fn give_logins(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
+pub(super) async fn give_logins(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
     const FORGET: &str = "DELETE FROM pointsman.fenced_role WHERE cluster = $1";
     let region = target.region();
     let failed = |error: SqlFailure| stopped(&format!("{region}: cannot give logins back"), &error);
@@ -221,17 +226,17 @@ pub(super) async fn give_logins(target: &Node, task: Task<'_>, entry: &Entry<'_>
 }
 
 /// Proves that a commit with the applications' settings is acknowledged, and records that.
-pub(super) async fn prove(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+pub(super) async fn prove(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
     let cannot = |why: String| {
         let why = format!("{} is the writer, but applications cannot write: {why}", target.region());
         not_applied(why, Retry::Backoff)
     };
-    let mut words = written::prove(target, task).await.map_err(cannot)?;
+    let mut description = written::prove(target, task).await.map_err(cannot)?;
     if let Some((role, _)) = &task.op.application.proof {
         proof::can_write(target, task, role).await.map_err(cannot)?;
-        words.push_str(&format!("; a write as `{role}` succeeds"));
+        description.push_str(&format!("; a write as `{role}` succeeds"));
     }
     let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
     record::write(target, task, Stage::Writer, &entry).await?;
-    Ok(words)
+    Ok(description)
 }

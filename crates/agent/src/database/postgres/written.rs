@@ -76,8 +76,8 @@ impl Settings {
 /// # Errors
 /// Why applications cannot commit, for operators, with the fix.
 pub(super) async fn prove(node: &Node, task: Task<'_>) -> Result<String, String> {
-    let words = |error: SqlFailure| error.to_string();
-    let settings = Settings::of(node, task).await.map_err(words)?;
+    let description = |error: SqlFailure| error.to_string();
+    let settings = Settings::of(node, task).await.map_err(description)?;
     if settings.read_only {
         return Err(format!(
             "applications get read-only transactions: default_transaction_read_only is on; on {}: {}",
@@ -85,21 +85,21 @@ pub(super) async fn prove(node: &Node, task: Task<'_>) -> Result<String, String>
             "ALTER SYSTEM SET default_transaction_read_only = off; SELECT pg_reload_conf();"
         ));
     }
-    let session = node.another_session(task, &node.spec.target.database).await.map_err(words)?;
+    let session = node.another_session(task, &node.spec.target.database).await.map_err(description)?;
     let commit = format!("SET synchronous_commit = '{}'", settings.waits);
-    session.simple(&commit, task.statement()).await.map_err(words)?;
+    session.simple(&commit, task.statement()).await.map_err(description)?;
     match write(node, task, &session).await {
         Ok(()) => Ok(format!("a commit with synchronous_commit = {} is acknowledged", settings.waits)),
         Err(error) => Err(format!(
             "a commit with synchronous_commit = {} is not acknowledged: {error}{}",
             settings.waits,
-            cure(node, &settings)
+            synchronous_standby_hint(node, &settings)
         )),
     }
 }
 
 /// The hint for commits that wait for standbys which are not connected.
-fn cure(node: &Node, settings: &Settings) -> String {
+fn synchronous_standby_hint(node: &Node, settings: &Settings) -> String {
     if !settings.wait() {
         return String::new();
     }

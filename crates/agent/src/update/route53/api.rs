@@ -16,7 +16,7 @@ use super::credentials::Keys;
 use super::sets::{self, Page, Present};
 use super::signature::{escape, sign};
 use crate::web::url;
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 /// The page size for listing record sets. It keeps responses short; most names have one or two sets.
 const SETS_AT_ONCE: &str = "20";
@@ -24,7 +24,7 @@ const SETS_AT_ONCE: &str = "20";
 const THROTTLED_MAX: usize = 6;
 const THROTTLED_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 /// The maximum number of characters that are quoted from an error message.
-const WORDS_CHARS_MAX: usize = 400;
+const MESSAGE_CHARS_MAX: usize = 400;
 
 /// A hosted zone, with the keys to ask for it.
 pub(super) struct Api<'a> {
@@ -49,7 +49,7 @@ impl From<Refused> for Outcome {
 }
 
 impl<'a> Api<'a> {
-    pub async fn open(net: &'a Net, zone: &'a HostedZone, deadline: Deadline) -> Step<Self> {
+    pub async fn open(net: &'a Net, zone: &'a HostedZone, deadline: Deadline) -> CallResult<Self> {
         let endpoint = url(&zone.endpoint, "`endpoint`")?;
         let keys = Keys::read(&zone.credentials, deadline).await?;
         Ok(Self { net, zone, endpoint, keys, deadline })
@@ -61,7 +61,7 @@ impl<'a> Api<'a> {
     }
 
     /// All record sets of a name.
-    pub async fn sets(&self, name: &str) -> Step<Vec<Present>> {
+    pub async fn sets(&self, name: &str) -> CallResult<Vec<Present>> {
         let (mut sets, mut from) = (Vec::new(), (name.to_owned(), None, None));
         loop {
             // The signature requires the keys in this order.
@@ -154,9 +154,9 @@ impl<'a> Api<'a> {
 
     fn refused(&self, action: &str, status: u16, body: &str, changes: bool) -> Refused {
         let (code, said) = sets::refusal(body).unwrap_or_default();
-        let said: String = said.chars().filter(|c| !c.is_control()).take(WORDS_CHARS_MAX).collect();
+        let said: String = said.chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect();
         let id = &self.zone.id;
-        let (cure, retry) = match code.as_str() {
+        let (hint, retry) = match code.as_str() {
             "AccessDenied" | "AccessDeniedException" => {
                 (format!("allow `route53:{action}` on hosted zone {id} for this access key"), Retry::Never)
             }
@@ -186,11 +186,11 @@ impl<'a> Api<'a> {
             _ if status < 500 => (String::new(), Retry::Never),
             _ => (String::new(), Retry::Backoff),
         };
-        let parts = [&code, &said, &cure].into_iter().filter(|part| !part.is_empty());
+        let parts = [&code, &said, &hint].into_iter().filter(|part| !part.is_empty());
         let parts: String = parts.map(|part| format!(": {part}")).collect();
-        let words = format!("{} answers {status} to {action}{parts}", self.place());
+        let description = format!("{} answers {status} to {action}{parts}", self.place());
         let may_have_happened = changes && status >= 500 && status != 503;
-        let outcome = if may_have_happened { unknown(words) } else { not_applied(words, retry) };
+        let outcome = if may_have_happened { unknown(description) } else { not_applied(description, retry) };
         Refused { code, outcome }
     }
 }

@@ -4,7 +4,7 @@ use pointsman_base::{Secret, SecretRef};
 use pointsman_io::{Deadline, read_secret};
 use pointsman_workflow::{AwsCredentials, Retry};
 
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// An access key.
 pub(super) struct Keys {
@@ -15,7 +15,7 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub async fn read(credentials: &AwsCredentials, deadline: Deadline) -> Step<Self> {
+    pub async fn read(credentials: &AwsCredentials, deadline: Deadline) -> CallResult<Self> {
         let read = async |place: &SecretRef| {
             let secret = read_secret(place, deadline).await;
             secret.map_err(|failure| not_applied(failure.words, Retry::Backoff))

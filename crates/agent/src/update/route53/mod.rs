@@ -18,13 +18,13 @@ use self::api::Api;
 use self::batch::{Change, Sets};
 use self::sets::Present;
 use super::{FENCE, Fence, records};
-use crate::{Step, applied, not_applied};
+use crate::{CallResult, applied, not_applied};
 
 /// Route 53's error code for a batch that conflicts with the zone's content.
 const UNFIT: &str = "InvalidChangeBatch";
 /// The time between two checks whether all name servers have a change. An account may make only five requests per
 /// second.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of names that are read concurrently. Each needs its own connection to a distant endpoint.
 const NAMES_AT_ONCE: usize = 4;
 
@@ -34,22 +34,22 @@ pub(super) async fn apply(
     op: &UpdateOp,
     zone: &HostedZone,
     deadline: Deadline,
-) -> Step<Outcome> {
+) -> CallResult<Outcome> {
     let api = Api::open(net, zone, deadline).await?;
-    let standing = standing(&api, op).await?;
-    let fence = read(standing.as_ref());
+    let current_fence = current_fence(&api, op).await?;
+    let fence = read(current_fence.as_ref());
     if fence.key == call.idempotency_key() {
         return Ok(applied(format!("{} has the records of {} already", op.zone, op.region)));
     }
     fence.admit(call, op)?;
     let text = Fence::text(call);
-    let changes = changes(&api, op, zone, standing.as_ref(), &text).await?;
+    let changes = changes(&api, op, zone, current_fence.as_ref(), &text).await?;
     match api.change(&batch::apply(&changes, &call.idempotency_key())).await {
         Ok((id, is_in_sync)) => Ok(spread(&api, op, &id, is_in_sync, deadline).await),
         Err(refused) if refused.code == UNFIT => {
             // Another call or person may have changed something since it was read.
-            let standing = self::standing(&api, op).await?;
-            let is_same = self::changes(&api, op, zone, standing.as_ref(), &text).await? == changes;
+            let current_fence = self::current_fence(&api, op).await?;
+            let is_same = self::changes(&api, op, zone, current_fence.as_ref(), &text).await? == changes;
             let retry = if is_same { Retry::Never } else { Retry::Backoff };
             Err(not_applied(refused.outcome.words().1, retry))
         }
@@ -67,7 +67,7 @@ async fn spread(
 ) -> Outcome {
     let done = format!("{} has the records of {} ({})", op.zone, op.region, api.place());
     while !is_in_sync {
-        if deadline.sleep(LOOK_EVERY).await.is_err() {
+        if deadline.sleep(POLL_INTERVAL).await.is_err() {
             return applied(format!("{done}; not all of its name servers had them yet"));
         }
         match api.is_in_sync(change).await {
@@ -84,20 +84,25 @@ async fn spread(
     applied(done)
 }
 
-pub(super) async fn fence(net: &Net, op: &UpdateOp, zone: &HostedZone, deadline: Deadline) -> Step<Fence> {
+pub(super) async fn fence(
+    net: &Net,
+    op: &UpdateOp,
+    zone: &HostedZone,
+    deadline: Deadline,
+) -> CallResult<Fence> {
     let api = Api::open(net, zone, deadline).await?;
-    Ok(read(standing(&api, op).await?.as_ref()))
+    Ok(read(current_fence(&api, op).await?.as_ref()))
 }
 
 /// Whether the zone can be read, has what is to be changed, and would take the change. Sends a batch that must be refused.
-pub(super) async fn ready(net: &Net, op: &UpdateOp, zone: &HostedZone, deadline: Deadline) -> Step<()> {
+pub(super) async fn ready(net: &Net, op: &UpdateOp, zone: &HostedZone, deadline: Deadline) -> CallResult<()> {
     let api = Api::open(net, zone, deadline).await?;
     if !api.sets(&sets::name(&op.zone)).await?.iter().any(|set| set.rtype == "SOA") {
         let why = format!("hosted zone {} is not that of {}: check `hosted_zone`", zone.id, op.zone);
         return Err(not_applied(why, Retry::Never));
     }
-    let standing = standing(&api, op).await?;
-    let changes = changes(&api, op, zone, standing.as_ref(), "0.0 ready").await?;
+    let current_fence = current_fence(&api, op).await?;
+    let changes = changes(&api, op, zone, current_fence.as_ref(), "0.0 ready").await?;
     match api.change(&batch::refusable(&changes)).await {
         Err(refused) if refused.code == UNFIT => Ok(()),
         Err(refused) => Err(refused.outcome),
@@ -116,12 +121,12 @@ fn fence_name(op: &UpdateOp) -> String {
 }
 
 /// The current fence record in the zone.
-async fn standing(api: &Api<'_>, op: &UpdateOp) -> Step<Option<Present>> {
+async fn current_fence(api: &Api<'_>, op: &UpdateOp) -> CallResult<Option<Present>> {
     Ok(api.sets(&fence_name(op)).await?.into_iter().find(|set| set.rtype == "TXT"))
 }
 
-fn read(standing: Option<&Present>) -> Fence {
-    standing.and_then(|set| Fence::read(set.value.trim_matches('"'))).unwrap_or_default()
+fn read(current_fence: Option<&Present>) -> Fence {
+    current_fence.and_then(|set| Fence::read(set.value.trim_matches('"'))).unwrap_or_default()
 }
 
 /// The changes that a call makes, beginning with the fence.
@@ -129,9 +134,9 @@ async fn changes(
     api: &Api<'_>,
     op: &UpdateOp,
     zone: &HostedZone,
-    standing: Option<&Present>,
+    current_fence: Option<&Present>,
     text: &str,
-) -> Step<Vec<Change>> {
+) -> CallResult<Vec<Change>> {
     let never = |why: String| not_applied(why, Retry::Never);
     let (records, none) = (records(op).map_err(never)?, Weights::new());
     let weights = zone.weights.get(&op.region).unwrap_or(&none);
@@ -147,7 +152,7 @@ async fn changes(
         let sets = futures_util::future::try_join_all(names.iter().map(|name| api.sets(name))).await?;
         present.extend(names.iter().cloned().zip(sets));
     }
-    let mut changes = vec![Change::of_fence(&fence_name(op), standing, text)];
+    let mut changes = vec![Change::of_fence(&fence_name(op), current_fence, text)];
     changes.extend(batch::of_records(&records, &present).map_err(never)?);
     changes.extend(batch::of_weights(weights, &present).map_err(never)?);
     batch::check_size(&changes).map_err(never)?;

@@ -176,7 +176,7 @@ mod tests {
 </ResourceRecordSets><IsTruncated>true</IsTruncated><MaxItems>2</MaxItems><NextRecordName>x.example.org.</NextRecordName><NextRecordType>A</NextRecordType></ListResourceRecordSetsResponse>"#;
 
     #[test]
-    fn a_set_keeps_what_nobody_here_knows() {
+    fn a_set_keeps_unknown_elements() {
         let page = Page::read(LIST).unwrap();
         assert_eq!(page.next, Some(("x.example.org.".to_owned(), "A".to_owned(), None)));
         let [weighted, simple] = &page.sets[..] else { panic!("{page:?}") };
