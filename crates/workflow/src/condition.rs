@@ -91,7 +91,7 @@ impl Only {
     }
 
     /// Describes the condition. `stage` returns the name of the stage at a position.
-    pub fn describe(&self, stage: impl Fn(usize) -> String) -> String {
+    pub fn words(&self, stage: impl Fn(usize) -> String) -> String {
         let mut description = Vec::new();
         if !self.health.is_empty() {
             description.push(format!("the region that is left is {}", self.describe_health()));
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn describes_a_condition() {
         let only = Only { failed: vec![0, 2], ended: vec![End::Failed, End::Cancelled], ..Only::default() };
-        let description = only.describe(|at| format!("s{at}"));
+        let description = only.words(|at| format!("s{at}"));
         assert_eq!(description, "only if `s0` or `s2` has failed and the execution has failed or cancelled");
         let only = Only { health: vec![Health::Unreachable], ..Only::default() };
         assert_eq!(only.unless("fra", Health::Unreachable), None);
