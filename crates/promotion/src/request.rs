@@ -6,7 +6,7 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, Retry, Statement};
 
 use super::record::Record;
-use super::snapshot::{Absence, Concern, Defect, Role, ServerId, Snapshot, State};
+use super::snapshot::{Absence, Concern, Defect, Reachable, Role, ServerId, Snapshot, State};
 use super::verdict::{Refusal, Step, Verdict};
 
 /// One attempt of a stage or an obligation.
@@ -37,9 +37,6 @@ pub(super) struct Case<'a> {
     pub request: &'a Request<'a>,
 }
 
-/// A server that answers.
-pub(super) type Seen<'a> = (ServerId, &'a State);
-
 impl<'a> Case<'a> {
     pub fn op(self) -> &'a DatabaseOp {
         self.request.op
@@ -57,7 +54,7 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// What hazards call a server. Under Patroni any server of a region may stand for it.
+    /// The name of a server in hazards. Under Patroni this is the region, because any of its servers may be the leader.
     pub fn address(self, id: ServerId) -> String {
         match self.op().patroni {
             Some(_) => self.region(id).to_owned(),
@@ -65,7 +62,7 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Whether a server lies in the region that the call is about.
+    /// Whether a server is in the region that the call is about.
     pub fn is_own(self, id: ServerId) -> bool {
         self.region(id) == self.op().region
     }
@@ -80,12 +77,12 @@ impl<'a> Case<'a> {
     }
 
     /// All other servers that answer.
-    pub fn others(self, id: ServerId) -> impl Iterator<Item = Seen<'a>> + Clone {
+    pub fn others(self, id: ServerId) -> impl Iterator<Item = Reachable<'a>> + Clone {
         self.snapshot.reachable().filter(move |(other, _)| *other != id)
     }
 
     /// The server to promote: the one that the plan has fixed, or the one that Patroni has chosen in the region.
-    pub fn candidate(self) -> Result<Seen<'a>, Verdict> {
+    pub fn candidate(self) -> Result<Reachable<'a>, Verdict> {
         let op = self.op();
         let is_meant =
             |id: ServerId| self.is_own(id) && (op.patroni.is_some() || op.candidate() == Some(&op.nodes[id]));
@@ -128,7 +125,7 @@ impl<'a> Case<'a> {
     }
 
     /// The defects of a server with any of these concerns.
-    pub fn defects(self, (id, state): Seen<'_>, concerns: &[Concern]) -> Vec<Refusal> {
+    pub fn defects(self, (id, state): Reachable<'_>, concerns: &[Concern]) -> Vec<Refusal> {
         let defects = state.defects.iter().filter(|defect| concerns.contains(&defect.concern));
         defects.map(|defect| self.refusal(id, defect)).collect()
     }
@@ -152,7 +149,64 @@ impl<'a> Case<'a> {
     }
 }
 
-/// Refuses if there is any reason to.
+/// Refuses if the list is not empty.
 pub(super) fn none_of(refusals: Vec<Refusal>) -> Result<(), Verdict> {
     if refusals.is_empty() { Ok(()) } else { Err(Verdict::Refuse(refusals)) }
+}
+
+impl Case<'_> {
+    /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none is known.
+    pub fn detachment(self, standby: Reachable<'_>, primary: ServerId) -> Option<(ServerId, String)> {
+        let mut chain = self.snapshot.chain(standby);
+        if let Some(stalled) = chain.find_map(|(id, state)| Some((id, state.stalled.clone()?))) {
+            return Some(stalled);
+        }
+        let (id, last) = self.snapshot.chain(standby).last()?;
+        let is_circle = self.snapshot.upstream(last).is_some();
+        (is_circle || (last.is_primary() && id != primary))
+            .then(|| (standby.0, format!("it gets its log from {}", self.name(id))))
+    }
+
+    /// Whether this execution has fenced a primary while it was the current writer.
+    pub fn has_fenced_writer(self, state: &State) -> bool {
+        let fence = state.record.as_ref().filter(|record| record.is_fence() && self.wrote(record));
+        state.is_primary() && fence.is_some_and(|fence| fence.notes.was_writer != Some(false))
+    }
+
+    /// Whether the newest record of a server is the fence of a move whose end this execution cannot know.
+    pub fn has_foreign_fence(self, state: &State) -> bool {
+        let fence = state.record.as_ref().filter(|record| record.is_fence());
+        fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
+    }
+
+    /// Whether a server accepts writes while the daemon knows of another writer, and no promotion decides between them.
+    pub fn is_usurper(self, (id, state): Reachable<'_>) -> bool {
+        let is_recorded = state.record.as_ref().is_some_and(|record| {
+            !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
+        });
+        let knows_another = self.op().writer_log.as_ref().is_some_and(|log| match is_recorded {
+            // The server that this promotion replaced is no reason for doubt, but a server that has accepted writes
+            // since then is.
+            true => log.has_rival() && log.was_rewound(),
+            false => {
+                {
+                    // An operation reorders servers only within their region.
+                    let node = log.server().and_then(|server| self.op().nodes.get(server));
+                    log.has_rival()
+                        || log.timeline != state.timeline()
+                        || log.is_of_other_than(&state.names)
+                        || node.is_some_and(|node| node.region != self.region(id))
+                }
+            }
+        });
+        state.role == Role::Writer && knows_another
+    }
+
+    /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
+    /// answer are its standbys.
+    pub fn is_current_writer(self, (id, state): Reachable<'_>) -> bool {
+        let undisputed = self.all_answer()
+            || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
+        undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))
+    }
 }

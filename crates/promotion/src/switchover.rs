@@ -1,16 +1,17 @@
 //! One Patroni cluster that spans regions.
 //!
-//! Patroni's leader key keeps a second writer out, and Patroni replaces a lost writer. Pointsman waits until a leader
-//! answers, and asks it to hand over if it lies in another region. Patroni shuts the leader down first, so no commit is
-//! lost. No fence is owed, because Patroni may give the role back to the region before the fence is up.
+//! Patroni's leader key prevents a second writer, and Patroni replaces a lost writer. Pointsman waits until a leader is
+//! reachable, and requests a switchover if the leader is in another region. Patroni shuts the leader down first, so no
+//! commit is lost. No obligation is opened, because Patroni may give the role back to the region before the fence is
+//! set.
 
 use pointsman_workflow::{Act, DatabaseRole, Retry};
 
 use super::confirm;
 use super::loss::Loss;
 use super::members::{Member, Next};
-use super::request::{Case, Seen, none_of};
-use super::snapshot::{Concern, Log, Role};
+use super::request::{Case, none_of};
+use super::snapshot::{Concern, Log, Reachable, Role};
 use super::verdict::{Admission, Awaited, How, Plan, Step, Verdict};
 
 pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
@@ -63,7 +64,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
 }
 
 /// The primary in another region that holds the leader key.
-fn leader_elsewhere(case: Case<'_>) -> Option<Seen<'_>> {
+fn leader_elsewhere(case: Case<'_>) -> Option<Reachable<'_>> {
     let leaders = case
         .snapshot
         .reachable()
@@ -73,7 +74,7 @@ fn leader_elsewhere(case: Case<'_>) -> Option<Seen<'_>> {
 
 fn admit(
     case: Case<'_>,
-    leader @ (id, state): Seen<'_>,
+    leader @ (id, state): Reachable<'_>,
     member: &Member,
     asked: bool,
 ) -> Result<Verdict, Verdict> {
@@ -95,7 +96,7 @@ fn admit(
     })))
 }
 
-/// Role `reader`: another region must have the leader. A primary that runs on without its Patroni is fenced.
+/// Role `reader`: another region must have the leader. A primary that keeps running without its Patroni is fenced.
 fn reader(case: Case<'_>) -> Result<Verdict, Verdict> {
     let region = &case.op().region;
     let own = || case.snapshot.reachable().filter(|(id, state)| case.is_own(*id) && state.is_primary());

@@ -12,21 +12,21 @@ use std::time::Duration;
 use pointsman_config::UnreachableWriter;
 use pointsman_workflow::{Hazard, Retry};
 
-use super::loss::{Doubt, Estimate, estimate};
-use super::question;
-use super::request::{Case, Seen};
-use super::snapshot::{Log, Role, ServerId, Stream};
+use super::describe;
+use super::estimate::{Doubt, Estimate, estimate};
+use super::request::Case;
+use super::snapshot::{Log, Reachable, Role, ServerId, Stream};
 use super::verdict::{Awaited, Step, Verdict};
 
 /// How long the reply of a writer that is alive may take.
 const REPLY_TIME: Duration = Duration::from_secs(2);
 
-/// What is at stake because servers do not answer.
+/// The risks that unreachable servers cause.
 #[derive(Default)]
-pub(super) struct Unseen<'a> {
+pub(super) struct UnreachableRisks<'a> {
     /// The servers that may be writers.
     pub suspects: Vec<ServerId>,
-    /// Guards will stop all of them that lie in other regions.
+    /// Guards will stop all suspects in other regions.
     pub guarded: bool,
     /// The standbys that are connected to a server which does not answer.
     pub connected: Vec<(ServerId, &'a Stream)>,
@@ -41,7 +41,7 @@ impl Stream {
         (!self.timeout.is_zero()).then(|| self.timeout.saturating_sub(self.silent_for.unwrap_or_default()))
     }
 
-    /// Whether a sender that is alive would have sent a message by now.
+    /// Whether a live sender would have sent a message by now.
     fn is_overdue(&self) -> bool {
         self.silent_for.is_some_and(|silent| silent > self.timeout / 2 + REPLY_TIME)
     }
@@ -51,9 +51,13 @@ impl Stream {
     }
 }
 
-impl<'a> Unseen<'a> {
+impl<'a> UnreachableRisks<'a> {
     /// `source`: the primary whose log the candidate has, if it answers. It is not known to be the last writer.
-    pub fn assess(case: Case<'a>, candidate: Seen<'a>, source: Option<Seen<'_>>) -> Result<Self, Verdict> {
+    pub fn assess(
+        case: Case<'a>,
+        candidate: Reachable<'a>,
+        source: Option<Reachable<'_>>,
+    ) -> Result<Self, Verdict> {
         let (op, absent) = (case.op(), case.snapshot.absent());
         if let Some((id, absence)) = absent.clone().find(|(_, absence)| absence.denied) {
             let why = format!("{} may be the writer and cannot be fenced: {}", case.name(id), absence.why);
@@ -104,8 +108,8 @@ impl<'a> Unseen<'a> {
         Ok(unseen)
     }
 
-    /// The servers that are owed a fence. While the current writer answers, the others are its standbys, unless the
-    /// daemon has lost sight of a server that accepted writes.
+    /// The servers that get an obligation to be fenced. While the current writer is reachable, the other servers count
+    /// as its standbys, unless the daemon has lost contact with a server that accepted writes.
     pub fn owed(&self, case: Case<'_>) -> Vec<ServerId> {
         match case.op().writer_log.as_ref().is_some_and(|log| log.has_rival()) {
             true => case.snapshot.absent().map(|(id, _)| id).collect(),
@@ -139,7 +143,7 @@ impl<'a> Unseen<'a> {
 
     fn wait(&self, case: Case<'_>, awaited: Awaited) -> Verdict {
         let each: Vec<_> =
-            self.connected.iter().map(|(id, stream)| question::stream(case, *id, stream)).collect();
+            self.connected.iter().map(|(id, stream)| describe::stream(case, *id, stream)).collect();
         let why =
             format!("nobody is promoted while a standby is connected to the old writer: {}", each.join(" "));
         Verdict::Wait { awaited, why }
@@ -160,7 +164,11 @@ fn connected(case: Case<'_>) -> Vec<(ServerId, &Stream)> {
     standbys.filter_map(|(id, state)| Some((id, state.stream.as_ref()?))).collect()
 }
 
-fn loss(case: Case<'_>, own @ (_, candidate): Seen<'_>, source: Option<Seen<'_>>) -> Option<Estimate> {
+fn loss(
+    case: Case<'_>,
+    own @ (_, candidate): Reachable<'_>,
+    source: Option<Reachable<'_>>,
+) -> Option<Estimate> {
     let is_usurped = case.is_usurper(source.unwrap_or(own));
     let source = source.map(|(_, source)| source);
     let (timeline, position) = (candidate.timeline(), candidate.log.position());

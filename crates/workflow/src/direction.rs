@@ -1,7 +1,7 @@
-//! Checks whether a plan does what its direction says.
+//! Finds stages that contradict the direction of a plan.
 //!
-//! A stage that names no region follows the move in either direction. One that names a region does the same in both,
-//! which is wrong in one of them.
+//! A stage that names no region follows the move in either direction. A stage that names a region acts on that region
+//! in both directions, which is wrong in one of them.
 
 use pointsman_config::{Config, SwitchedBy};
 
@@ -14,21 +14,22 @@ pub struct Contradiction {
     pub stage: usize,
     /// What the stage does wrong, for operators.
     pub words: String,
-    /// Whether it may cost data, or send clients to a region that does not serve them.
+    /// Whether the stage may lose data, or send clients to a region that cannot serve them.
     pub harms: bool,
 }
 
 impl Contradiction {
-    /// Advice that resolves any contradiction.
-    pub const CURE: &str = "leave the region out of the stage, and it follows the move";
+    /// The hint that fixes any contradiction.
+    pub const CURE: &str =
+        "remove the region from the stage, so that the stage follows the direction of the move";
 }
 
 /// A capacity stage below this percentage does not make room for another region's clients.
 const ROOM_PERCENT: u32 = 100;
 
 impl Plan {
-    /// Stages that work against the move: they promote the region that is left, demote the region that is moved to, or
-    /// send clients or add capacity the wrong way.
+    /// Stages that work against the move: they promote the source region, demote the target region, or send clients or
+    /// capacity to the source region.
     pub fn contradictions(&self, config: &Config) -> Vec<Contradiction> {
         let (from, to) = (self.deactivate.as_str(), self.activate.as_str());
         let makes_room = |region: &str| {
@@ -37,11 +38,12 @@ impl Plan {
         };
         let each = self.stages.iter().enumerate().filter_map(|(position, stage)| {
             let (what, harms) = match stage.op.itself() {
-                Op::Database(op) if op.role == DatabaseRole::Writer && op.region == from => {
-                    (format!("makes {from} the writer of `{}`, and {from} is left", op.cluster), true)
-                }
+                Op::Database(op) if op.role == DatabaseRole::Writer && op.region == from => (
+                    format!("makes {from} the writer of `{}`, but {from} is the source region", op.cluster),
+                    true,
+                ),
                 Op::Database(op) if op.role == DatabaseRole::Reader && op.region == to => {
-                    (format!("makes {to} a reader of `{}`, and {to} is moved to", op.cluster), true)
+                    (format!("makes {to} a reader of `{}`, but {to} is the target region", op.cluster), true)
                 }
                 Op::Dial(op) => {
                     let share = |region: &str| op.shares.get(region).copied().unwrap_or_default();
@@ -56,10 +58,13 @@ impl Plan {
                     let harms = services.any(|id| config.services[id].switched_by == SwitchedBy::Workflow);
                     let names: Vec<&str> = op.services().collect();
                     let names = names.join("`, `");
-                    (format!("sends the clients of `{names}` to {from}, and {from} is left"), harms)
+                    (
+                        format!("sends the clients of `{names}` to {from}, but {from} is the source region"),
+                        harms,
+                    )
                 }
                 Op::Capacity(op) if op.region == from && op.percent >= ROOM_PERCENT && !makes_room(to) => {
-                    (format!("adds capacity in {from}, and {from} is left"), false)
+                    (format!("adds capacity in {from}, but {from} is the source region"), false)
                 }
                 _ => return None,
             };

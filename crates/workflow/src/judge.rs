@@ -6,13 +6,12 @@ use pointsman_base::rounded_span;
 
 use super::{Act, DatabaseRole, Jitter, Op, Outcome, Owed, Retry, RetryPolicy, Then};
 
-/// How long an unreachable database node that shall become a reader is tried. Then the rest goes
-/// on, and its demotion is owed. Its region is most likely the one that died: a failover that
-/// waited for it would wait for the end of the disaster.
-pub const DEFER_AFTER: Duration = Duration::from_secs(10);
-/// This many checks in a row may fail to tell, even when the stage's time is up, before an operator
-/// is asked.
-pub(super) const LOOKS_MIN: u32 = 5;
+/// How long a demotion retries an unreachable database node. After that the demotion becomes an obligation and the
+/// execution continues. The node is most likely in the failed region, so waiting for it would delay the failover until
+/// the outage is over.
+pub(super) const DEFER_AFTER: Duration = Duration::from_secs(10);
+/// The minimum number of consecutive inconclusive checks before an operator is asked, even if the stage has timed out.
+pub(super) const CHECKS_MIN: u32 = 5;
 /// Retry policy of obligations, which are retried for as long as it takes.
 pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: u32::MAX,
@@ -25,11 +24,11 @@ pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
 /// What to do when the outcome of a call is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recovery {
-    /// Do it again, under the same idempotency key.
+    /// Repeat the call under the same idempotency key.
     Redo,
-    /// Check whether it was done. If that cannot tell, do it again.
+    /// Check whether the call took effect. If the check is inconclusive, repeat the call.
     LookThenRedo,
-    /// Check whether it was done. If that cannot tell, ask an operator.
+    /// Check whether the call took effect. If the check is inconclusive, ask an operator.
     LookThenAsk,
     /// There is no way to check: ask an operator.
     Ask,
@@ -44,31 +43,31 @@ pub fn recovery(op: &Op) -> Recovery {
         Op::Notify(_) => Recovery::Redo,
         // The hook's contract is to act once for the same key.
         Op::Capacity(_) => Recovery::Redo,
-        // A cluster that was founded has a quorum, and then nothing is done.
+        // A bootstrapped cluster has a quorum, so a second bootstrap does nothing.
         Op::Bootstrap(_) => Recovery::LookThenRedo,
         Op::Database(database) => match database.role {
-            // A fence can be observed, and putting it up twice changes nothing.
+            // A fence can be observed, and fencing twice changes nothing.
             DatabaseRole::Reader | DatabaseRole::Bootstrap => Recovery::LookThenRedo,
-            // A promotion cannot be undone, and by the second one the situation may have changed.
+            // A promotion cannot be undone, and the situation may have changed before a second attempt.
             DatabaseRole::Writer => Recovery::LookThenAsk,
         },
-        // The fence beside the records tells whether it was done, and keeps late calls out.
+        // The zone's fence record shows whether the update was applied, and rejects late calls.
         Op::Update(_) => Recovery::LookThenRedo,
-        // The daemon can always read its own table. Repeating the dial unseen could undo what an
-        // operator has dialled in between.
+        // The daemon can always read its own table. Repeating the dial without a check could overwrite a dial that an
+        // operator has set in between.
         Op::Dial(_) => Recovery::LookThenAsk,
-        Op::Exec(exec) => by_hand(exec.observe.is_some(), exec.idempotent),
-        // The agent remembers what became of the call.
+        Op::Exec(exec) => declared_recovery(exec.observe.is_some(), exec.idempotent),
+        // The remote agent remembers the outcome of the call.
         Op::Remote(remote) => match recovery(&remote.op) {
             Recovery::Ask => Recovery::LookThenAsk,
             other => other,
         },
-        Op::Http(http) => by_hand(http.observe.is_some(), http.idempotent),
+        Op::Http(http) => declared_recovery(http.observe.is_some(), http.idempotent),
     }
 }
 
 /// Recovery of `exec` and `http`: only the workflow's author knows whether they can be checked or repeated.
-fn by_hand(observable: bool, idempotent: bool) -> Recovery {
+fn declared_recovery(observable: bool, idempotent: bool) -> Recovery {
     match (observable, idempotent) {
         (true, true) => Recovery::LookThenRedo,
         (true, false) => Recovery::LookThenAsk,
@@ -91,8 +90,8 @@ pub(super) struct Case<'a> {
     pub act: Act,
     /// Attempts so far that count against the maximum, this one included.
     pub tries: u32,
-    /// Checks in a row that could not tell, this one not included.
-    pub looks: u32,
+    /// Consecutive inconclusive checks before this one.
+    pub inconclusive_checks: u32,
     /// Time since the first call of the stage.
     pub elapsed: Duration,
     /// Time until the stage's timeout.
@@ -105,7 +104,7 @@ pub(super) struct Case<'a> {
 pub(super) fn judge(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
     match outcome {
         Outcome::Applied { .. } => Then::Done,
-        _ if case.act == Act::Observe => look(case, outcome, rng),
+        _ if case.act == Act::Observe => judge_check(case, outcome, rng),
         Outcome::NotApplied { reason, retry: Retry::Never, .. } => Then::Fail { why: reason.clone() },
         Outcome::NotApplied { reason, retry: Retry::Backoff, .. } => again(case, reason, Duration::ZERO, rng),
         Outcome::NotApplied { reason, retry: Retry::After(asked), .. } => again(case, reason, *asked, rng),
@@ -124,7 +123,7 @@ pub(super) fn judge(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng)
 /// Plans another attempt, if attempts and time are left; otherwise the stage fails.
 fn again(case: &Case<'_>, reason: &str, asked: Duration, rng: &mut fastrand::Rng) -> Then {
     if case.lost {
-        // This program's restart cut the attempt short, not the target: it does not count.
+        // A restart of the daemon interrupted the attempt, so the attempt does not count.
         return Then::Again { after: Duration::ZERO };
     }
     if case.tries >= case.retry.max_attempts {
@@ -150,16 +149,16 @@ fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
             "`{}` in {} must become a reader (not reached in {tried}: {reason})",
             database.cluster, database.region
         );
-        // The daemon meets obligations itself: the server may be back before the agent beside it is.
+        // The daemon meets obligations itself, because the server may be back before its local agent is.
         let op = case.op.itself().clone();
         return Then::Defer(Box::new(Owed { region: database.region.clone(), what, op }));
     }
     Then::Again { after: case.retry.wait(case.tries, rng).min(patience) }
 }
 
-/// Judges a check that found the stage not done, or that could not tell.
-fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
-    let after = case.retry.wait(case.looks + 1, rng);
+/// Judges a check that found the stage not applied, or that was inconclusive.
+fn judge_check(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
+    let after = case.retry.wait(case.inconclusive_checks + 1, rng);
     let redo = recovery(case.op) == Recovery::LookThenRedo;
     match outcome {
         // The check's advice on retrying is ignored: the next attempt finds out.
@@ -167,18 +166,18 @@ fn look(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
         // An unreachable target counts the same for a check as for an attempt.
         Outcome::Unreachable { reason, .. } if deferrable(case.op) => unreachable(case, reason, rng),
         _ if case.lost => Then::Look { after: Duration::ZERO },
-        _ if case.looks + 1 < LOOKS_MIN => Then::Look { after },
-        _ if redo => again(case, &format!("outcome unknown: {}", words(outcome)), Duration::ZERO, rng),
-        // An agent that does not know by now what became of it cannot find out.
+        _ if case.inconclusive_checks + 1 < CHECKS_MIN => Then::Look { after },
+        _ if redo => again(case, &format!("outcome unknown: {}", outcome_text(outcome)), Duration::ZERO, rng),
+        // If the remote agent does not know the outcome by now, it has no way to find out.
         _ if recovery(case.op.itself()) == Recovery::Ask => Then::Unresolved,
-        // The alternative is to wake an operator: check for as long as there is time.
+        // Keep checking while there is time, because the alternative is to page an operator.
         _ if after < case.left => Then::Look { after },
         _ => Then::Unresolved,
     }
 }
 
 /// The text that comes with an outcome.
-pub(super) fn words(outcome: &Outcome) -> &str {
+pub(super) fn outcome_text(outcome: &Outcome) -> &str {
     match outcome {
         Outcome::Applied { detail, .. } => detail,
         Outcome::NotApplied { reason, .. }
@@ -274,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn every_op_has_its_way_out_of_not_knowing() {
+    fn every_op_has_a_recovery_for_an_unknown_outcome() {
         let wait = WaitOp {
             step: false,
             until: Until::Elapsed(Duration::ZERO),
@@ -329,7 +328,7 @@ mod tests {
             also_owed: Vec::new(),
         };
         let again = |after| Then::Again { after };
-        let look = |after| Then::Look { after };
+        let judge_check = |after| Then::Look { after };
         let fail = |why: &str| Then::Fail { why: why.to_owned() };
         let (writer, reader) = (database(DatabaseRole::Writer), database(DatabaseRole::Reader));
         let (blind, redo, seen) = (exec(false, false), exec(false, true), exec(true, true));
@@ -338,7 +337,7 @@ mod tests {
             retry: &retry,
             act: Act::Apply,
             tries: 1,
-            looks: 0,
+            inconclusive_checks: 0,
             elapsed: seconds(1),
             left: seconds(599),
             lost: false,
@@ -367,8 +366,8 @@ mod tests {
             (Case { op: &reader, tries: 3, ..base }, dead(), again(seconds(4))),
             (Case { op: &reader, elapsed: seconds(8), tries: 3, ..base }, dead(), again(seconds(2))),
             // unknown
-            (base, unknown(), look(seconds(0))),
-            (Case { op: &seen, ..base }, unknown(), look(seconds(0))),
+            (base, unknown(), judge_check(seconds(0))),
+            (Case { op: &seen, ..base }, unknown(), judge_check(seconds(0))),
             (Case { op: &redo, ..base }, unknown(), again(seconds(1))),
             (
                 Case { op: &redo, tries: 3, ..base },
@@ -381,16 +380,28 @@ mod tests {
             // checks
             (observe, no(Retry::Never), again(seconds(1))),
             (Case { tries: 3, ..observe }, no(Retry::Backoff), fail("given up after 3 attempts: r")),
-            (observe, unknown(), look(seconds(1))),
-            (observe, dead(), look(seconds(1))),
-            (observe, Outcome::Ask { question: why(), hazards: Vec::new(), shut: None }, look(seconds(1))),
-            (observe, Outcome::Stale { reason: why() }, look(seconds(1))),
-            (Case { looks: 9, lost: true, left: seconds(0), ..observe }, unknown(), look(seconds(0))),
-            (Case { looks: 4, ..observe }, unknown(), look(seconds(16))),
-            (Case { looks: 3, left: seconds(0), ..observe }, unknown(), look(seconds(8))),
-            (Case { looks: 4, left: seconds(16), ..observe }, unknown(), Then::Unresolved),
-            (Case { op: &seen, looks: 4, ..observe }, unknown(), again(seconds(1))),
-            (Case { op: &reader, looks: 4, ..observe }, dead(), again(seconds(1))),
+            (observe, unknown(), judge_check(seconds(1))),
+            (observe, dead(), judge_check(seconds(1))),
+            (
+                observe,
+                Outcome::Ask { question: why(), hazards: Vec::new(), shut: None },
+                judge_check(seconds(1)),
+            ),
+            (observe, Outcome::Stale { reason: why() }, judge_check(seconds(1))),
+            (
+                Case { inconclusive_checks: 9, lost: true, left: seconds(0), ..observe },
+                unknown(),
+                judge_check(seconds(0)),
+            ),
+            (Case { inconclusive_checks: 4, ..observe }, unknown(), judge_check(seconds(16))),
+            (
+                Case { inconclusive_checks: 3, left: seconds(0), ..observe },
+                unknown(),
+                judge_check(seconds(8)),
+            ),
+            (Case { inconclusive_checks: 4, left: seconds(16), ..observe }, unknown(), Then::Unresolved),
+            (Case { op: &seen, inconclusive_checks: 4, ..observe }, unknown(), again(seconds(1))),
+            (Case { op: &reader, inconclusive_checks: 4, ..observe }, dead(), again(seconds(1))),
             // the rest
             (base, Outcome::Ask { question: why(), hazards: Vec::new(), shut: None }, Then::Ask),
             (base, Outcome::Stale { reason: why() }, Then::Fenced),

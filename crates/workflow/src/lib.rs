@@ -1,41 +1,53 @@
-//! Flip → execution → calls: what to do, in which order, exactly once.
+//! Workflow files, and the engine that runs their executions.
 //!
-//! [`parse`] turns a file into a [`Workflow`], a workflow and two regions make a [`Plan`], and a plan becomes an
-//! execution in the [`Engine`], which folds the journal's [`Record`]s and tells what to write and whom to call next.
-//! `direction` finds where a plan contradicts itself, `judge` decides what follows from an outcome, `stage`,
-//! `execution` and `obligation` are the state machines, and `view` is what people see.
+//! [`parse`] turns a file into a [`Workflow`]. A workflow and two regions resolve to a [`Plan`], which becomes an
+//! execution in the [`Engine`]. The engine folds the journal's [`Record`]s and returns the records to write and the
+//! calls to make. `judge` decides what follows from an outcome; `stage`, `execution` and `obligation` are the state
+//! machines; `view` is what operators see.
+//!
+//! Invariants: the crate performs no I/O and reads no clock. A call is dispatched only after its intent is durable. A
+//! plan never changes after admission, and replaying a journal never repeats a decision. Records, workflow hashes and
+//! the phrases in `hazard` stay compatible with earlier releases.
 
-mod in_flight;
 mod call;
+mod cause;
 mod condition;
 mod direction;
+mod ends;
 mod engine;
 mod execution;
 mod fence;
 mod file;
 mod hazard;
 mod headline;
+mod in_flight;
 mod judge;
 mod loss;
 mod model;
+mod moves;
 mod obligation;
 mod op;
 mod orders;
+mod outputs;
 mod part;
 mod plan;
-mod ready;
-mod promoted;
+mod planner;
+mod progress;
 mod prompt;
+mod ready;
 mod reason;
 mod record;
 mod seen;
+mod show;
 mod stage;
 mod trace;
 mod view;
 
-pub use call::{Act, Call, ExecutionId, Outcome, Owed, Retry, Token};
+pub use call::{Act, Call, ExecutionId, ObligationId, Outcome, Owed, Retry, Shut, Token};
+pub use cause::{By, Cause, Word};
 pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;
+pub use ends::{Ends, Wish};
 pub use engine::{
     Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, Entry, Gate, Heard, Holder, Implausible, Mark, Receipt,
     Refusal, SETTLED_MAX, Step, WaitId,
@@ -43,27 +55,26 @@ pub use engine::{
 pub use fence::{Fence, Memory};
 pub use file::parse;
 pub use hazard::{Approval, Hazard, text::with_phrases};
-pub use headline::{
-    LOST_AT_LEAST, LOST_TRANSACTIONS, Move, Moved, PROMOTION, STOPPED_BY_GUARD, Shut, headline,
-};
-pub use judge::{DEFER_AFTER, Recovery, recovery};
+pub use headline::headline;
+pub use judge::{Recovery, recovery};
 pub use loss::CountedLoss;
 pub use model::{
     Form, Jitter, OnFailure, RetryPolicy, Shares, Side, Spec, Stage, StagePolicy, Target, Workflow,
 };
+pub use moves::{Move, Moved, Promotion};
 pub use op::{
     ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityOp, Collector,
     DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve, HttpOp,
     Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver, RemoteOp, Text,
     TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
 };
-pub use plan::{Drill, Ends, Plan, PlannedStage, Undo, Unplannable, Wish, databases};
-pub use promoted::Promotion;
+pub use outputs::{LOST_AT_LEAST, LOST_TRANSACTIONS, PROMOTION, STOPPED_BY_GUARD};
+pub use plan::{Drill, Plan, PlannedStage, Undo};
+pub use planner::{Unplannable, databases};
 pub use prompt::{quoted, with_options};
 pub use ready::{Finding, Readiness, Statement, script};
 pub use record::{
-    Answer, By, Cause, Expired, Intent, ObligationId, Order, Owes, Record, Replayed, Stamp, Started, Subject,
-    Then, Thread, Word,
+    Answer, Expired, Intent, Order, Owes, Record, Replayed, Stamp, Started, Subject, Then, Thread,
 };
 pub use seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService};
 pub use trace::{spans, traceparent};

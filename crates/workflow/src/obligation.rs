@@ -1,6 +1,6 @@
-//! Something that could not be done and is still owed: most often, to fence the old writer in a
-//! region that was dead when its database moved. It is retried until it is settled, across
-//! restarts; until then the region must not serve.
+//! An obligation: work that could not be done and must be done later. Most often it is the fence of an old writer whose
+//! region was down when the database moved. An obligation is retried until it is met, also across restarts, and its
+//! region must not serve until then.
 //!
 //! ```text
 //!  opened ──► Idle ──intent──► Running ──applied──► settled
@@ -13,14 +13,16 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
 
-use super::execution::{Around, Next};
+use super::call::ObligationId;
+use super::cause::Word;
+use super::execution::{Context, Next};
 use super::in_flight::InFlight;
-use super::judge::{judge_owed, words};
-use super::record::{Answer, Intent, ObligationId, Order, Record, Stamp, Subject, Then, Word};
+use super::judge::{judge_owed, outcome_text};
+use super::record::{Answer, Intent, Order, Record, Stamp, Subject, Then};
 use super::stage::Illegal;
 use super::{Act, Call, ExecutionId, Op, Outcome, Owed, Token};
 
-/// Time limit of one call that tries to settle it.
+/// The time limit of one call for an obligation.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, PartialEq, Debug)]
@@ -35,20 +37,20 @@ enum Phase {
 pub(super) struct Obligation {
     pub id: ObligationId,
     pub owed: Owed,
-    /// The execution that left it, and the stage.
+    /// The execution that opened the obligation.
     pub execution: ExecutionId,
     pub stage: String,
     pub since: Timestamp,
-    /// Attempts to settle it so far.
+    /// The number of attempts so far.
     pub attempts: u32,
-    /// The newest text about it.
-    pub words: String,
+    /// The latest status message.
+    pub description: String,
     phase: Phase,
-    /// Its target came back while an attempt was under way, so the next attempt does not wait.
-    hurried: bool,
+    /// The target came back during an attempt, so the next attempt starts without a backoff.
+    skip_backoff: bool,
     pub in_flight: InFlight,
-    /// When it must be looked at again.
-    pub look_at: Mono,
+    /// When the obligation must be evaluated again.
+    pub evaluate_at: Mono,
 }
 
 impl Obligation {
@@ -61,11 +63,11 @@ impl Obligation {
             stage,
             since: stamp.at,
             attempts: 0,
-            words: String::new(),
+            description: String::new(),
             phase: Phase::Idle { act: Act::Apply, until: now },
-            hurried: false,
+            skip_backoff: false,
             in_flight: InFlight::default(),
-            look_at: now,
+            evaluate_at: now,
         }
     }
 
@@ -77,7 +79,7 @@ impl Obligation {
         self.phase == Phase::Unresolved
     }
 
-    /// When it will be tried again, while nothing is under way.
+    /// When the next attempt starts; `None` during an attempt, or if an operator must decide.
     pub fn next_try(&self) -> Option<Mono> {
         match self.phase {
             Phase::Idle { until, .. } => Some(until),
@@ -85,44 +87,44 @@ impl Obligation {
         }
     }
 
-    pub fn next(&self, around: &mut Around<'_>) -> Next {
+    pub fn next(&self, context: &mut Context<'_>) -> Next {
         let mut next = Next::default();
         match &self.phase {
-            Phase::Idle { act, until } if around.plan => {
-                if around.now < *until {
+            Phase::Idle { act, until } if context.plan => {
+                if context.now < *until {
                     next.wake(*until);
                 } else {
                     let attempt = self.attempts + u32::from(*act == Act::Apply);
-                    let (of, heard) = (self.subject(), self.words.clone());
+                    let (of, heard) = (self.subject(), self.description.clone());
                     next.records.push(Record::Intent(Intent { of, act: *act, attempt, heard }));
                 }
             }
             Phase::Running { act, intent } => {
-                if intent.epoch != around.epoch {
+                if intent.epoch != context.epoch {
                     let reason = "the daemon was restarted before the answer came".to_owned();
                     next.records.push(self.answer(
                         *act,
                         intent.index,
                         Outcome::Unknown { reason, shut: None },
                         true,
-                        around,
+                        context,
                     ));
                 } else if let Some(outcome) = self.in_flight.answer(intent.index) {
-                    next.records.push(self.answer(*act, intent.index, outcome.clone(), false, around));
+                    next.records.push(self.answer(*act, intent.index, outcome.clone(), false, context));
                 } else if let Some(overdue) = self.in_flight.overdue(intent.index) {
-                    if around.now >= overdue {
-                        let reason = "the agent has never answered".to_owned();
+                    if context.now >= overdue {
+                        let reason = "the agent never answered".to_owned();
                         next.records.push(self.answer(
                             *act,
                             intent.index,
                             Outcome::Unknown { reason, shut: None },
                             false,
-                            around,
+                            context,
                         ));
                     } else {
                         next.wake(overdue);
                     }
-                } else if around.open {
+                } else if context.open {
                     next.calls.push((0, self.call(*act, *intent)));
                 }
             }
@@ -131,21 +133,28 @@ impl Obligation {
         next
     }
 
-    fn answer(&self, act: Act, intent: u64, outcome: Outcome, lost: bool, around: &mut Around<'_>) -> Record {
-        let then = judge_owed(&self.owed.op, act, self.attempts, &outcome, around.rng);
+    fn answer(
+        &self,
+        act: Act,
+        intent: u64,
+        outcome: Outcome,
+        lost: bool,
+        context: &mut Context<'_>,
+    ) -> Record {
+        let then = judge_owed(&self.owed.op, act, self.attempts, &outcome, context.rng);
         Record::Answer(Box::new(Answer { of: self.subject(), intent, outcome, then, lost }))
     }
 
     fn call(&self, act: Act, token: Token) -> Call {
         let mut op = self.owed.op.clone();
         if let Op::Database(fence) = &mut op {
-            // Nobody can be asked about an obligation, so the agent must be able to tell it from a stage.
+            // An obligation cannot wait for an approval, so the agent must be able to distinguish it from a stage.
             fence.owed.get_or_insert_default();
         }
         Call {
             execution: self.execution.clone(),
-            // Not the key of the stage that left it: a target that remembers idempotency keys must
-            // not take this call for one of that stage.
+            // The key differs from the stage's key, so that a target which remembers idempotency keys does not treat
+            // this call as a repetition.
             stage: format!("{}/owed-{}", self.stage, self.id),
             attempt: self.attempts,
             act,
@@ -159,11 +168,11 @@ impl Obligation {
         }
     }
 
-    /// Retries it now. This is no decision, so nothing goes to the journal.
+    /// Retries the obligation now. This is not a decision, so it is not journaled.
     pub fn nudge(&mut self) {
         match &mut self.phase {
-            Phase::Idle { until, .. } => (*until, self.look_at) = (Mono::default(), Mono::default()),
-            Phase::Running { .. } => self.hurried = true,
+            Phase::Idle { until, .. } => (*until, self.evaluate_at) = (Mono::default(), Mono::default()),
+            Phase::Running { .. } => self.skip_backoff = true,
             Phase::Unresolved => {}
         }
     }
@@ -186,7 +195,7 @@ impl Obligation {
 
     /// Applies a durable record about it. Returns whether the obligation is settled.
     pub fn fold(&mut self, stamp: Stamp, record: &Record, now: Mono) -> Result<bool, Illegal> {
-        self.look_at = Mono::default();
+        self.evaluate_at = Mono::default();
         match record {
             Record::Intent(intent) => {
                 // Earlier records are not read back after a restart, so this one carries the whole state.
@@ -194,7 +203,7 @@ impl Obligation {
                     return Err(Illegal(format!("{} is not idle", self.subject())));
                 };
                 self.attempts = intent.attempt;
-                intent.heard.clone_into(&mut self.words);
+                intent.heard.clone_into(&mut self.description);
                 self.phase = Phase::Running { act: intent.act, intent: stamp.token };
             }
             Record::Answer(answer) => {
@@ -204,7 +213,7 @@ impl Obligation {
                 if intent.index != answer.intent {
                     return Err(Illegal(format!("{} awaits no answer to {}", self.subject(), answer.intent)));
                 }
-                words(&answer.outcome).clone_into(&mut self.words);
+                outcome_text(&answer.outcome).clone_into(&mut self.description);
                 self.in_flight.settle();
                 self.phase = match &answer.then {
                     Then::Done => return Ok(true),
@@ -215,7 +224,7 @@ impl Obligation {
                         return Err(Illegal(format!("{} is only ever tried again", self.subject())));
                     }
                 };
-                if std::mem::take(&mut self.hurried) {
+                if std::mem::take(&mut self.skip_backoff) {
                     self.nudge();
                 }
             }

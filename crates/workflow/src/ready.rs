@@ -1,5 +1,5 @@
-//! Whether a workflow could be carried out now. Everything it needs is checked continuously, without changing anything,
-//! so that obstacles are known before the outage in which it must run.
+//! Readiness: whether a workflow could run now. Everything that it needs is checked continuously, without changing
+//! anything, so that problems are found before an outage.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub struct Readiness {
     pub postponed: Option<String>,
 }
 
-/// Something that stands in a workflow's way, or makes it slower or less certain.
+/// A problem that would stop a workflow, or make it slower or less reliable.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Finding {
     /// Whether the stage would fail or need an operator; otherwise this is advice.
@@ -83,9 +83,9 @@ impl Readiness {
     /// Everything that would stop the workflow, in one line.
     pub fn words(&self) -> String {
         let stops = self.findings.iter().filter(|finding| finding.stops);
-        let words: Vec<String> =
+        let description: Vec<String> =
             stops.map(|finding| format!("{}: {}", finding.stage, finding.what)).collect();
-        words.join("; ")
+        description.join("; ")
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
             sql: sql.into(),
         };
         let findings = [
-            Finding::stops("rights").cure([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
+            Finding::stops("privileges").cure([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
             Finding::advice("slow").cure([say("us", "ALTER c;"), say("eu", "GRANT a;")]),
         ];
         assert_eq!(
@@ -161,7 +161,7 @@ mod tests {
         );
         let at = Timestamp::UNIX_EPOCH;
         let all = Readiness::new("w".into(), at, findings.to_vec(), &BTreeSet::new());
-        assert!(!all.is_ready() && all.words() == ": rights");
+        assert!(!all.is_ready() && all.words() == ": privileges");
         assert!(Readiness { findings: findings[1..].to_vec(), ..all }.is_ready());
     }
 

@@ -1,78 +1,71 @@
 //! Checks whether the reason for which an execution waits still holds.
 //!
 //! ```text
-//!  what is seen ─► is the reason gone? ──yes──► was anything changed? ──no──► it ends by itself
-//!                        │ no                           │ yes: until that is undone, or an operator decides
-//!                        ▼                              ▼
-//!                  the old writer answers again, and its region is lost all the same ─► asked anew
+//! observations ─► is the reason gone? ──yes──► was anything changed? ──no──► it ends automatically
+//!                       │ no                           │ yes: it waits until that is undone, or an operator decides
+//!                       ▼
+//!     the old writer is reachable again, but its region is still lost ─► the stage is retried
 //! ```
-//! The reason of an execution that a flip has started is that flip. One that an operator has started exists because the
-//! operator wanted it at that moment: it ends when its question has settled itself, and it gives way to a later outage.
-//! The operator can start it again if it is still wanted.
+//!
+//! For an execution that a flip started, the reason is that flip. An execution that an operator started reflects a
+//! decision at that moment: it ends when its question becomes obsolete, and it gives way to a later outage. The
+//! operator can start it again if it is still needed.
 
 use std::time::Duration;
 
-use pointsman_base::{Health, Mono, Timestamp};
+use pointsman_base::{Health, Mono};
 
-use super::execution::Execution;
+use super::cause::{By, Cause, Word};
+use super::execution::{AutomaticOrder, Execution};
 use super::prompt::command;
-use super::record::{By, Cause, Order, Record, Subject, Word};
-use super::seen::{NodeRole, Seen, SeenNode};
+use super::record::{Order, Record, Subject};
+use super::seen::{NodeRole, Seen, SeenNode, moment};
 use super::stage::{Phase, Settled, Stage};
 use super::{DatabaseOp, DatabaseRole, Op};
 
-/// How long an old writer must have answered to count as back.
+/// How long an old writer must be reachable to count as back.
 const LASTING: Duration = Duration::from_secs(10);
-/// The same while its region still counts as lost: long enough for the region's health to be measured anew.
+/// Replaces [`LASTING`] while the region still counts as lost, and leaves time to measure the region's health again.
 const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
-
-/// What the observations allow without an operator's order.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Relief {
-    /// No decision is needed any more: the execution ends. Holds the reason.
-    Ends(String),
-    /// The stage checks again whether it must ask. Holds its position and the reason.
-    AsksAnew(usize, String),
-    /// A stage's unknown outcome is clear now: it was not done. Holds its position and the reason.
-    NotDone(usize, String),
-}
 
 impl Execution {
     /// Compares the execution with what the daemon observes.
-    pub fn look(&mut self, seen: &Seen, now: Mono) {
+    pub fn observe(&mut self, seen: &Seen, now: Mono) {
         for position in 0..self.stages.len() {
             let answers = self.answers_again(&self.stages[position], seen);
-            self.stages[position].settled_itself = answers.map(|(words, _)| words);
+            self.stages[position].obsolete_question = answers.map(|(description, _)| description);
         }
         self.stays_because = self.stays_because(seen, now);
-        let relief = self.relief(seen, now);
-        if relief != self.relief {
-            self.relief = relief;
-            self.look_at = Mono::default();
+        let automatic_order = self.automatic_order(seen, now);
+        if automatic_order != self.automatic_order {
+            self.automatic_order = automatic_order;
+            self.evaluate_at = Mono::default();
         }
     }
 
-    /// Refuses an approval if the question has settled itself, and what one person may not decide. This is checked
-    /// before an operator's order goes to the journal, and never afterwards.
-    pub fn still_asks(&self, Order { of, what, by }: &Order) -> Result<(), String> {
+    /// Refuses the approval of an obsolete question, and orders that one person may not give alone. This is checked
+    /// before an order is journaled, and never on replay.
+    pub fn check_order_is_current(&self, Order { of, what, by }: &Order) -> Result<(), String> {
         let Subject::Stage { stage: name, .. } = of else { return Ok(()) };
         let Some(stage) = self.position(name).map(|position| &self.stages[position]) else { return Ok(()) };
-        stage.takes_others(*what, by)?;
-        match stage.settled_itself.as_ref().filter(|_| *what == Word::Approve) {
+        stage.check_enough_approvers(*what, by)?;
+        match stage.obsolete_question.as_ref().filter(|_| *what == Word::Approve) {
             None => Ok(()),
             Some(why) => Err(format!(
-                "{why}, so there is nothing to approve any more; this goes on without: {}",
+                "{why}, so there is nothing to approve any more; to continue without an approval: {}",
                 command(Word::Retry, &self.id.0, None)
             )),
         }
     }
 
-    /// The order that the execution gives itself because of its relief, if it still fits.
-    pub fn relieve(&self) -> Option<Record> {
-        let (of, what, why) = match self.relief.as_ref()? {
-            Relief::Ends(why) => (Subject::Execution(self.id.clone()), Word::Cancel, why),
-            Relief::AsksAnew(stage, why) => (self.subject(&self.stages[*stage]), Word::Retry, why),
-            Relief::NotDone(stage, why) => (self.subject(&self.stages[*stage]), Word::NotApplied, why),
+    /// The order that the daemon gives because of `automatic_order`, if that order is still valid.
+    pub fn automatic_order_record(&self) -> Option<Record> {
+        let (of, what, why) = match self.automatic_order.as_ref()? {
+            AutomaticOrder::Ends(why) => (Subject::Execution(self.id.clone()), Word::Cancel, why),
+            AutomaticOrder::AsksAgain(stage, why) => (self.subject(&self.stages[*stage]), Word::Retry, why),
+            AutomaticOrder::NotDone(stage, why) => {
+                (self.subject(&self.stages[*stage]), Word::NotApplied, why)
+            }
         };
         let order = Order { of, what, by: By::itself(why) };
         self.may(&order.of, order.what).is_ok().then_some(Record::Order(order))
@@ -86,7 +79,7 @@ impl Execution {
         Some(format!("{gone}; it stays open, because {} may have changed something", changed.join(", ")))
     }
 
-    fn relief(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+    fn automatic_order(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
         if self.ending.is_some() {
             return self.not_done(seen, now);
         }
@@ -102,10 +95,12 @@ impl Execution {
                         format!(", and the capacity that `{}` has added stays", stage.plan.name)
                     });
                 let room: String = room.collect();
-                return Some(Relief::Ends(format!("{why}; neither a writer nor traffic was moved{room}")));
+                return Some(AutomaticOrder::Ends(format!(
+                    "{why}; neither a writer nor traffic was moved{room}"
+                )));
             }
         }
-        self.asks_anew(seen, now)
+        self.asks_again(seen, now)
     }
 
     /// Why the execution's reason no longer holds, and since when; `None` if it still holds.
@@ -113,44 +108,45 @@ impl Execution {
         let Cause::Flip { region: name, health, generation, .. } = &self.cause else {
             let mut waiting = self.stages.iter().filter(|stage| stage.waits_for_operator()).peekable();
             waiting.peek().filter(|_| self.hold.is_none())?;
-            let mut words = None;
+            let mut description = None;
             for stage in waiting {
                 let (why, since) = self.answers_again(stage, seen)?;
-                words = Some(why).filter(|_| now.since(since) >= LASTING);
-                words.as_ref()?;
+                description = Some(why).filter(|_| now.since(since) >= LASTING);
+                description.as_ref()?;
             }
-            return words;
+            return description;
         };
         let region = seen.regions.get(name)?;
         let since = moment(region.since);
         match health {
             Health::NoQuorum | Health::Unreachable => match region.episode {
-                _ if region.health.serves() => Some(format!("{name} serves again since {since}")),
+                _ if region.health.serves() => Some(format!("{name} has been serving again since {since}")),
                 Some(later) if later > *generation => {
-                    Some(format!("{name} has served again, and turned once more at {since}"))
+                    Some(format!("{name} recovered, and failed again at {since}"))
                 }
                 _ => None,
             },
             Health::Degraded if region.health != Health::Healthy => None,
             Health::Healthy if region.health.serves() => None,
-            _ => Some(format!("{name} is {} since {since}", region.health)),
+            _ => Some(format!("{name} has been {} since {since}", region.health)),
         }
     }
 
-    /// Why it gives way: after an operator started it, a region was lost for which another workflow must run.
+    /// Why the execution gives way: after an operator started it, a region was lost for which another workflow must
+    /// run.
     fn gives_way(&self, seen: &Seen) -> Option<String> {
-        let (Cause::Person(_), Some((workflow, region))) = (&self.cause, &self.in_the_way_of) else {
+        let (Cause::Person(_), Some((workflow, region))) = (&self.cause, &self.blocks) else {
             return None;
         };
         let lost = seen.regions.get(region).filter(|lost| lost.since > self.started)?;
         Some(format!(
-            "it gives way to `{workflow}`: {region} is {} since {}",
+            "it gives way to `{workflow}`: {region} has been {} since {}",
             lost.health,
             moment(lost.since)
         ))
     }
 
-    /// Whether everything is as if this stage had never been tried. Added capacity, a message and a wait do no harm.
+    /// Whether the stage has left no change behind. Added capacity, notifications and waits are harmless.
     fn is_as_before(&self, stage: &Stage, seen: &Seen, now: Mono) -> bool {
         match stage.plan.op.itself() {
             Op::Approval(_) | Op::Capacity(_) | Op::Notify(_) | Op::Wait(_) => true,
@@ -171,7 +167,7 @@ impl Execution {
         }
     }
 
-    /// The region that still takes the writes of a database, if nothing was moved.
+    /// The region that still accepts the writes of a database, if nothing was moved.
     fn still_writes(&self, database: &DatabaseOp, seen: &Seen, now: Mono) -> Option<String> {
         still_writes(seen, &database.cluster, self.promotion(&database.cluster).map(|(_, to)| to), now)
     }
@@ -186,8 +182,8 @@ impl Execution {
         })
     }
 
-    /// An old writer that has answered again since this stage asked what to do without it: a description with the time,
-    /// and since when this process has observed it.
+    /// Finds an old writer that has become reachable since this stage asked for approval to continue without it.
+    /// Returns a description, and since when this process has observed the writer.
     fn answers_again(&self, stage: &Stage, seen: &Seen) -> Option<(String, Mono)> {
         let (Op::Database(op), Phase::Asking { .. } | Phase::Declined) =
             (stage.plan.op.itself(), &stage.phase)
@@ -199,28 +195,28 @@ impl Execution {
         let mut nodes = seen.databases.get(&op.cluster)?.nodes.iter();
         let (region, node) = nodes.find(|(region, node)| **region != op.region && back(node))?;
         let since = moment(node.since);
-        Some((format!("the database in {region} answers again since {since}"), node.seen))
+        Some((format!("the database in {region} has been reachable again since {since}"), node.seen))
     }
 
-    /// A region is lost, but its old writer answers: it can be fenced, and no operator need be asked. This does not
-    /// apply if an operator has declined.
-    fn asks_anew(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+    /// Retries a stage whose region is lost but whose old writer is reachable: the writer can be fenced, so no approval
+    /// is needed. This does not apply if an operator has declined.
+    fn asks_again(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
         let Cause::Flip { region, .. } = &self.cause else { return None };
         let lost = seen.regions.get(region).is_some_and(|region| !region.wavers);
         self.stages.iter().enumerate().filter(|_| lost && !self.held()).find_map(|(position, stage)| {
             let (why, since) = self.answers_again(stage, seen)?;
-            (now.since(since) >= LASTING_IN_A_LOST_REGION).then_some(Relief::AsksAnew(position, why))
+            (now.since(since) >= LASTING_IN_A_LOST_REGION).then_some(AutomaticOrder::AsksAgain(position, why))
         })
     }
 
     /// While the execution is ending: a promotion with an unknown outcome has turned out not to have happened.
-    fn not_done(&self, seen: &Seen, now: Mono) -> Option<Relief> {
+    fn not_done(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
         self.stages.iter().enumerate().find_map(|(position, stage)| {
             match (stage.plan.op.itself(), &stage.phase) {
                 (Op::Database(database), Phase::Unresolved { .. }) => {
                     let region = self.still_writes(database, seen, now)?;
                     let why = format!("applications still write to `{}` in {region}", database.cluster);
-                    Some(Relief::NotDone(position, why))
+                    Some(AutomaticOrder::NotDone(position, why))
                 }
                 _ => None,
             }
@@ -228,8 +224,8 @@ impl Execution {
     }
 }
 
-/// The region that takes the writes of a database, if no other region does and the region to move to is still a
-/// standby: then nothing has been moved.
+/// The region that accepts the writes of a database, if no other region does and the target region is still a standby.
+/// In that case nothing has been moved.
 pub(super) fn still_writes(seen: &Seen, cluster: &str, to: Option<&str>, now: Mono) -> Option<String> {
     let nodes = &seen.databases.get(cluster)?;
     let mut writers = nodes.writers();
@@ -239,9 +235,4 @@ pub(super) fn still_writes(seen: &Seen, cluster: &str, to: Option<&str>, now: Mo
         && to.is_none_or(|to| to != region && follows(to))
         && now.since(writer.seen) >= LASTING;
     as_before.then(|| region.to_owned())
-}
-
-/// Formats a time for people.
-pub(super) fn moment(at: Timestamp) -> String {
-    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }

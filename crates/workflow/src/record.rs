@@ -1,18 +1,19 @@
-//! What the journal records about executions: the only thing that outlives the process.
+//! The journal records of executions, which are the only state that outlives the process.
 //!
-//! A record states a fact and the decision taken on it; replaying records never decides anew. So a
-//! later version of the program, other random numbers or a slower clock cannot change what an old
-//! journal means.
+//! A record states a fact and the decision that was taken on it, and replay never decides again. A later release, other
+//! random numbers or a slower clock therefore cannot change the meaning of an old journal.
 //!
-//! Records of one execution form a *thread*, opened by its first record. At a restart, threads that
-//! are still open are read back in full, and of a closed one only the last record.
+//! The records of one execution form a *thread*, which its first record opens. A restart reads open threads in full,
+//! and only the last record of each closed thread.
 
 use std::fmt;
 use std::time::Duration;
 
-use pointsman_base::{Health, Timestamp};
+use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::call::ObligationId;
+use super::cause::{By, Cause, Word};
 use super::view::ExecutionView;
 use super::{Act, ExecutionId, Outcome, Owed, Plan, Token};
 
@@ -38,7 +39,7 @@ pub enum Record {
     Order(Order),
     /// A timeout has passed.
     Expired(Expired),
-    /// Something is owed that no awaited answer has reported.
+    /// An obligation that no awaited answer has reported.
     Owes(Box<Owes>),
     /// An execution has ended. Closes its thread.
     Settled(Box<ExecutionView>),
@@ -51,81 +52,9 @@ pub struct Started {
     pub cause: Cause,
     /// What it will do, with every target chosen.
     pub plan: Plan,
-    /// Random part of its id. A store that was lost or restored counts its indices anew, and a
-    /// target that remembers idempotency keys must not take this execution for an older one.
+    /// The random part of the id. A lost or restored store reuses journal indices, and a target that remembers
+    /// idempotency keys must not confuse this execution with an older one.
     pub tag: String,
-}
-
-/// Why an execution was started.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Cause {
-    /// A region flipped.
-    Flip {
-        /// The region.
-        region: String,
-        /// The region's health after the flip.
-        health: Health,
-        /// The region's count of flips. Each flip starts at most one execution of a workflow.
-        generation: u64,
-        /// What was found, for operators.
-        why: String,
-    },
-    /// An operator asked for it.
-    Person(By),
-}
-
-/// Who gave an order, and why.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct By {
-    /// Name of the operator, or `pointsman` for the daemon itself.
-    pub who: String,
-    /// The reason that was given.
-    pub why: String,
-}
-
-impl By {
-    /// The daemon itself gives the order, because of what it observes.
-    pub fn itself(why: &str) -> Self {
-        Self { who: "pointsman".to_owned(), why: why.to_owned() }
-    }
-
-    /// What tells this person from others. Users can give any name, so that their number counts, which the system tells;
-    /// root gives orders for others, as with sudo, and is believed.
-    pub fn person(&self) -> &str {
-        match self.who.rfind(" (uid ") {
-            Some(number) if !self.who.ends_with(" (uid 0)") => &self.who[number..],
-            _ => &self.who,
-        }
-    }
-}
-
-impl fmt::Display for By {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.who, self.why)
-    }
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Flip { region, health, generation, why } => {
-                write!(f, "{region} turned {health} (generation {generation}): {why}")
-            }
-            Self::Person(by) => by.fmt(f),
-        }
-    }
-}
-
-/// Number of an obligation: the index of the record that opened it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct ObligationId(pub u64);
-
-impl fmt::Display for ObligationId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
 }
 
 /// What a record is about.
@@ -164,7 +93,7 @@ pub struct Intent {
     pub act: Act,
     /// Number of the attempt, from 1; a check has the number of the attempt that it asks about.
     pub attempt: u32,
-    /// The newest text about an obligation, whose earlier records are not read back. Empty for stages.
+    /// The latest status message of an obligation, whose earlier records are not replayed. Empty for stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub heard: String,
 }
@@ -189,30 +118,30 @@ pub struct Answer {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Then {
-    /// It is done.
+    /// The operation is done.
     Done,
-    /// It is tried again.
+    /// Retry the operation.
     Again {
         /// After this long, counted from now or from a restart.
         after: Duration,
     },
-    /// A check whether it was done.
+    /// Check whether the operation took effect.
     Look {
         /// After this long, counted from now or from a restart.
         after: Duration,
     },
     /// An operator must answer the agent's question.
     Ask,
-    /// Only an operator can tell whether it was done.
+    /// Only an operator can determine whether the operation took effect.
     Unresolved,
     /// Another owner controls the target now.
     Fenced,
-    /// It is not tried again.
+    /// The stage fails.
     Fail {
         /// Reason shown to operators.
         why: String,
     },
-    /// It counts as settled, and is owed as an obligation.
+    /// The stage counts as settled, and its operation becomes an obligation.
     Defer(Box<Owed>),
 }
 
@@ -227,59 +156,6 @@ pub struct Order {
     pub by: By,
 }
 
-/// The orders that an operator may give.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Word {
-    /// To a stage that asks: go on.
-    Approve,
-    /// To a stage that asks: do not go on.
-    Decline,
-    /// To an execution: start nothing new.
-    Pause,
-    /// To a paused execution: go on.
-    Resume,
-    /// To an execution: end, as soon as nothing is under way.
-    Cancel,
-    /// To a stage that failed: try again. To one whose outcome is unknown: check again. To one that
-    /// asks: check again whether it must.
-    Retry,
-    /// To a stage: go on without it.
-    Skip,
-    /// To a stage whose outcome is unknown: it was done. To an obligation: it is settled.
-    Applied,
-    /// To a stage whose outcome is unknown: it was not done, and can no longer happen.
-    NotApplied,
-}
-
-impl Word {
-    /// Whether the order is for a stage, and not for an execution as a whole.
-    pub fn is_for_a_stage(self) -> bool {
-        !matches!(self, Self::Pause | Self::Resume | Self::Cancel)
-    }
-
-    /// The order as written on the command line.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Approve => "approve",
-            Self::Decline => "decline",
-            Self::Pause => "pause",
-            Self::Resume => "resume",
-            Self::Cancel => "cancel",
-            Self::Retry => "retry",
-            Self::Skip => "skip",
-            Self::Applied => "resolve applied",
-            Self::NotApplied => "resolve not-applied",
-        }
-    }
-}
-
-impl fmt::Display for Word {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
-    }
-}
-
 /// A timeout has passed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Expired {
@@ -287,11 +163,11 @@ pub struct Expired {
     pub of: Subject,
 }
 
-/// Something is owed that no awaited answer has reported: the answer came after the call was given
-/// up, or an operator has vouched for a promotion whose fences nobody has seen.
+/// An obligation that no awaited answer has reported: the answer arrived after the call was abandoned, or an operator
+/// has vouched for a promotion whose fences are unconfirmed.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Owes {
-    /// The stage that owes it.
+    /// The stage that opened the obligation.
     pub of: Subject,
     /// What is owed.
     pub owed: Owed,
@@ -359,7 +235,7 @@ impl Record {
     /// Reads a record back. `None` if its kind belongs to another part of the program.
     ///
     /// # Errors
-    /// When its JSON is not what this program writes.
+    /// When its JSON is not what Pointsman writes.
     pub fn read(kind: &str, body: &str) -> Option<Result<Self, String>> {
         let read = match kind.strip_prefix(Self::PREFIX)? {
             "started" => serde_json::from_str(body).map(Self::Started),
@@ -424,22 +300,5 @@ impl Subject {
             }
             Self::Obligation(id) => Some(Thread::Continues(id.0)),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_user_with_two_names_is_one_person() {
-        let same = |one: &str, other: &str| {
-            let [one, other] = [one, other].map(|who| By { who: who.to_owned(), why: String::new() });
-            one.person() == other.person()
-        };
-        assert!(same("alice (uid 1000)", "bob (uid 1000)"));
-        assert!(!same("alice (uid 1000)", "alice (uid 1001)"));
-        assert!(!same("alice (uid 0)", "bob (uid 0)"), "both by sudo");
-        assert!(same("alice (uid 0)", "alice (uid 0)"));
     }
 }

@@ -10,8 +10,8 @@
 //!      │     fails ◄──────┘ │                 ▼                  │ │
 //!      │       │            │              Declined ──approve────┘ │
 //!      │       ▼            └── unknown ─► Uncertain ◄─┐           │
-//!      │    failing                         │          │ cannot tell
-//!      │     ├ continue, abort              └ look ─► Looking ─────┤ not applied
+//!      │    failing                         │          │ inconclusive
+//!      │     ├ continue, abort              └ check ► Checking ────┤ not applied
 //!      │     └ pause ─► Failed ─ retry ─► Backoff      │ │         │
 //!      │                  │ skip                       │ └─► Unresolved ── resolve not applied
 //!      ▼                  ▼                            ▼          │
@@ -19,18 +19,19 @@
 //! ```
 //! Only a check or an operator leads out of *uncertain*. `Fenced` (another owner controls the
 //! target) waits for an operator as `Failed` does; `skip` leads to `Settled` from every state in
-//! which nothing is under way.
+//! which no call is in flight.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
 
-use super::headline::{Shut, has_fenced};
+use super::call::Shut;
+use super::cause::{By, Word};
 use super::in_flight::InFlight;
 use super::judge::{self, Case, DEFER_AFTER, deferrable};
-use super::part::Part;
-use super::record::{Answer, By, Order, Record, Subject, Then, Word};
+use super::outputs::has_fenced;
+use super::record::{Answer, Order, Record, Subject, Then};
 use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, StageState, Token};
 
 /// The state of a stage.
@@ -38,26 +39,26 @@ use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStag
 pub(super) enum Phase {
     /// Not begun yet.
     Waiting,
-    /// A call to act is under way, or is about to be made.
+    /// A call to act is in flight, or is about to be made.
     Running { intent: Token },
     /// The last attempt did nothing; the next one starts at `until`.
     Backoff { until: Mono },
     /// The attempt whose intent has the index `apply` may have taken effect; the next check starts
     /// at `until`.
     Uncertain { apply: u64, until: Mono },
-    /// A call to check whether it was done is under way.
-    Looking { apply: u64, intent: Token },
-    /// Only an operator can tell whether it was done.
+    /// A check of the outcome is in flight.
+    Checking { apply: u64, intent: Token },
+    /// Only an operator can determine whether the stage took effect.
     Unresolved { apply: u64 },
-    /// The agent needs an operator's approval to go on.
+    /// The agent needs an operator's approval to continue.
     Asking { question: String },
     /// An operator has declined, and must decide what to do instead.
     Declined,
     /// Another owner controls the target now.
     Fenced,
-    /// Given up; an operator must decide how to go on.
+    /// The stage has failed, and an operator must decide how to continue.
     Failed,
-    /// The stage is over.
+    /// The stage has ended.
     Settled(Settled),
 }
 
@@ -70,15 +71,15 @@ pub(super) enum Settled {
     Vouched,
     /// Skipped by an operator.
     Skipped,
-    /// Not done, and owed as an obligation.
+    /// Not done, and turned into an obligation.
     Deferred,
     /// Given up after a failure.
     Failed,
-    /// Its condition does not hold, so that nobody misses it.
+    /// Skipped because its condition does not hold. This is not an exception.
     LeftOut,
 }
 
-/// A record that contradicts the state. This program never writes one, so a journal that holds one
+/// A record that contradicts the state. Pointsman never writes one, so a journal that holds one
 /// is not to be trusted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
@@ -94,8 +95,8 @@ pub(super) struct Stage {
     pub attempts: u32,
     /// Of those, the ones that count against `max_attempts`.
     pub tries: u32,
-    /// Checks in a row that could not tell.
-    pub looks: u32,
+    /// Consecutive inconclusive checks.
+    pub inconclusive_checks: u32,
     /// Whether an operator has approved the agent's question.
     pub approved: bool,
     /// Who has approved it so far, where several persons have to.
@@ -112,8 +113,8 @@ pub(super) struct Stage {
     pub began: Option<Timestamp>,
     /// When it ended.
     pub ended: Option<Timestamp>,
-    /// The newest text about the stage.
-    pub words: String,
+    /// The latest status message.
+    pub description: String,
     pub outputs: BTreeMap<String, String>,
     /// Obligations that the stage has left and that have no record of their own yet.
     pub unfenced: Vec<Owed>,
@@ -123,12 +124,12 @@ pub(super) struct Stage {
     pub left_unfenced: Option<String>,
     /// Applications that an attempt has shut out of their database and that were not let in again.
     pub shut: Option<Shut>,
-    /// It was given up, but may still take effect.
+    /// The stage was given up, but may still take effect.
     pub doubtful: bool,
     /// Since when it has waited for an operator.
     pub waits_since: Option<Timestamp>,
-    /// Why the stage's question has settled itself, if it has. Only this process knows it.
-    pub settled_itself: Option<String>,
+    /// Why the stage's question is obsolete, if it is. This is not journaled.
+    pub obsolete_question: Option<String>,
     /// What this process knows beyond the journal; gone after a restart.
     pub in_flight: InFlight,
 }
@@ -141,7 +142,7 @@ impl Stage {
             phase: Phase::Waiting,
             attempts: 0,
             tries: 0,
-            looks: 0,
+            inconclusive_checks: 0,
             approved: false,
             approvers: Vec::new(),
             asked: String::new(),
@@ -150,7 +151,7 @@ impl Stage {
             clock: None,
             began: None,
             ended: None,
-            words: String::new(),
+            description: String::new(),
             outputs: BTreeMap::new(),
             unfenced: Vec::new(),
             touched: false,
@@ -158,12 +159,12 @@ impl Stage {
             shut: None,
             doubtful: false,
             waits_since: None,
-            settled_itself: None,
+            obsolete_question: None,
             in_flight: InFlight::default(),
         }
     }
 
-    // ── what it is ──
+    // ── queries ──
 
     /// Whether stages that need it may start.
     pub fn is_settled(&self) -> bool {
@@ -175,7 +176,7 @@ impl Stage {
         match self.phase {
             Phase::Running { .. }
             | Phase::Uncertain { .. }
-            | Phase::Looking { .. }
+            | Phase::Checking { .. }
             | Phase::Unresolved { .. } => true,
             Phase::Waiting
             | Phase::Backoff { .. }
@@ -203,7 +204,7 @@ impl Stage {
         matches!(self.phase, Phase::Declined | Phase::Fenced | Phase::Failed)
     }
 
-    /// Whether an operator must decide before this stage can go on.
+    /// Whether an operator must decide before this stage can continue.
     pub fn waits_for_operator(&self) -> bool {
         self.holds_all() || matches!(self.phase, Phase::Asking { .. } | Phase::Unresolved { .. })
     }
@@ -246,33 +247,35 @@ impl Stage {
             retry: &self.plan.policy.retry,
             act,
             tries: self.tries,
-            looks: self.looks,
+            inconclusive_checks: self.inconclusive_checks,
             elapsed,
             left: self.plan.policy.timeout.saturating_sub(elapsed),
             lost,
         };
         let then = judge::judge(&case, outcome, rng);
-        let looked_enough = act == Act::Observe && !lost && self.looks + 1 >= judge::LOOKS_MIN;
+        let checked_enough =
+            act == Act::Observe && !lost && self.inconclusive_checks + 1 >= judge::CHECKS_MIN;
         let then = match then {
-            // Further checks only serve to spare an operator, and this stage never waits for one.
-            Then::Look { .. } if looked_enough && self.plan.policy.on_failure == OnFailure::Continue => {
+            // Further checks would only avoid paging an operator, and this stage never waits for one.
+            Then::Look { .. } if checked_enough && self.plan.policy.on_failure == OnFailure::Continue => {
                 Then::Unresolved
             }
             then => then,
         };
-        self.without_waiting(then, judge::words(outcome))
+        self.without_waiting(then, judge::outcome_text(outcome))
     }
 
-    /// For `on_failure: continue`, where nobody waits for the stage: what would need an operator
-    /// gives it up instead.
+    /// With `on_failure: continue` a stage never waits for an operator, so a decision that needs one becomes a failure.
     fn without_waiting(&self, then: Then, heard: &str) -> Then {
         if self.plan.policy.on_failure != OnFailure::Continue {
             return then;
         }
         match then {
-            Then::Unresolved => Then::Fail { why: format!("nobody can tell whether it was done: {heard}") },
+            Then::Unresolved => {
+                Then::Fail { why: format!("it is unknown whether the stage took effect: {heard}") }
+            }
             Then::Fenced => Then::Fail { why: format!("someone else owns its target now: {heard}") },
-            // The question is all that an approval is for.
+            // An approval stage exists only to ask.
             Then::Ask if matches!(self.plan.op, Op::Approval(_)) => then,
             Then::Ask => Then::Fail {
                 why: format!("it asked for a decision, and `on_failure: continue` waits for none: {heard}"),
@@ -281,17 +284,17 @@ impl Stage {
         }
     }
 
-    /// The record that gives up a stage which waits for an operator although `on_failure` is
-    /// `continue`. An earlier version let such stages wait. An approval waits until its time is up, and for
-    /// good once it is declined.
+    /// The record that gives up a stage which waits for an operator although `on_failure` is `continue`, as it can in
+    /// the journal of an earlier release. An approval is exempt: it waits until its timeout, and indefinitely once it
+    /// is declined.
     pub fn give_up(&self, of: Subject) -> Option<Record> {
         if self.plan.policy.on_failure != OnFailure::Continue || matches!(self.plan.op, Op::Approval(_)) {
             return None;
         }
         match &self.phase {
             Phase::Unresolved { apply } => {
-                let outcome = Outcome::Unknown { reason: self.words.clone(), shut: None };
-                let then = self.without_waiting(Then::Unresolved, &self.words);
+                let outcome = Outcome::Unknown { reason: self.description.clone(), shut: None };
+                let then = self.without_waiting(Then::Unresolved, &self.description);
                 Some(Record::Answer(Box::new(Answer { of, intent: *apply, outcome, then, lost: false })))
             }
             Phase::Asking { .. } | Phase::Declined | Phase::Fenced => {
@@ -302,7 +305,7 @@ impl Stage {
         }
     }
 
-    // ── what becomes of it ──
+    // ── applying records ──
 
     /// Applies the intent of a call.
     pub fn intend(
@@ -325,7 +328,7 @@ impl Stage {
                 self.phase = Phase::Running { intent: token };
             }
             (Act::Observe, Phase::Uncertain { apply, .. }) => {
-                self.phase = Phase::Looking { apply: *apply, intent: token };
+                self.phase = Phase::Checking { apply: *apply, intent: token };
             }
             _ => return Err(self.illegal("no call can follow")),
         }
@@ -336,9 +339,9 @@ impl Stage {
     pub fn awaits(&self, intent: u64) -> Option<Act> {
         match &self.phase {
             Phase::Running { intent: running } if running.index == intent => Some(Act::Apply),
-            Phase::Looking { intent: look, .. } if look.index == intent => Some(Act::Observe),
+            Phase::Checking { intent: check, .. } if check.index == intent => Some(Act::Observe),
             // The agent that made the attempt may still report how it ended.
-            Phase::Uncertain { apply, .. } | Phase::Looking { apply, .. } | Phase::Unresolved { apply }
+            Phase::Uncertain { apply, .. } | Phase::Checking { apply, .. } | Phase::Unresolved { apply }
                 if *apply == intent =>
             {
                 Some(Act::Apply)
@@ -360,8 +363,8 @@ impl Stage {
             (_, Then::Ask) => false,
             (Outcome::Unreachable { .. }, Then::Defer(_)) => true,
             (_, Then::Defer(_)) => false,
-            // `judge` sees to the rest: it gives up an unknown outcome only if repeating is safe or
-            // nobody waits for the stage.
+            // `judge` guarantees the rest: it gives up an unknown outcome only if repeating is safe or nothing waits
+            // for the stage.
             _ => true,
         };
         if !fits {
@@ -369,25 +372,25 @@ impl Stage {
         }
         let apply = match &self.phase {
             Phase::Running { intent } => intent.index,
-            Phase::Uncertain { apply, .. } | Phase::Looking { apply, .. } | Phase::Unresolved { apply } => {
+            Phase::Uncertain { apply, .. } | Phase::Checking { apply, .. } | Phase::Unresolved { apply } => {
                 *apply
             }
             _ => answer.intent,
         };
-        judge::words(&answer.outcome).clone_into(&mut self.words);
+        judge::outcome_text(&answer.outcome).clone_into(&mut self.description);
         let reached = !matches!(answer.outcome, Outcome::Unreachable { .. }) && !answer.lost;
         self.contacted |= reached;
-        // An attempt that this program's restart cut short does not count, nor one that reached no
-        // target and may be deferred.
+        // An attempt does not count if a restart interrupted it, or if it reached no target and the stage can be
+        // deferred.
         let free = answer.lost || (!reached && deferrable(&self.plan.op));
         if act == Act::Apply && free {
             self.tries = self.tries.saturating_sub(1);
         }
-        let told = act == Act::Apply || matches!(answer.outcome, Outcome::NotApplied { .. });
-        self.looks = match (told, answer.lost) {
+        let is_conclusive = act == Act::Apply || matches!(answer.outcome, Outcome::NotApplied { .. });
+        self.inconclusive_checks = match (is_conclusive, answer.lost) {
             (true, _) => 0,
-            (false, true) => self.looks,
-            (false, false) => self.looks + 1,
+            (false, true) => self.inconclusive_checks,
+            (false, false) => self.inconclusive_checks + 1,
         };
         if let Outcome::Applied { outputs, owed, also_owed, .. } = &answer.outcome {
             self.unfenced.clone_from(also_owed);
@@ -401,14 +404,14 @@ impl Stage {
                 self.touched || has_fenced(outputs)
             }
             (Outcome::Applied { .. } | Outcome::Unknown { .. }, _) => true,
-            // The fence may stand although the promotion has not happened.
+            // A server may be fenced although the promotion has not happened.
             (Outcome::NotApplied { .. }, Op::Database(_)) => true,
-            // A check speaks for all attempts so far, an attempt only for itself.
+            // A check covers all earlier attempts; an attempt covers only itself.
             (Outcome::NotApplied { .. }, _) => self.touched && act == Act::Apply,
             (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => self.touched,
         };
-        let told = Shut::told(&answer.outcome, &self.plan.op, &self.words, at);
-        self.shut = match (self.shut.take(), told) {
+        let reported = Shut::reported(&answer.outcome, &self.plan.op, &self.description, at);
+        self.shut = match (self.shut.take(), reported) {
             (_, Some(Shut { lifted: true, .. })) => None,
             (Some(earlier), Some(later)) => Some(Shut { since: earlier.since, ..later }),
             (earlier, later) => later.or(earlier),
@@ -418,12 +421,12 @@ impl Stage {
             Then::Again { after } => self.phase = Phase::Backoff { until: now + *after },
             Then::Look { after } => self.phase = Phase::Uncertain { apply, until: now + *after },
             Then::Ask => {
-                self.asked.clone_from(&self.words);
+                self.asked.clone_from(&self.description);
                 self.hazards = match &answer.outcome {
                     Outcome::Ask { hazards, .. } if !hazards.is_empty() => Some(hazards.clone()),
                     _ => None,
                 };
-                self.phase = Phase::Asking { question: self.words.clone() };
+                self.phase = Phase::Asking { question: self.description.clone() };
             }
             Then::Unresolved => self.phase = Phase::Unresolved { apply },
             Then::Fenced => self.phase = Phase::Fenced,
@@ -432,11 +435,11 @@ impl Stage {
                     Act::Apply => matches!(answer.outcome, Outcome::Unknown { .. }),
                     Act::Observe => !matches!(answer.outcome, Outcome::NotApplied { .. }),
                 };
-                why.clone_into(&mut self.words);
+                why.clone_into(&mut self.description);
                 self.fail(at);
             }
             Then::Defer(owed) => {
-                owed.what.clone_into(&mut self.words);
+                owed.what.clone_into(&mut self.description);
                 self.settle(Settled::Deferred, at);
             }
         }
@@ -444,7 +447,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Whether its time can run out now: between two attempts, or while people are asked for an approval.
+    /// Whether the stage can time out now: between two attempts, or while an approval stage asks.
     pub fn can_expire(&self) -> bool {
         match self.phase {
             Phase::Backoff { .. } => true,
@@ -453,18 +456,18 @@ impl Stage {
         }
     }
 
-    /// The stage's time is up.
+    /// Applies the stage's timeout.
     pub fn expire(&mut self, at: Timestamp) -> Result<(), Illegal> {
         if !self.can_expire() {
             return Err(self.illegal("its time cannot be up"));
         }
         let heard = match self.phase {
             Phase::Asking { .. } => "nobody has decided",
-            _ if self.words.is_empty() => "nothing was heard",
-            _ => &self.words,
+            _ if self.description.is_empty() => "the agent reported nothing",
+            _ => &self.description,
         };
         let span = pointsman_base::show_span(self.plan.policy.timeout);
-        self.words = format!("its time of {span} was up: {heard}");
+        self.description = format!("timed out after {span}: {heard}");
         self.fail(at);
         Ok(())
     }
@@ -478,7 +481,7 @@ impl Stage {
 
     /// The stage has failed, and an operator must decide although its `on_failure` says otherwise.
     pub fn needs_operator(&mut self, why: &str) {
-        self.words = format!("{}; {why}", self.words);
+        self.description = format!("{}; {why}", self.description);
         (self.phase, self.ended) = (Phase::Failed, None);
     }
 
@@ -494,7 +497,7 @@ impl Stage {
             Phase::Running { .. } => StageState::Running,
             Phase::Backoff { .. } => StageState::BackingOff,
             Phase::Uncertain { .. } => StageState::Uncertain,
-            Phase::Looking { .. } => StageState::Looking,
+            Phase::Checking { .. } => StageState::Looking,
             Phase::Unresolved { .. } => StageState::Unresolved,
             Phase::Asking { .. } => StageState::Asking,
             Phase::Declined => StageState::Declined,
@@ -510,4 +513,15 @@ impl Stage {
     fn illegal(&self, what: &str) -> Illegal {
         Illegal(format!("stage `{}` is {}: {what}", self.plan.name, self.state()))
     }
+}
+
+/// The part of an execution that a stage belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Part {
+    /// The workflow's `stages`.
+    Main,
+    /// Undoes the stage at this position.
+    Undoes(usize),
+    /// Runs last, whatever the outcome of the other stages.
+    Finally,
 }

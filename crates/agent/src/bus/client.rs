@@ -1,7 +1,7 @@
-//! The daemon's side: hands a call to whichever agent takes it first.
+//! The daemon's side: offers a call to whichever agent takes it first.
 //!
-//! Etcd alone says what became of a call. So a command may get lost in Kafka, come late or twice: before the daemon
-//! calls it not applied, it closes the request, and no agent acts on that any more.
+//! Only etcd determines the outcome of a call, so Kafka may lose, delay or duplicate a command. Before the daemon
+//! reports a call as not applied, it closes the request, and no agent acts on a closed request.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::topic::Topic;
 use crate::remote::Order;
 use crate::unknown;
 
-/// Time that is left to close a request which nobody has answered.
+/// The time that is reserved for closing an unanswered request.
 const CLOSE_MAX: Duration = Duration::from_millis(500);
 /// Time until a message is sent again after an error.
 const AGAIN: Duration = Duration::from_millis(200);
@@ -31,9 +31,9 @@ struct Asking<'a> {
     net: &'a Net,
     bus: &'a Bus,
     message: Message,
-    /// When the agent has to be done.
+    /// The agent's deadline.
     until: Timestamp,
-    /// What was last in the way of the call, until its message has arrived.
+    /// The last error that blocked the call. It is cleared when the message is delivered.
     obstacle: Mutex<Option<String>>,
 }
 
@@ -54,8 +54,8 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
     let soon = deadline.less(CLOSE_MAX.min(deadline.left() / 4));
     match soon.bound(asking.begin()).await {
         Err(_) => {
-            let why = asking.met(None).unwrap_or_else(|| "no answer in time".to_owned());
-            asking.unbegun(&format!("etcd: {why}"))
+            let why = asking.replace_obstacle(None).unwrap_or_else(|| "no answer in time".to_owned());
+            asking.not_started(&format!("etcd: {why}"))
         }
         Ok(Err(outcome)) => outcome,
         Ok(Ok((mut keys, opened))) => {
@@ -64,7 +64,7 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
                 Ok(outcome) => outcome,
                 Err(_) => match deadline.bound(asking.close(&mut keys)).await {
                     Ok(outcome) => outcome,
-                    Err(_) => unknown("etcd does not answer, so that the call cannot be taken back"),
+                    Err(_) => unknown("etcd does not answer, so the call cannot be withdrawn"),
                 },
             }
         }
@@ -72,35 +72,35 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
 }
 
 impl Asking<'_> {
-    /// Notes what is in the way now, and returns what was before.
-    fn met(&self, obstacle: Option<String>) -> Option<String> {
+    /// Stores the current error, and returns the previous one.
+    fn replace_obstacle(&self, obstacle: Option<String>) -> Option<String> {
         std::mem::replace(&mut self.obstacle.lock().unwrap_or_else(PoisonError::into_inner), obstacle)
     }
 
-    /// The outcome while no agent can have heard of the call.
-    fn unbegun(&self, why: &str) -> Outcome {
+    /// The outcome of a call that no agent can have started.
+    fn not_started(&self, why: &str) -> Outcome {
         match self.act {
             Act::Apply => Outcome::Unreachable { reason: why.to_owned(), shut: None },
             Act::Observe => unknown(why),
         }
     }
 
-    /// Makes this the newest call of its stage, which keeps all earlier ones out. `Err`: the outcome, if no agent is
-    /// needed for it.
+    /// Makes this the newest call of its stage, which supersedes all earlier calls. Returns `Err` with the outcome if
+    /// no agent is needed.
     async fn begin(&self) -> Result<(Keys, Opened), Outcome> {
-        let mut keys = Keys::connect(&self.bus.etcd).await.map_err(|why| self.unbegun(&why))?;
+        let mut keys = Keys::connect(&self.bus.etcd).await.map_err(|why| self.not_started(&why))?;
         loop {
             match self.open(&keys).await {
                 Ok(Some(Opened::Answer(outcome))) => return Err(outcome),
                 Ok(Some(opened)) => {
-                    self.met(None);
+                    self.replace_obstacle(None);
                     return Ok((keys, opened));
                 }
                 // Something has changed meanwhile.
                 Ok(None) => {}
                 Err(why) => {
-                    self.met(Some(why));
-                    keys.mend().await;
+                    self.replace_obstacle(Some(why));
+                    keys.reconnect().await;
                 }
             }
         }
@@ -143,7 +143,7 @@ impl Asking<'_> {
                     Err(why) => Err(why.clone()),
                 };
                 if changed.is_err() {
-                    keys.mend().await;
+                    keys.reconnect().await;
                 }
             }
         };
@@ -160,7 +160,7 @@ impl Asking<'_> {
                 Err(why) => Err(why),
             };
             let arrived = sent.is_ok();
-            self.met(sent.err());
+            self.replace_obstacle(sent.err());
             if arrived {
                 return;
             }
@@ -168,14 +168,14 @@ impl Asking<'_> {
         }
     }
 
-    /// Closes the request, so that no agent begins it any more, and tells what became of the call.
+    /// Closes the request, so that no agent can start it any more, and returns the outcome of the call.
     async fn close(&self, keys: &mut Keys) -> Outcome {
         loop {
             if let Ok(seen) = keys.read(&self.call).await {
                 if let Some(outcome) = seen.answer(self.token) {
                     return outcome;
                 }
-                if let Some(outcome) = self.at_work(&seen) {
+                if let Some(outcome) = self.still_running(&seen) {
                     return outcome;
                 }
                 if let Some(Kept { value: request, .. }) = &seen.request {
@@ -185,24 +185,24 @@ impl Asking<'_> {
                     }
                 }
             }
-            keys.mend().await;
+            keys.reconnect().await;
         }
     }
 
-    fn at_work(&self, seen: &Seen) -> Option<Outcome> {
+    fn still_running(&self, seen: &Seen) -> Option<Outcome> {
         let started =
             seen.started.as_ref().filter(|started| seen.locked && started.value.token <= self.token)?;
-        Some(unknown(format!("agent {} is still at work", started.value.agent)))
+        Some(unknown(format!("agent {} is still running", started.value.agent)))
     }
 
     fn unanswered(&self) -> Outcome {
-        match (self.act, self.met(None)) {
-            (_, Some(why)) => self.unbegun(&why),
+        match (self.act, self.replace_obstacle(None)) {
+            (_, Some(why)) => self.not_started(&why),
             (Act::Apply, None) => {
                 let topic = &self.bus.kafka.topic;
-                self.unbegun(&format!("no agent has taken it from topic `{topic}` in time"))
+                self.not_started(&format!("no agent has taken it from topic `{topic}` in time"))
             }
-            (Act::Observe, None) => unknown("no agent has looked in time"),
+            (Act::Observe, None) => unknown("no agent checked the outcome in time"),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! The agent's side: takes commands from all partitions of a topic, and carries out those that no other agent has taken.
+//! The agent's side: reads commands from all partitions of a topic, and performs those that no other agent has taken.
 //!
-//! Every agent reads every command. Who carries it out is decided in etcd, and so is whether that may still happen; what
-//! this agent itself has begun or done is in its ledger as well, which outlives the process.
+//! Every agent reads every command. etcd decides which agent performs a command, and whether it may still be performed.
+//! The agent also records its own calls in its ledger, which outlives the process.
 
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
@@ -27,10 +27,10 @@ use super::semaphore::{Asked, Concluded, Seen, Started, Turn};
 use super::topic::{Found, From, Reader, Topic};
 use crate::remote::{Order, Worker};
 
-/// How old a command may be when an agent starts: older ones have expired, as no call takes as long.
+/// The maximum age of the commands that an agent reads when it starts. Older commands have expired.
 const OLDEST: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Time between two looks for new partitions, and until the next attempt when Kafka does not answer.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// The time between two checks for new partitions.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// An agent that takes calls from a topic.
@@ -46,7 +46,7 @@ pub struct Taker {
 }
 
 impl Taker {
-    /// An agent with this directory for what it must remember; its name is kept there, too.
+    /// Opens an agent that keeps its ledger and its name in this directory.
     ///
     /// # Errors
     /// The directory cannot be used, or another agent uses it.
@@ -74,20 +74,20 @@ impl Taker {
         &self.name
     }
 
-    /// Takes calls for as long as all its parts work.
+    /// Takes calls until one of the agent's tasks fails.
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::select! {
                 () = self.register() => {}
-                () = self.tell_readiness() => {}
-                () = Arc::clone(&self).look_after() => {}
+                () = self.answer_readiness() => {}
+                () = Arc::clone(&self).read_partitions() => {}
             }
         })
     }
 
-    /// Tells daemons that this agent is there.
+    /// Keeps this agent registered in etcd.
     async fn register(&self) {
-        let mut told = Told::default();
+        let mut failures = FailureLog::default();
         loop {
             let registered = async {
                 let keys = Keys::connect(&self.bus.etcd).await?;
@@ -97,51 +97,51 @@ impl Taker {
             };
             match registered.await {
                 Ok(mut lease) => {
-                    told.works("etcd");
+                    failures.works("etcd");
                     lease.lost().await;
                 }
                 Err(why) => {
-                    told.fails("etcd", &why);
+                    failures.fails("etcd", &why);
                     tokio::time::sleep(AGAIN).await;
                 }
             }
         }
     }
 
-    /// Tells daemons that ask whether this agent could act.
-    async fn tell_readiness(&self) {
+    /// Answers the readiness questions of daemons.
+    async fn answer_readiness(&self) {
         let mut keys = self.keys().await;
         loop {
             // `register` logs it if etcd fails.
             let _ = readiness::answer(&keys, &self.bus.kafka.topic, &self.name, &self.worker).await;
-            self.mend(&mut keys).await;
+            self.reconnect(&mut keys).await;
         }
     }
 
     /// Reads each partition, also those that are added later.
-    async fn look_after(self: Arc<Self>) {
-        let mut told = Told::default();
+    async fn read_partitions(self: Arc<Self>) {
+        let mut failures = FailureLog::default();
         let (mut known, mut readers) = (BTreeSet::new(), JoinSet::new());
         let from = Clock.now().wall.saturating_sub(OLDEST).unwrap_or(Timestamp::MIN);
         loop {
             let pause = match Topic::connect(&Net::new(), &self.bus.kafka).await {
                 Ok(topic) => {
-                    told.works("the topic");
+                    failures.works("the topic");
                     for number in topic.partitions {
                         if known.insert(number) {
                             readers.spawn(Arc::clone(&self).read(number, From::Time(from)));
                         }
                     }
-                    LOOK_EVERY
+                    POLL_INTERVAL
                 }
                 Err(why) => {
-                    told.fails("the topic", &why);
+                    failures.fails("the topic", &why);
                     AGAIN
                 }
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                // It ends only if it is broken.
+                // A reader ends only if it has failed.
                 Some(_) = readers.join_next() => return,
             }
         }
@@ -149,11 +149,11 @@ impl Taker {
 
     async fn read(self: Arc<Self>, number: i32, mut from: From) {
         let what = format!("partition {number}");
-        let (mut told, mut reader) = (Told::default(), None);
+        let (mut failures, mut reader) = (FailureLog::default(), None);
         loop {
             match self.next(number, from, &mut reader).await {
                 Ok(found) => {
-                    told.works(&what);
+                    failures.works(&what);
                     for Found { offset, message } in found {
                         match message.and_then(|message| message.read()) {
                             Ok(command) => Arc::clone(&self).take(command).await,
@@ -167,7 +167,7 @@ impl Taker {
                     }
                 }
                 Err(why) => {
-                    told.fails(&what, &why);
+                    failures.fails(&what, &why);
                     reader = None;
                     tokio::time::sleep(AGAIN).await;
                 }
@@ -189,7 +189,7 @@ impl Taker {
 
     // ── commands ──
 
-    /// Decides about a command. What takes time goes on beside this, so that the next command need not wait.
+    /// Decides what to do with a command. Slow work runs in a separate task, so that the next command need not wait.
     async fn take(self: Arc<Self>, command: Command) {
         let mut keys = self.keys().await;
         loop {
@@ -202,12 +202,12 @@ impl Taker {
                     warn!(event = "agent.missed", %call, "{call} has expired before etcd answered: {why}");
                     return;
                 }
-                Err(_) => self.mend(&mut keys).await,
+                Err(_) => self.reconnect(&mut keys).await,
             }
         }
     }
 
-    /// `false`: it has to be decided again.
+    /// Returns `false` if the keys have changed and the decision must be repeated.
     async fn decide(self: &Arc<Self>, keys: &Keys, command: &Command) -> Result<bool, String> {
         let (call, order) = (command.call(), &command.order);
         let (seen, now) = (keys.read(&call).await?, Clock.now().wall);
@@ -218,15 +218,15 @@ impl Taker {
             overtakes: order.op.refuses_old_tokens(),
         };
         match seen.turn(asked, &self.name, now) {
-            Turn::Leave(why) => debug!(%call, token = %order.token, "{call} is left alone: {why}"),
+            Turn::Leave(why) => debug!(%call, token = %order.token, "{call} is ignored: {why}"),
             Turn::Wait(until) => drop(tokio::spawn(Arc::clone(self).take_at(until, command.clone()))),
             Turn::Late => {
                 let late = rounded_span(now.duration_since(command.expires).unsigned_abs());
-                warn!(event = "agent.late", %call, "{call} is left alone: it comes {late} late by this clock");
+                warn!(event = "agent.late", %call, "{call} is ignored: it is {late} late by the clock of this host");
             }
-            Turn::Look => drop(tokio::spawn(Arc::clone(self).look(keys.clone(), command.clone(), seen))),
+            Turn::Check => drop(tokio::spawn(Arc::clone(self).check(keys.clone(), command.clone(), seen))),
             Turn::Act => {
-                // It may know more of an earlier call than etcd does.
+                // The ledger may know more about an earlier call than etcd does.
                 if let Some(outcome) = self.worker.foresee(order).await {
                     return keys.answer(&call, &seen, &self.concluded(command, outcome)).await;
                 }
@@ -246,7 +246,7 @@ impl Taker {
         Ok(true)
     }
 
-    /// The same at a later time.
+    /// Calls `take` at a later time.
     fn take_at(
         self: Arc<Self>,
         time: Timestamp,
@@ -261,37 +261,37 @@ impl Taker {
     async fn act(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen, revision: i64, lease: Lease) {
         let call = command.call();
         let outcome = self.worker.take(command.order.clone()).await;
-        let (word, words) = outcome.words();
-        info!(event = "agent.outcome", %call, outcome = word, "{call}: {word}: {words}");
+        let (kind, description) = outcome.words();
+        info!(event = "agent.outcome", %call, outcome = kind, "{call}: {kind}: {description}");
         let result = self.concluded(&command, outcome);
-        // Nobody else can know it, so it is told however long that takes.
+        // Only this agent knows the outcome, so it retries until etcd has stored it.
         loop {
             match keys.conclude(&call, &seen, revision, &result).await {
                 Ok(true) => break,
                 Ok(false) => {
-                    warn!(event = "agent.superseded", %call, "{call} was begun anew elsewhere before this ended");
+                    warn!(event = "agent.superseded", %call, "{call} was restarted by another agent before this attempt ended");
                     break;
                 }
-                Err(_) => self.mend(&mut keys).await,
+                Err(_) => self.reconnect(&mut keys).await,
             }
         }
         keys.release(lease).await;
     }
 
-    async fn look(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen) {
+    async fn check(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen) {
         let call = command.call();
         let other =
             seen.started.as_ref().map(|kept| &kept.value).filter(|started| started.agent != self.name);
         if let Some(other) = other
             && let Err(why) = self.worker.learn(&call, other.token).await
         {
-            warn!(event = "agent.missed", %call, "{call} cannot be looked at: {why}");
+            warn!(event = "agent.missed", %call, "the outcome of {call} cannot be checked: {why}");
             return;
         }
         let order = in_time(&command, Clock.now().wall);
         let result = self.concluded(&command, self.worker.take(order).await);
         while keys.answer(&call, &seen, &result).await.is_err() && Clock.now().wall < command.expires {
-            self.mend(&mut keys).await;
+            self.reconnect(&mut keys).await;
         }
     }
 
@@ -314,24 +314,24 @@ impl Taker {
         }
     }
 
-    async fn mend(&self, keys: &mut Keys) {
-        keys.mend().await;
+    async fn reconnect(&self, keys: &mut Keys) {
+        keys.reconnect().await;
         *self.keys.lock().await = Some(keys.clone());
     }
 }
 
-/// The order with the time that is left of it.
+/// The order, with its timeout reduced to the remaining time.
 fn in_time(command: &Command, now: Timestamp) -> Order {
     let left = command.expires.duration_since(now).as_secs_f64().max(0.0);
     let timeout_seconds = command.order.timeout_seconds.min(left);
     Order { timeout_seconds, ..command.order.clone() }
 }
 
-/// Tells once that something fails, and that it works again.
+/// Logs a failure once, and logs the recovery.
 #[derive(Default)]
-struct Told(bool);
+struct FailureLog(bool);
 
-impl Told {
+impl FailureLog {
     fn fails(&mut self, what: &str, why: &str) {
         if !std::mem::replace(&mut self.0, true) {
             warn!(event = "agent.cut_off", "{what} cannot be read: {why}");

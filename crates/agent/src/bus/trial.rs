@@ -1,4 +1,4 @@
-//! Tests the agents of a topic, by messages that come twice, late, changed, or that nobody has asked for.
+//! Tests the agents of a topic with messages that are duplicated, late, modified or unrequested.
 
 use std::time::Duration;
 
@@ -28,14 +28,14 @@ struct Trial {
     keys: Keys,
     topic: Topic,
     op: Op,
-    /// Tells this trial's calls from those of earlier ones.
+    /// Distinguishes this trial's calls from those of earlier trials.
     execution: ExecutionId,
 }
 
-/// Has the agents of a topic carry out `op`, and tells whether they keep the rules.
+/// Makes the agents of a topic perform `op`, and reports whether they follow the protocol.
 ///
 /// # Errors
-/// Kafka or etcd cannot be reached, or no agent takes a call.
+/// Kafka or etcd is unreachable, or no agent takes a call.
 pub fn try_agents<'a>(
     bus: &'a Bus,
     op: Op,
@@ -59,11 +59,11 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
 
     // None of these may be begun.
     let refused = [
-        ("leaves a call alone that etcd does not have", "unasked"),
-        ("leaves a call alone after a newer one", "older"),
-        ("leaves a call alone that was given up", "closed"),
-        ("leaves a call alone whose message was changed", "changed"),
-        ("leaves a call alone that has expired", "expired"),
+        ("ignores a call that is not in etcd", "unasked"),
+        ("ignores a call that a newer one has superseded", "older"),
+        ("ignores a call that was withdrawn", "closed"),
+        ("ignores a call whose message was changed", "changed"),
+        ("ignores a call that has expired", "expired"),
     ];
     for (_, stage) in refused {
         let message = trial.message(stage, Act::Apply);
@@ -85,20 +85,20 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
     let message = trial.message("next", Act::Apply);
     trial.ask("next", &message, |_| {}).await?;
     let next = trial.answered("next").await?;
-    let looked = trial.look("looked").await?;
+    let checked = trial.check("looked").await?;
 
     let mut tried = vec![
-        ("does what it is told", applied(&once)),
+        ("performs a valid call", applied(&once)),
         ("does not do it again if the message comes twice", trial.unchanged("once", &once).await?),
     ];
     for (what, stage) in refused {
         let seen = trial.read(stage).await?;
         let begun = seen.started.is_some() || seen.result.is_some();
-        tried.push((what, if begun { Err("it begins it".to_owned()) } else { Ok(()) }));
+        tried.push((what, if begun { Err("the agent starts the call".to_owned()) } else { Ok(()) }));
     }
     let silent = || Err("it does not answer".to_owned());
-    tried.push(("goes on after a message that nobody can read", next.as_ref().map_or_else(silent, applied)));
-    tried.push(("looks what became of another agent's call", looked.map_or_else(silent, |_| Ok(()))));
+    tried.push(("continues after an unreadable message", next.as_ref().map_or_else(silent, applied)));
+    tried.push(("checks the outcome of another agent's call", checked.map_or_else(silent, |_| Ok(()))));
     if let Some(restart) = restart {
         restart()?;
         trial.send(&first).await?;
@@ -161,7 +161,7 @@ impl Trial {
         self.keys.request(&self.call(stage), &seen, &request).await.map(drop)
     }
 
-    /// All that etcd has of a call once there is a result; `None`: there is none in time.
+    /// Waits for a result, and returns all keys of the call; `None` after a timeout.
     async fn answered(&self, stage: &str) -> Result<Option<Seen>, String> {
         let deadline = Clock.deadline(CALL_MAX);
         loop {
@@ -177,7 +177,7 @@ impl Trial {
     }
 
     /// Asks about a call that another agent has begun and not ended.
-    async fn look(&self, stage: &str) -> Result<Option<Seen>, String> {
+    async fn check(&self, stage: &str) -> Result<Option<Seen>, String> {
         let (call, message) = (self.call(stage), self.message(stage, Act::Observe));
         self.request(stage, &message, |request| request.token.index -= 1).await?;
         let earlier = Token { index: TOKEN.index - 1, ..TOKEN };
@@ -192,7 +192,7 @@ impl Trial {
     async fn unchanged(&self, stage: &str, before: &Seen) -> Result<Result<(), String>, String> {
         let now = self.read(stage).await?;
         let same = (&now.started, &now.result) == (&before.started, &before.result);
-        Ok(if same { Ok(()) } else { Err("it answers anew".to_owned()) })
+        Ok(if same { Ok(()) } else { Err("the agent answers a second time".to_owned()) })
     }
 }
 

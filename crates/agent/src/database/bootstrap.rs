@@ -1,9 +1,9 @@
-//! Founds a Galera cluster anew that has lost its quorum.
+//! Bootstraps a Galera cluster that has lost its quorum.
 //!
-//! The members that remain are not primary: they refuse queries, and nobody can write. One of them is told to form a
-//! primary component, which those that it is connected to join. That is right only if no other primary component exists,
-//! or could come back: so every member must be seen to be stopped, or to be without one. What a stopped member has
-//! committed beyond the others is lost, and nobody can ask it; so an operator has to approve, each time.
+//! The remaining members are not primary: they refuse queries and writes. The agent makes one of them form a new
+//! primary component, which the connected members join. That is safe only if no other primary component exists or can
+//! come back, so every member must be observed as stopped or as not primary. Commits that only a stopped member has are
+//! lost and cannot be counted, so every bootstrap needs an approval.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +14,22 @@ use pointsman_io::{Class, Contact, Deadline, Net, TrustFiles};
 use pointsman_workflow::{Act, BootstrapOp, Call, Finding, Hazard, Outcome, Retry};
 use tokio::task::JoinSet;
 
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 const STATUS: &str = "SHOW GLOBAL STATUS WHERE Variable_name IN ('wsrep_cluster_status', 'wsrep_cluster_state_uuid', \
     'wsrep_last_committed', 'wsrep_ready')";
 const BOOTSTRAP: &str = "SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'";
 
-/// What a member says of itself.
+/// The state that a member reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum State {
     /// It belongs to a primary component.
     Primary,
-    /// It does not, and accepts no writes. The cluster that it belongs to, and the last transaction that it has.
+    /// It is not primary, and accepts no writes. Holds the UUID of its cluster and its last transaction.
     Without { cluster: String, committed: u64 },
     /// Its machine answers, and no server runs there.
     Stopped,
-    /// It cannot be asked, or its answer settles nothing; why.
+    /// It cannot be queried, or its answer is inconclusive. Holds the reason.
     Unknown(String),
 }
 
@@ -38,9 +38,9 @@ enum State {
 enum Next {
     /// The cluster has a quorum.
     Nothing,
-    /// The member at this position can found it anew; those at the others are stopped.
-    Found(usize, Vec<usize>),
-    /// The member at this position is in the way, and why.
+    /// The member at the first position can bootstrap the cluster. The members at the other positions are stopped.
+    Bootstrap(usize, Vec<usize>),
+    /// The member at this position prevents a bootstrap, for this reason.
     Not(usize, String),
 }
 
@@ -48,8 +48,8 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &BootstrapOp, deadline: 
     run(net, call, op, deadline).await.unwrap_or_else(|outcome| outcome)
 }
 
-async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> Step<Outcome> {
-    let next = next(&look(net, op, deadline).await);
+async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> CallResult<Outcome> {
+    let next = next(&inspect(net, op, deadline).await);
     let (first, stopped) = match (next, call.act) {
         (Next::Nothing, _) => return Ok(done(op, "has a quorum", None)),
         (_, Act::Observe) => {
@@ -58,7 +58,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
         (Next::Not(member, why), Act::Apply) => {
             return Err(not_applied(format!("{} {why}", place(op, member)), Retry::Backoff));
         }
-        (Next::Found(first, stopped), Act::Apply) => (first, stopped),
+        (Next::Bootstrap(first, stopped), Act::Apply) => (first, stopped),
     };
     let question = question(op, first, &stopped);
     let stopped = stopped.iter().map(|member| place(op, *member)).collect();
@@ -70,21 +70,21 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> St
     let mut contact = Contact::new(deadline.left());
     let refused = |error: MysqlFailure| not_applied(format!("{member}: {error}"), Retry::Backoff);
     let mut session = open(&mut contact, net, op, &op.members[first].1).await.map_err(refused)?;
-    pointsman_log::info!(member, cluster = op.cluster, "founds the cluster anew");
+    pointsman_log::info!(member, cluster = op.cluster, "bootstrapping the cluster");
     match session.query(&contact, BOOTSTRAP).await {
         Ok(_) => {}
         // The server has refused it.
         Err(error) if error.code.is_some() => return Err(refused(error)),
-        Err(error) => return Err(unknown(format!("{member} was told to found the cluster anew: {error}"))),
+        Err(error) => return Err(unknown(format!("{member} was asked to bootstrap the cluster: {error}"))),
     }
-    while self::next(&look(net, op, deadline).await) != Next::Nothing {
+    while self::next(&inspect(net, op, deadline).await) != Next::Nothing {
         if !super::task::pause(deadline).await {
             return Err(unknown(format!(
-                "{member} was told to found the cluster anew, and has no quorum yet"
+                "{member} was asked to bootstrap the cluster, and has no quorum yet"
             )));
         }
     }
-    Ok(done(op, &format!("was founded anew by {member}"), Some(op.members[first].0.clone())))
+    Ok(done(op, &format!("was bootstrapped from {member}"), Some(op.members[first].0.clone())))
 }
 
 fn done(op: &BootstrapOp, how: &str, region: Option<String>) -> Outcome {
@@ -108,15 +108,15 @@ fn question(op: &BootstrapOp, first: usize, stopped: &[usize]) -> String {
             listed(names)
         ),
     };
-    format!("`{}` has no quorum. Found it anew at {}? {lost}", op.cluster, place(op, first))
+    format!("`{}` has no quorum. Bootstrap it at {}? {lost}", op.cluster, place(op, first))
 }
 
-/// What is in the way of founding the cluster anew, should it ever be needed: the login, at least.
+/// The problems that would stop a future bootstrap, such as a failing login.
 pub(crate) async fn ready(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<Finding> {
-    let states = look(net, op, deadline).await;
+    let states = inspect(net, op, deadline).await;
     let troubles = states.iter().enumerate().filter_map(|(member, state)| match state {
         State::Unknown(why) => {
-            Some(Finding::stops(format!("{} cannot be looked at: {why}", place(op, member))))
+            Some(Finding::stops(format!("{} cannot be inspected: {why}", place(op, member))))
         }
         _ => None,
     });
@@ -136,7 +136,7 @@ fn next(members: &[State]) -> Next {
             State::Stopped => stopped.push(at),
             State::Unknown(why) => {
                 let why = format!(
-                    "cannot be asked, and may belong to a part of the cluster that goes on ({why}): stop its server; if it is gone for good, take it out of the configuration"
+                    "cannot be asked, and may belong to a part of the cluster that is still running ({why}): stop its server; if it is gone for good, take it out of the configuration"
                 );
                 return Next::Not(at, why);
             }
@@ -150,19 +150,19 @@ fn next(members: &[State]) -> Next {
         }
     }
     match best {
-        Some((first, ..)) => Next::Found(first, stopped),
+        Some((first, ..)) => Next::Bootstrap(first, stopped),
         None => Next::Not(0, "does not run, and neither does any other member: start the one with the highest position (`mariadbd --wsrep-recover`) by `galera_new_cluster`".to_owned()),
     }
 }
 
-async fn look(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<State> {
-    let mut looking = JoinSet::new();
+async fn inspect(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<State> {
+    let mut inspections = JoinSet::new();
     for (at, (_, address)) in op.members.iter().enumerate() {
         let (net, op, address) = (net.clone(), op.clone(), address.clone());
-        looking.spawn(async move { (at, state(&net, &op, &address, deadline).await) });
+        inspections.spawn(async move { (at, state(&net, &op, &address, deadline).await) });
     }
-    let mut states = vec![State::Unknown("nobody has looked".to_owned()); op.members.len()];
-    for (at, state) in looking.join_all().await {
+    let mut states = vec![State::Unknown("it was not inspected".to_owned()); op.members.len()];
+    for (at, state) in inspections.join_all().await {
         states[at] = state;
     }
     states
@@ -174,21 +174,21 @@ async fn state(net: &Net, op: &BootstrapOp, address: &HostPort, deadline: Deadli
         let mut session = open(&mut contact, net, op, address).await?;
         let status = session.query(&contact, STATUS).await?;
         // A member takes seconds to notice that the others are gone. This sends a message through the group.
-        let mut goes_on = Ok(());
+        let mut group_write = Ok(());
         for question in ["SET SESSION wsrep_sync_wait = 1", "START TRANSACTION", "ROLLBACK"] {
-            if goes_on.is_ok() {
-                goes_on = session.query(&contact, question).await.map(drop);
+            if group_write.is_ok() {
+                group_write = session.query(&contact, question).await.map(drop);
             }
         }
-        Ok::<_, MysqlFailure>((status, goes_on))
+        Ok::<_, MysqlFailure>((status, group_write))
     };
     match status.await {
-        Ok((rows, goes_on)) => {
+        Ok((rows, group_write)) => {
             let pairs = rows.into_iter().filter_map(|row| {
                 let mut columns = row.into_iter();
                 Some((columns.next()??.to_ascii_lowercase(), columns.next()??))
             });
-            match (read(&pairs.collect()), goes_on) {
+            match (read(&pairs.collect()), group_write) {
                 (State::Primary, Err(why)) => {
                     State::Unknown(format!("it has yet to notice that others are gone: {why}"))
                 }
@@ -212,7 +212,7 @@ fn read(status: &BTreeMap<String, String>) -> State {
                 .and_then(|number| number.parse().ok())
                 .unwrap_or_default(),
         },
-        None => State::Unknown("it is no Galera member".to_owned()),
+        None => State::Unknown("it is not a Galera member".to_owned()),
     }
 }
 
@@ -237,11 +237,11 @@ mod tests {
     }
 
     #[test]
-    fn the_most_advanced_member_once_no_other_can_go_on() {
+    fn chooses_the_most_advanced_member_if_no_primary_can_exist() {
         let unknown = || State::Unknown("no answer".to_owned());
         assert_eq!(next(&[without(5), State::Primary, unknown()]), Next::Nothing);
-        assert_eq!(next(&[without(5), without(7), without(7)]), Next::Found(1, vec![]));
-        assert_eq!(next(&[State::Stopped, without(7), State::Stopped]), Next::Found(1, vec![0, 2]));
+        assert_eq!(next(&[without(5), without(7), without(7)]), Next::Bootstrap(1, vec![]));
+        assert_eq!(next(&[State::Stopped, without(7), State::Stopped]), Next::Bootstrap(1, vec![0, 2]));
         assert!(
             matches!(next(&[without(5), unknown()]), Next::Not(1, why) if why.contains("stop its server"))
         );

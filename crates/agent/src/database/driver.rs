@@ -16,7 +16,7 @@ use super::survey::Survey;
 use super::task::Task;
 use crate::{not_applied, unknown};
 
-/// How much later than its deadline an attempt is aborted if a step does not keep to it.
+/// How long after its deadline an attempt is aborted if a step overruns.
 const GRACE: Duration = Duration::from_millis(500);
 /// Time between two observations while the attempt waits.
 const OBSERVE_EVERY: Duration = Duration::from_millis(150);
@@ -33,10 +33,10 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
         Ok(Ok(done)) => done,
         Ok(Err(outcome)) => report.unfinished(outcome),
         Err(_) if report.requested && !report.promoted => {
-            report.unfinished(unknown("the time is up in the middle of the promotion"))
+            report.unfinished(unknown("the attempt timed out in the middle of the promotion"))
         }
-        Err(_) if task.call.act == Act::Observe => unknown("the time is up"),
-        Err(_) => report.unfinished(not_applied("the time is up", Retry::Backoff)),
+        Err(_) if task.call.act == Act::Observe => unknown("the attempt timed out"),
+        Err(_) => report.unfinished(not_applied("the attempt timed out", Retry::Backoff)),
     }
 }
 
@@ -93,7 +93,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         call.act == Act::Apply && op.role == DatabaseRole::Writer && op.spanning_patroni().is_none()
     }
 
-    async fn run(mut self) -> crate::Step<Outcome> {
+    async fn run(mut self) -> crate::CallResult<Outcome> {
         if self.promotes() {
             let snapshot = self.survey.snapshot();
             for id in promotion::shut_out(snapshot, &self.request()) {
@@ -112,7 +112,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         Err(outcome)
     }
 
-    async fn converge(&mut self) -> crate::Step<Outcome> {
+    async fn converge(&mut self) -> crate::CallResult<Outcome> {
         let task = self.task;
         let (stream, settled) = (task.catch_up(), task.deadline.within(SETTLES_WITHIN));
         self.observe(false).await?;
@@ -177,7 +177,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
     }
 
     /// Takes a snapshot that the rules can rely on. `retry`: servers that have not answered are tried again.
-    async fn observe(&mut self, mut retry: bool) -> crate::Step<()> {
+    async fn observe(&mut self, mut retry: bool) -> crate::CallResult<()> {
         loop {
             // Without the lock, the candidate may show the middle of another attempt.
             if let Some(id) = self.unlocked_candidate() {
@@ -187,7 +187,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
                 true => self.survey.retry(Depth::Defects).await,
                 false => self.survey.refresh(Depth::Defects).await,
             }
-            // A fence was on the server's disk before the standby could replay it, and outlasts its session.
+            // A fence is on the server's disk before the standby can replay it, so it holds even if the session ends.
             for (id, state) in &self.fenced {
                 self.survey.assume(*id, state);
             }
@@ -203,12 +203,11 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         promotion::candidate(snapshot, &request).filter(|id| may_lock && !self.survey.is_locked(*id))
     }
 
-    async fn perform(&mut self, plan: &Plan, step: &Step) -> crate::Step<()> {
+    async fn perform(&mut self, plan: &Plan, step: &Step) -> crate::CallResult<()> {
         let task = self.task;
         let (guards, cluster) = (&task.agents.guards, &task.op.cluster);
         let region = |id: &ServerId| task.op.nodes[*id].region.as_str();
-        let writer =
-            || plan.writer.ok_or_else(|| not_applied("no server is to be the writer", Retry::Backoff));
+        let writer = || plan.writer.ok_or_else(|| not_applied("the plan has no writer", Retry::Backoff));
         match step {
             Step::AllowWriter => guards.open(cluster, &task.op.region, task.before_promotion()).await,
             Step::CatchUp(of) => self.replay(writer()?, *of, task.catch_up()).await,
@@ -250,14 +249,14 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         }
     }
 
-    async fn replay(&mut self, standby: ServerId, of: ServerId, until: Deadline) -> crate::Step<()> {
+    async fn replay(&mut self, standby: ServerId, of: ServerId, until: Deadline) -> crate::CallResult<()> {
         let Some(log) = self.survey.snapshot().state(of).map(|state| state.log.clone()) else {
             return Ok(());
         };
         self.survey.session(standby)?.replay(self.task, &log, until).await
     }
 
-    async fn fence(&mut self, id: ServerId, fencing: Fencing) -> crate::Step<()> {
+    async fn fence(&mut self, id: ServerId, fencing: Fencing) -> crate::CallResult<()> {
         let (task, mut shut) = (self.task, None);
         let session = self.survey.locked(id).await?;
         let fenced = session.fence(task, fencing, &mut shut).await;
@@ -266,13 +265,13 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             self.report.shut_out(id, roles);
         }
         let fence = fenced.map_err(|outcome| self.report.unfenceable(id, outcome))?;
-        let state = self.survey.look(id).await?;
+        let state = self.survey.read_state(id).await?;
         self.report.fenced(id, fence, state);
         self.fenced.push((id, state.clone()));
         Ok(())
     }
 
-    async fn admit(&mut self, id: ServerId, plan: &Plan, admission: Admission) -> crate::Step<()> {
+    async fn admit(&mut self, id: ServerId, plan: &Plan, admission: Admission) -> crate::CallResult<()> {
         let task = self.task;
         let nodes = || plan.unfenced.iter().map(|id| &task.op.nodes[*id]);
         let owed = nodes().map(|node| node.region.as_str()).find(|region| *region != task.op.region);
@@ -298,11 +297,16 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         let roles = session.admit(task, &entry).await?;
         let proof = session.prove(task, &entry).await?;
         self.report.admitted(&roles, proof);
-        self.survey.look(id).await.map(drop)
+        self.survey.read_state(id).await.map(drop)
     }
 
     /// A count that fails does not fail a stage, because clients wait for the next one. An obligation is retried.
-    async fn count(&mut self, plan: &Plan, id: ServerId, against: Option<&TookOver>) -> crate::Step<()> {
+    async fn count(
+        &mut self,
+        plan: &Plan,
+        id: ServerId,
+        against: Option<&TookOver>,
+    ) -> crate::CallResult<()> {
         let Some(cut) = against.or(self.took_over.as_ref()) else { return Ok(()) };
         let counted = match self.survey.session(id) {
             Ok(session) => session.count(self.task, cut).await.map_err(|error| error.failure.words),
@@ -315,7 +319,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             ));
         }
         let is_nothing = counted.as_ref().is_ok_and(|counted| counted.is_nothing());
-        // The operator must hear that a server on a timeline of its own cannot be rewound, whatever it holds.
+        // The operator must learn that a server on its own timeline cannot be rewound, whatever commits it holds.
         let has_branched = self.survey.snapshot().state(id).is_some_and(|state| {
             matches!(state.log, promotion::Log::Wal { timeline, .. } if cut.timeline.is_some_and(|at| at < timeline))
         });
@@ -348,7 +352,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             self.survey.locked(*id).await.map_err(reason)?;
         }
         if task.call.attempt > 1 || servers.len() > 2 {
-            task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|_| "the time of the attempt is up")?;
+            task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|_| "the attempt timed out")?;
         }
         self.survey.refresh(if task.op.patroni.is_some() { Depth::Defects } else { Depth::State }).await;
         let id = promotion::give_back(self.survey.snapshot(), &self.request())?;

@@ -1,4 +1,4 @@
-//! What a promotion asks of guards: that a writer which nobody can reach has been stopped.
+//! The promotion's side of guards: ensures that an unreachable writer has been stopped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,12 +11,12 @@ use pointsman_io::{Clock, Deadline};
 use pointsman_workflow::Retry;
 
 use super::{ALLOWED, BARRED, Bar, CLOCK_RATE, MARGIN, Stored, all, below, delete, key, of_cluster, put};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
-/// How often to look whether a lease has ended.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often to check whether a lease has expired.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Where guards keep their leases. The default: nowhere, so that there are none.
+/// The store in which guards keep their leases. The default has no store, and so no guards.
 #[derive(Clone, Debug, Default)]
 pub struct Guards(Option<Arc<Shared>>);
 
@@ -59,9 +59,15 @@ impl Guards {
         shared.read(cluster, region).await.is_ok_and(|stored| stored.guards.len() >= servers)
     }
 
-    /// Forbids a region to have the writer, and waits until the one that it may have must have been stopped. `by`: the
-    /// stage that gives the role away.
-    pub(crate) async fn close(&self, cluster: &str, region: &str, by: &str, until: Deadline) -> Step<()> {
+    /// Forbids a region to have the writer, and waits until any writer there must have stopped. `by`: the stage that
+    /// moves the writer.
+    pub(crate) async fn close(
+        &self,
+        cluster: &str,
+        region: &str,
+        by: &str,
+        until: Deadline,
+    ) -> CallResult<()> {
         let Some(shared) = &self.0 else { return Ok(()) };
         let lost = |why: String| {
             not_applied(
@@ -77,7 +83,7 @@ impl Guards {
             if stored.leases.is_empty() {
                 break;
             }
-            if until.sleep(LOOK_EVERY).await.is_err() {
+            if until.sleep(POLL_INTERVAL).await.is_err() {
                 let span = show_span(lease);
                 let why = format!("the guard in {region} stops its server, and its lease ends within {span}");
                 return Err(not_applied(why, Retry::After(lease)));
@@ -110,9 +116,9 @@ impl Guards {
     }
 
     /// Forbids a region to have the writer if the cluster has guards anywhere, without waiting. Returns whether it has.
-    pub(crate) async fn bar(&self, cluster: &str, region: &str, by: &str) -> Step<bool> {
+    pub(crate) async fn bar(&self, cluster: &str, region: &str, by: &str) -> CallResult<bool> {
         let lost =
-            |why: String| not_applied(format!("cannot tell the guards in {region}: {why}"), Retry::Backoff);
+            |why: String| not_applied(format!("cannot notify the guards in {region}: {why}"), Retry::Backoff);
         match &self.0 {
             Some(shared) if self.exist(cluster).await.map_err(lost)? => {
                 shared.bar(cluster, region, by).await.map(|_| true).map_err(lost)
@@ -122,7 +128,7 @@ impl Guards {
     }
 
     /// Allows a region to have the writer, which it is about to get.
-    pub(crate) async fn open(&self, cluster: &str, region: &str, until: Deadline) -> Step<()> {
+    pub(crate) async fn open(&self, cluster: &str, region: &str, until: Deadline) -> CallResult<()> {
         let Some(shared) = &self.0 else { return Ok(()) };
         let lost =
             |why: String| not_applied(format!("cannot ask for the guard in {region}: {why}"), Retry::Backoff);
@@ -133,7 +139,7 @@ impl Guards {
         // Any of several guards may be the new writer's. One that has no lease after two of its renewals does not run.
         let renewed = Clock.deadline(stored.longest() / 2);
         while stored.leases.len() < stored.guards.len() && (stored.leases.is_empty() || !renewed.over()) {
-            if until.sleep(LOOK_EVERY).await.is_err() {
+            if until.sleep(POLL_INTERVAL).await.is_err() {
                 let why =
                     format!("the guard in {region} has no lease, and would stop the new writer at once");
                 return Err(not_applied(why, Retry::Backoff));
@@ -154,7 +160,7 @@ impl Guards {
     pub(crate) async fn trouble(&self, cluster: &str, region: &str, writes: bool) -> Option<String> {
         let stored = self.0.as_ref()?.read(cluster, region).await.ok()?;
         let what = match writes {
-            true => "its server runs without one, so that a promotion would wrongly take it for stopped",
+            true => "its server runs without one, so a promotion would wrongly assume that it is stopped",
             false => "it would stop its server if that became the writer",
         };
         stored.lacks_lease(writes).then(|| {
@@ -172,9 +178,9 @@ impl Shared {
         self.doubted.store(now, Ordering::Release);
     }
 
-    /// How long a promotion waits after the end of a guard's lease: for what the guard's clock may be slower, and until
-    /// nothing counts any more that this site has told a guard while it was cut off from etcd, and no lease that a
-    /// rollback may have removed. `None`: the site is cut off.
+    /// How long a promotion waits after a guard's lease has expired. The wait covers the drift of the guard's clock,
+    /// any report that this site gave a guard while it was cut off from etcd, and any lease that a rollback of etcd may
+    /// have removed. `None` if the site is cut off.
     fn rests_for(&self, lease: Duration) -> Option<Duration> {
         let joined = Duration::from_millis(self.joined.load(Ordering::Acquire));
         let since = joined.max(Duration::from_millis(self.doubted.load(Ordering::Acquire)));

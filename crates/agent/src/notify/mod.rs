@@ -1,6 +1,6 @@
-//! Sends a message to people: through a webhook, Slack, PagerDuty or mail; and traces to their collector.
+//! Sends notifications through a webhook, Slack, PagerDuty or mail, and traces to their collector.
 //!
-//! It may be sent twice. Each form has a key that stays the same, so that the receiver can show it once.
+//! A message may be sent twice. Each format has a stable key, so that the receiver can deduplicate it.
 
 mod mail;
 
@@ -15,19 +15,19 @@ use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
 
 use super::web::{headers, post_json, text, unexpected, url};
-use super::{Step, applied, unknown};
+use super::{CallResult, applied, unknown};
 
-/// The longest summary that PagerDuty takes, in characters.
+/// The maximum length of a PagerDuty summary, in characters.
 const SUMMARY_MAX: usize = 1024;
 
 pub(super) async fn perform(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Outcome {
     match call.act {
-        Act::Apply => tell(net, call, op, deadline).await.unwrap_or_else(|outcome| outcome),
-        Act::Observe => unknown(format!("nobody can tell whether `{}` got the message", op.channel)),
+        Act::Apply => notify(net, call, op, deadline).await.unwrap_or_else(|outcome| outcome),
+        Act::Observe => unknown(format!("it is unknown whether `{}` got the message", op.channel)),
     }
 }
 
-async fn tell(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> Step<Outcome> {
+async fn notify(net: &Net, call: &Call, op: &NotifyOp, deadline: Deadline) -> CallResult<Outcome> {
     let address = format!("the address of channel `{}`", op.channel);
     let (to, further, body) = match &op.to {
         Receiver::Mail { mail } => return mail::send(call, op, mail, deadline).await,
@@ -71,12 +71,12 @@ async fn post(
     (url, further): (Url, BTreeMap<String, Text>),
     body: &Value,
     deadline: Deadline,
-) -> Step<Outcome> {
+) -> CallResult<Outcome> {
     let headers: HeaderMap = headers(call, &further, deadline).await?;
     let answer = post_json(net, url, headers, body, deadline).await?;
     match answer.status.is_success() {
         true => Ok(applied(format!(
-            "`{}` was told ({} answers {})",
+            "`{}` was notified ({} answers {})",
             op.channel,
             place(&answer.url),
             answer.status.as_u16()
@@ -85,7 +85,7 @@ async fn post(
     }
 }
 
-/// The text with those characters written out that would begin a link or a mention.
+/// Escapes the characters that would start a link or a mention.
 fn slack_text(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

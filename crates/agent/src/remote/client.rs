@@ -9,7 +9,7 @@ use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
 use super::wire::Order;
 use crate::web::{unexpected, url};
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
 /// Where an agent takes calls.
 #[derive(Clone, Copy)]
@@ -30,14 +30,14 @@ pub(crate) async fn perform(
     match ask(net, op, place, "v1/calls", &order, deadline).await {
         Ok(answer) if answer.status.is_success() => match serde_json::from_str(&answer.body) {
             Ok(outcome) => outcome,
-            Err(why) => unknown(format!("agent `{}` answers what cannot be understood: {why}", op.agent)),
+            Err(why) => unknown(format!("agent `{}` sent an invalid response: {why}", op.agent)),
         },
         Ok(answer) => settled(unexpected(&answer, call.attempt), call.act),
         Err(outcome) => settled(outcome, call.act),
     }
 }
 
-/// A check that reached nobody says nothing about the call that it asks about.
+/// A check that did not reach the agent says nothing about the original call.
 fn settled(outcome: Outcome, act: Act) -> Outcome {
     match (outcome, act) {
         (Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }, Act::Observe) => {
@@ -47,7 +47,7 @@ fn settled(outcome: Outcome, act: Act) -> Outcome {
     }
 }
 
-/// What the agent finds in the way of an operation.
+/// The problems that the agent finds with an operation.
 pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: Deadline) -> Vec<Finding> {
     let order = serde_json::json!(&*op.op);
     let stops = |why: &str| vec![Finding::stops(format!("agent `{}`: {why}", op.agent))];
@@ -58,7 +58,7 @@ pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: 
                 Err(why) => stops(&format!("its answer cannot be understood: {why}")),
             }
         }
-        // An agent of one's own need not know this question.
+        // A custom agent need not implement this endpoint.
         Ok(answer) if answer.status.as_u16() == 404 => Vec::new(),
         Ok(answer) => stops(unexpected(&answer, 1).words().1),
         Err(Outcome::Unreachable { reason, .. } | Outcome::Unknown { reason, .. }) => {
@@ -75,7 +75,7 @@ async fn ask(
     path: &str,
     body: &serde_json::Value,
     deadline: Deadline,
-) -> Step<Answer> {
+) -> CallResult<Answer> {
     let mut url = url(place.url, "the agent's `url`")?;
     let base = url.path().trim_end_matches('/').to_owned();
     url.set_path(&format!("{base}/{path}"));

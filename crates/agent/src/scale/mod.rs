@@ -14,11 +14,11 @@ use pointsman_workflow::{Act, Call, CapacityOp, Outcome, Retry, Workloads};
 use serde_json::{Value, json};
 
 use self::goal::{Goal, goals, pending};
-use super::{Step, applied, not_applied};
+use super::{CallResult, applied, not_applied};
 
-/// Time between two looks at the pods.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Time that is left to find out why pods are missing.
+/// The time between two checks of the pods.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that is reserved for finding out why pods are missing.
 const REASONS_TIME: Duration = Duration::from_secs(3);
 /// How often a change is tried again because somebody else changed the same object.
 const CONFLICTS_MAX: u32 = 10;
@@ -47,7 +47,7 @@ pub(super) async fn perform(
             let sizes = [sizes, passed_over].concat().join(", ");
             applied(format!("{} is at {} % of its capacity: {sizes} ({done})", op.region, op.percent))
         }
-        // The next attempt finds the new numbers, so only this one can tell the old ones.
+        // The next attempt sees only the new numbers, so this attempt must report the old ones.
         Err(Outcome::NotApplied { reason, retry, .. }) if !done.is_empty() => {
             not_applied(format!("{reason}; changed so far: {}", done.join(", ")), retry)
         }
@@ -55,8 +55,13 @@ pub(super) async fn perform(
     }
 }
 
-/// Whether the workloads could be scaled now: the API tries each change and leaves everything as it is.
-pub(super) async fn ready(net: &Net, op: &CapacityOp, wanted: &Workloads, deadline: Deadline) -> Step<()> {
+/// Tests whether the workloads could be scaled now, with a dry run of each change.
+pub(super) async fn ready(
+    net: &Net,
+    op: &CapacityOp,
+    wanted: &Workloads,
+    deadline: Deadline,
+) -> CallResult<()> {
     let cluster = Cluster::open(net, wanted, deadline).await?;
     for goal in cluster.goals(wanted, op.percent).await?.0 {
         cluster.scale(&goal, true).await?;
@@ -73,7 +78,7 @@ struct Cluster<'n> {
 }
 
 impl<'n> Cluster<'n> {
-    async fn open(net: &'n Net, wanted: &Workloads, deadline: Deadline) -> Step<Self> {
+    async fn open(net: &'n Net, wanted: &Workloads, deadline: Deadline) -> CallResult<Self> {
         let api = Api::open(wanted.kubeconfig.as_ref(), wanted.context.as_deref(), deadline);
         let api = api.await.map_err(|failure| not_applied(failure.words, Retry::Backoff))?;
         let namespace = wanted.namespace.clone().unwrap_or_else(|| api.namespace.clone());
@@ -84,8 +89,8 @@ impl<'n> Cluster<'n> {
         Ok(Self { net, api, namespace, deadline })
     }
 
-    /// The workloads to scale, and words about those that have an autoscaler and are passed over.
-    async fn goals(&self, wanted: &Workloads, percent: u32) -> Step<(Vec<Goal>, Vec<String>)> {
+    /// The workloads to scale, and descriptions of the autoscaled workloads that are skipped.
+    async fn goals(&self, wanted: &Workloads, percent: u32) -> CallResult<(Vec<Goal>, Vec<String>)> {
         let path = format!("/apis/autoscaling/v2/namespaces/{}/horizontalpodautoscalers", self.namespace);
         let list = self.get(&path, "the autoscalers").await?;
         let never = |why: String| not_applied(format!("namespace {}: {why}", self.namespace), Retry::Never);
@@ -96,7 +101,7 @@ impl<'n> Cluster<'n> {
         let (mut goals, mut passed_over) = (Vec::new(), Vec::new());
         for goal in found {
             match self.api.get(self.net, &self.path(&goal.name), self.deadline).await {
-                // Its autoscaler leaves it alone, too.
+                // An autoscaler also ignores a workload with zero replicas.
                 Ok(workload) if workload["spec"]["replicas"] == 0 => {
                     passed_over.push(format!("{} is switched off", goal.name));
                 }
@@ -115,13 +120,13 @@ impl<'n> Cluster<'n> {
         }
     }
 
-    async fn get(&self, path: &str, what: &str) -> Step<Value> {
+    async fn get(&self, path: &str, what: &str) -> CallResult<Value> {
         self.api.get(self.net, path, self.deadline).await.map_err(|trouble| self.outcome(what, &trouble))
     }
 
     fn outcome(&self, what: &str, trouble: &Trouble) -> Outcome {
         let retry = match trouble {
-            // Rights that are missing, and workloads that do not exist, are still missing a second later.
+            // Missing permissions and missing workloads do not go away on a retry.
             Trouble::Refused { status: 403 | 404 | 422, .. } => Retry::Never,
             Trouble::Refused { .. } | Trouble::Away(_) => Retry::Backoff,
         };
@@ -134,8 +139,8 @@ impl<'n> Cluster<'n> {
         format!("/apis/apps/v1/namespaces/{}/{kind}s/{name}", self.namespace)
     }
 
-    /// Gives a workload its pods, and returns what has changed. With `try_only` nothing does.
-    async fn scale(&self, goal: &Goal, try_only: bool) -> Step<Vec<String>> {
+    /// Scales a workload, and returns the changes. `try_only` makes it a dry run.
+    async fn scale(&self, goal: &Goal, try_only: bool) -> CallResult<Vec<String>> {
         let mut changes = Vec::new();
         if let Some(scaler) = &goal.autoscaler {
             let path = format!(
@@ -181,7 +186,7 @@ impl<'n> Cluster<'n> {
             if spec.is_empty() {
                 return Ok(changes);
             }
-            // Whoever has changed the object since may have raised it further.
+            // A concurrent change may have raised the value further, so the version must match.
             let version = &object["metadata"]["resourceVersion"];
             let change = json!({"metadata": {"resourceVersion": version}, "spec": spec});
             match self.api.merge(self.net, path, &change, try_only, self.deadline).await {
@@ -195,16 +200,16 @@ impl<'n> Cluster<'n> {
     }
 
     /// Waits until all workloads have their pods, and says how many each has.
-    async fn wait(&self, goals: &[Goal]) -> Step<Vec<String>> {
+    async fn wait(&self, goals: &[Goal]) -> CallResult<Vec<String>> {
         let mut sizes = Vec::new();
         let mut missing: Vec<(&Goal, u64)> = goals.iter().map(|goal| (goal, 0)).collect();
         loop {
-            let is_last = self.deadline.left() <= REASONS_TIME + LOOK_EVERY;
+            let is_last = self.deadline.left() <= REASONS_TIME + POLL_INTERVAL;
             let mut still = Vec::new();
             for (goal, known) in missing {
                 let workload = match self.get(&self.path(&goal.name), &goal.name).await {
                     Ok(workload) => workload,
-                    // Pods go on starting while the API is away.
+                    // Pods keep starting while the API is unavailable.
                     Err(Outcome::NotApplied { retry: Retry::Backoff, .. }) if !is_last => {
                         still.push((goal, known));
                         continue;
@@ -226,21 +231,21 @@ impl<'n> Cluster<'n> {
             if is_last {
                 return Err(self.shortage(&missing).await);
             }
-            let _ = self.deadline.sleep(LOOK_EVERY).await;
+            let _ = self.deadline.sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Says which pods are missing, and why.
     async fn shortage(&self, missing: &[(&Goal, u64)]) -> Outcome {
-        let mut words = Vec::new();
+        let mut description = Vec::new();
         for (goal, available) in missing {
             let mut text = format!("{}: {available} of {} pods are available", goal.name, goal.pods);
             if let Some(why) = self.reasons(goal).await {
                 text.push_str(&format!(" ({why})"));
             }
-            words.push(text);
+            description.push(text);
         }
-        not_applied(words.join(", "), Retry::Backoff)
+        not_applied(description.join(", "), Retry::Backoff)
     }
 
     async fn reasons(&self, goal: &Goal) -> Option<String> {

@@ -1,8 +1,8 @@
-//! Gives a zone that is served elsewhere the records of a region: by a dynamic update, or in Amazon Route 53.
+//! Sets a region's records in a zone that is served elsewhere, through a dynamic update or Amazon Route 53.
 //!
-//! A TXT record beside them, the fence, says which call has set them last. A change goes through only if the fence is
-//! still the one that was read before, so that a call that comes late changes nothing; and whoever looks after a lost
-//! answer sees there whether it was done.
+//! A TXT record in the zone, the fence, names the call that set the records last. A change succeeds only if the fence
+//! is unchanged since it was read, so a late call changes nothing. After a lost answer, the fence shows whether the
+//! change was applied.
 
 mod dynamic;
 mod route53;
@@ -13,7 +13,7 @@ use pointsman_wire::Name;
 use pointsman_workflow::{Act, Call, Outcome, Retry, UpdateOp, ZoneHost};
 use pointsman_zone::{self as zone, Zone};
 
-use super::{Step, applied, not_applied, unknown};
+use super::{CallResult, applied, not_applied, unknown};
 
 /// The fence's name below the zone's apex.
 const FENCE: &str = "_pointsman";
@@ -37,14 +37,14 @@ pub(super) async fn perform(net: &Net, call: &Call, op: &UpdateOp, deadline: Dea
 }
 
 /// Whether the zone can be read, and could be changed.
-pub(super) async fn ready(net: &Net, op: &UpdateOp, deadline: Deadline) -> Step<()> {
+pub(super) async fn ready(net: &Net, op: &UpdateOp, deadline: Deadline) -> CallResult<()> {
     match &op.host {
         ZoneHost::Server { server, key } => dynamic::ready(op, *server, key, deadline).await,
         ZoneHost::Route53 { route53 } => route53::ready(net, op, route53, deadline).await,
     }
 }
 
-/// The zone and the records that the region moved to has there.
+/// Parses the records of the target region.
 fn records(op: &UpdateOp) -> Result<Zone, String> {
     let apex = Name::parse(&op.zone).map_err(|why| format!("`{}`: {why}", op.zone))?;
     let lines = op.records.get(&op.region).into_iter().flatten();
@@ -62,7 +62,7 @@ struct Fence {
 }
 
 impl Fence {
-    /// Reads the text of the record; `None` if it is no fence.
+    /// Parses the text of the record; `None` if it is not a fence.
     fn read(text: &str) -> Option<Self> {
         let (token, key) = text.split_once(' ')?;
         let (epoch, index) = token.split_once('.')?;
@@ -77,9 +77,9 @@ impl Fence {
         text
     }
 
-    /// Ends a call that a newer one has overtaken. All stages share the fence of a zone, so that those of one daemon
-    /// overtake each other whenever they run side by side: such a stage tries again, with a newer token.
-    fn admit(&self, call: &Call, op: &UpdateOp) -> Step<()> {
+    /// Ends a call that a newer call has overtaken. All stages share the fence of a zone, so concurrent stages of one
+    /// daemon overtake each other. Such a stage is retried with a newer token.
+    fn admit(&self, call: &Call, op: &UpdateOp) -> CallResult<()> {
         if self.token <= call.token {
             return Ok(());
         }
@@ -91,7 +91,7 @@ impl Fence {
     }
 }
 
-fn observed(call: &Call, op: &UpdateOp, fence: Step<Fence>) -> Step<Outcome> {
+fn observed(call: &Call, op: &UpdateOp, fence: CallResult<Fence>) -> CallResult<Outcome> {
     let fence = fence.map_err(|outcome| unknown(outcome.words().1))?;
     Ok(match fence.key == call.idempotency_key() {
         true => applied(format!("{} has the records of {}", op.zone, op.region)),

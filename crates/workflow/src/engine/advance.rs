@@ -1,20 +1,21 @@
-//! Computes the next steps, and takes in whether the store has written a batch.
+//! Computes the engine's next actions, and handles the store's result for a batch.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 
-use super::look::Due;
+use super::observe::Due;
 use super::terms::entry;
 use super::{Claim, Done, Engine, Gate, Implausible, Receipt, Step, StoreHealth, whole};
-use crate::execution::{Around, Next};
+use crate::cause::{By, Word};
+use crate::execution::{Context, Next};
 use crate::obligation::Obligation;
-use crate::record::{By, Order, Owes, Record, Stamp, Subject, Word};
+use crate::record::{Order, Owes, Record, Stamp, Subject};
 use crate::{ExecutionId, Jitter, Op, RetryPolicy, Token};
 
-/// Most records in one batch: enough to share a sync among thousands, few enough that the first of
-/// them is not kept waiting for the last.
+/// The maximum number of records in a batch: large enough to share one sync among many records, and small enough that
+/// the first record is not delayed for long.
 pub(super) const BATCH_MAX: usize = 1024;
 /// How long to wait before a failed store is tried again.
 const STORE_RETRY: RetryPolicy = RetryPolicy {
@@ -24,15 +25,15 @@ const STORE_RETRY: RetryPolicy = RetryPolicy {
     max_interval: Duration::from_secs(5),
     jitter: Jitter::None,
 };
-/// Wake time of something that has nothing scheduled.
+/// The wake time of an execution or obligation that has nothing scheduled.
 const NEVER: Mono = Mono(Duration::MAX);
 
-/// How many octets a record takes in a batch, if these are limited.
+/// The size of a record in octets; 0 if batches have no size limit, which avoids serialising the record.
 fn octets_of(record: &Record, limit: usize) -> usize {
     if limit == usize::MAX { 0 } else { record.body().len() }
 }
 
-/// The last record of an execution says which site has run it.
+/// Adds the name of the site to the last record of an execution.
 fn owned(mut record: Record, owner: &Option<String>) -> Record {
     if let Record::Settled(view) = &mut record {
         view.owner.clone_from(owner);
@@ -41,17 +42,16 @@ fn owned(mut record: Record, owner: &Option<String>) -> Record {
 }
 
 impl Engine {
-    /// The steps that the engine's owner is to take now.
+    /// The actions that the engine's owner must take now.
     pub fn advance(&mut self, now: Now, gate: &Gate, rng: &mut fastrand::Rng) -> Vec<Step> {
         let mono = now.mono;
         self.hold(gate, mono);
-        self.excuse_disarmed(mono);
-        self.mute = matches!(gate, Gate::StoreFailing(_));
+        self.extend_timeouts_while_disarmed(mono);
+        self.store_unavailable = matches!(gate, Gate::StoreFailing(_));
         self.advanced = mono;
         let open = self.held.is_none();
         let may_append = self.batch.is_none() && self.may_append(mono);
-        // A failed store is tried again with whatever is due next; once it takes a batch, normal
-        // work resumes.
+        // A failed store is retried with the next records that are due. Normal work resumes once it accepts a batch.
         let plan = open || (may_append && gate.reason().is_none());
         let mut steps = Vec::new();
         let mut batch = Vec::new();
@@ -60,7 +60,7 @@ impl Engine {
             let late = self.late.drain(..).map(|owes| Record::Owes(Box::new(owes)));
             batch.extend(late.map(|record| (None, now.wall, record)));
         }
-        let spoken: BTreeSet<Subject> = batch.iter().filter_map(|(_, _, record)| whole(record)).collect();
+        let ordered: BTreeSet<Subject> = batch.iter().filter_map(|(_, _, record)| whole(record)).collect();
         let not_due = self.not_due(mono);
         let never = |open: &Obligation| match not_due.get(&open.id.0) {
             Some(Due::Never(why)) => {
@@ -70,8 +70,8 @@ impl Engine {
             }
             _ => None,
         };
-        // An execution ends only after those of its obligations that will never be due: its own
-        // state is the evidence that they are not.
+        // An execution ends only after its obligations that will never be due are closed, because the execution's state
+        // is the evidence for closing them.
         let waits_for: BTreeSet<ExecutionId> = self
             .obligations
             .values()
@@ -79,10 +79,10 @@ impl Engine {
             .map(|open| open.execution.clone())
             .collect();
         let (inherited, armed) = (self.inherited, self.disarmed.is_none());
-        let mut around = Around { now: mono, epoch: self.epoch, inherited, plan, open, armed, rng };
+        let mut context = Context { now: mono, epoch: self.epoch, inherited, plan, open, armed, rng };
         let (records_max, octets_max) = self.batch_max;
         let mut octets: usize = batch.iter().map(|(_, _, record)| octets_of(record, octets_max)).sum();
-        // What does not fit is computed again for the next batch.
+        // Records that do not fit are computed again for the next batch.
         let mut fitting = |batch: &[(_, _, Record)], records: Vec<Record>| {
             let (room, mut is_first) = (records_max.saturating_sub(batch.len()), batch.is_empty());
             let fits = |record: &Record| {
@@ -96,31 +96,33 @@ impl Engine {
             for execution in self.executions.values_mut() {
                 // An operator's order in this batch takes effect before anything new is computed
                 // for its subject.
-                if execution.look_at > mono || spoken.contains(&Subject::Execution(execution.id.clone())) {
+                if execution.evaluate_at > mono || ordered.contains(&Subject::Execution(execution.id.clone()))
+                {
                     continue;
                 }
                 if waits_for.contains(&execution.id) {
                     continue;
                 }
-                let Next { records, calls, mut wake } = execution.next(&mut around);
+                let Next { records, calls, mut wake } = execution.next(&mut context);
                 for (position, call) in calls {
                     let overdue = execution.stages[position].in_flight.send(&call, mono);
                     wake = Some(wake.map_or(overdue, |wake| wake.min(overdue)));
                     steps.push(Step::Perform(Box::new(call)));
                 }
-                execution.look_at = if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
+                execution.evaluate_at =
+                    if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
                 let owner = &self.owner;
                 let records = fitting(&batch, records);
                 batch.extend(records.into_iter().map(|record| (None, now.wall, owned(record, owner))));
             }
             for obligation in self.obligations.values_mut() {
-                if obligation.look_at > mono || spoken.contains(&Subject::Obligation(obligation.id)) {
+                if obligation.evaluate_at > mono || ordered.contains(&Subject::Obligation(obligation.id)) {
                     continue;
                 }
-                let armed = around.armed || !matches!(obligation.owed.op, Op::Database(_));
-                around.plan = plan && armed && !not_due.contains_key(&obligation.id.0);
-                around.open = open && armed;
-                let Next { mut records, calls, mut wake } = obligation.next(&mut around);
+                let armed = context.armed || !matches!(obligation.owed.op, Op::Database(_));
+                context.plan = plan && armed && !not_due.contains_key(&obligation.id.0);
+                context.open = open && armed;
+                let Next { mut records, calls, mut wake } = obligation.next(&mut context);
                 if records.is_empty() {
                     records.extend(never(obligation));
                 }
@@ -128,7 +130,8 @@ impl Engine {
                     wake = Some(obligation.in_flight.send(&call, mono));
                     steps.push(Step::Perform(Box::new(call)));
                 }
-                obligation.look_at = if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
+                obligation.evaluate_at =
+                    if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
                 let records = fitting(&batch, records);
                 batch.extend(records.into_iter().map(|record| (None, now.wall, record)));
             }
@@ -142,10 +145,10 @@ impl Engine {
         steps
     }
 
-    /// Takes in that the batch is durable; `first` is the journal index of its first record.
+    /// Applies the batch, which is now durable. `first` is the journal index of its first record.
     ///
     /// # Errors
-    /// When a record contradicts the state: from then on this engine does nothing.
+    /// A record contradicts the state. The engine then stops permanently.
     pub fn stored(&mut self, first: u64, now: Mono) -> Result<Vec<Done>, Implausible> {
         self.store = StoreHealth::Fine;
         let mut done = Vec::new();
@@ -172,9 +175,8 @@ impl Engine {
         Ok(done)
     }
 
-    /// Takes in that nothing of the batch is durable, nor will be. Computed records are computed
-    /// again after a while; starts and orders are dropped, and their receipts returned so that they
-    /// can be refused.
+    /// Handles a batch that was not written and never will be. Computed records are computed again after a backoff.
+    /// Starts and orders are dropped, and their receipts are returned so that the caller can refuse them.
     pub fn store_failed(&mut self, why: &str, now: Mono, rng: &mut fastrand::Rng) -> Vec<Receipt> {
         let failures = match &self.store {
             StoreHealth::Fine => 1,
@@ -185,8 +187,8 @@ impl Engine {
         let mut receipts = Vec::new();
         for (receipt, _, record) in self.batch.take().unwrap_or_default() {
             receipts.extend(receipt);
-            // What a vouched promotion owes is computed again from its stage; a late answer comes
-            // only once, so what it left owed must be kept.
+            // The obligations of a vouched promotion are computed again from its stage. A late answer arrives only
+            // once, so its obligations must be kept.
             if let Record::Owes(owes) = record
                 && !self.still_says(&owes)
             {
@@ -200,22 +202,21 @@ impl Engine {
         receipts
     }
 
-    /// When [`Engine::advance`] must be called again if nothing comes in before; `None` if nothing
-    /// is scheduled.
+    /// When [`Engine::advance`] must be called again if no input arrives earlier; `None` if nothing is scheduled.
     pub fn wake(&self) -> Option<Mono> {
         if self.fault.is_some() {
             return None;
         }
-        let looks = self.executions.values().map(|execution| execution.look_at);
-        let looks = looks.chain(self.obligations.values().map(|obligation| obligation.look_at));
+        let wake_times = self.executions.values().map(|execution| execution.evaluate_at);
+        let wake_times = wake_times.chain(self.obligations.values().map(|obligation| obligation.evaluate_at));
         let asked = (!self.asked.is_empty() || !self.late.is_empty()).then_some(Mono::default());
-        if self.batch.is_some() || self.mute {
-            // Whatever is due already waits for the store; only later times count.
-            return looks.filter(|at| *at > Mono::default() && *at < NEVER).min();
+        if self.batch.is_some() || self.store_unavailable {
+            // Work that is already due waits for the store, so only future times count.
+            return wake_times.filter(|at| *at > Mono::default() && *at < NEVER).min();
         }
         match &self.store {
             StoreHealth::Failing { until, .. } if *until > self.advanced => Some(*until),
-            _ => looks.chain(asked).filter(|at| *at < NEVER).min(),
+            _ => wake_times.chain(asked).filter(|at| *at < NEVER).min(),
         }
     }
 
@@ -224,10 +225,10 @@ impl Engine {
             StoreHealth::Fine => true,
             StoreHealth::Failing { until, .. } => now >= *until,
         };
-        rested && self.fault.is_none() && !self.mute
+        rested && self.fault.is_none() && !self.store_unavailable
     }
 
-    /// Notes whether new work is allowed. Time in which it is not does not count against any timeout.
+    /// Tracks whether new work is allowed. Time during which it is not allowed counts against no timeout.
     fn hold(&mut self, gate: &Gate, now: Mono) {
         match (self.closed(gate), self.held.take()) {
             (Some(why), held) => {
@@ -239,7 +240,7 @@ impl Engine {
             }
             (None, Some((_, since))) => {
                 for execution in self.executions.values_mut() {
-                    execution.excuse(now.since(since));
+                    execution.extend_timeouts(now.since(since));
                 }
                 self.touch_all();
             }
@@ -255,23 +256,23 @@ impl Engine {
     }
 
     pub(super) fn touch_all(&mut self) {
-        self.executions.values_mut().for_each(|execution| execution.look_at = Mono::default());
-        self.obligations.values_mut().for_each(|obligation| obligation.look_at = Mono::default());
+        self.executions.values_mut().for_each(|execution| execution.evaluate_at = Mono::default());
+        self.obligations.values_mut().for_each(|obligation| obligation.evaluate_at = Mono::default());
     }
 
-    /// Moves requests into the batch: all starts, and one order for each execution or obligation,
-    /// so that each order is checked against the state that the ones before it have left.
+    /// Moves requests into the batch: all starts, but only one order for each execution or obligation. Each order is
+    /// thus validated against the state that earlier orders have produced.
     fn take_asked(
         &mut self,
         batch: &mut Vec<(Option<Receipt>, Timestamp, Record)>,
         steps: &mut Vec<Step>,
         at: Timestamp,
     ) {
-        let mut spoken = BTreeSet::new();
+        let mut ordered = BTreeSet::new();
         let (mut later, mut octets) = (VecDeque::new(), 0);
         while let Some((receipt, record)) = self.asked.pop_front() {
             let about = whole(&record);
-            let waits = about.as_ref().is_some_and(|about| spoken.contains(about));
+            let waits = about.as_ref().is_some_and(|about| ordered.contains(about));
             if waits || batch.len() >= self.batch_max.0 || octets >= self.batch_max.1 / 2 {
                 later.push_back((receipt, record));
                 continue;
@@ -282,7 +283,7 @@ impl Engine {
                 steps.push(Step::Refuse(receipt, refusal));
                 continue;
             }
-            spoken.extend(about);
+            ordered.extend(about);
             octets += octets_of(&record, self.batch_max.1);
             batch.push((Some(receipt), at, record));
         }

@@ -6,11 +6,13 @@ use pointsman_base::Timestamp;
 use pointsman_config::Mode;
 
 use super::EXECUTIONS_MAX;
-use crate::record::{By, Cause, ObligationId, Record, Started, Thread};
+use crate::call::ObligationId;
+use crate::cause::{By, Cause};
+use crate::record::{Record, Started, Thread};
 use crate::{Call, ExecutionId, Outcome};
 
-/// Longest text of an agent that is kept, in bytes: all of it goes to the journal.
-const WORDS_MAX: usize = 4096;
+/// The maximum length in bytes of an agent's text, which is stored in the journal.
+const TEXT_BYTES_MAX: usize = 4096;
 const OUTPUTS_MAX: usize = 64;
 
 /// Whether new work is allowed.
@@ -24,7 +26,7 @@ pub enum Gate {
     Mode(Mode),
     /// The store cannot be written to, so nothing can be recorded.
     StoreFailing(String),
-    /// This site is cut off: its next decision might be wrong, and it could not tell.
+    /// This site is cut off, so it could make a wrong decision without noticing.
     Blind(String),
     /// Another site runs the workflows, or none does.
     Elsewhere(String),
@@ -41,24 +43,24 @@ impl Gate {
             }
             Self::Mode(Mode::Answer) => Some("the mode is `answer`: workflows run in mode `act`".to_owned()),
             Self::Mode(Mode::Act) => None,
-            Self::StoreFailing(why) => Some(format!("the store fails: {why}")),
+            Self::StoreFailing(why) => Some(format!("the store is failing: {why}")),
             Self::Blind(why) => Some(format!("this site is blind: {why}")),
             Self::Elsewhere(why) => Some(why.clone()),
         }
     }
 }
 
-/// What the engine's owner is to do.
+/// An action that the engine's owner must take.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Step {
-    /// Write these records, all or none, then call [`Engine::stored`](super::Engine::stored) or
-    /// [`Engine::store_failed`](super::Engine::store_failed). The list may be empty: that only tests whether a failed
-    /// store accepts writes again.
+    /// Write these records atomically, then call [`Engine::stored`](super::Engine::stored) or
+    /// [`Engine::store_failed`](super::Engine::store_failed). An empty list only tests whether a failed store accepts
+    /// writes again.
     Append(Vec<Entry>),
     /// Have an agent perform this call (the daemon itself performs `dial`), then call
     /// [`Engine::outcome`](super::Engine::outcome).
     Perform(Box<Call>),
-    /// Tell the caller who holds this receipt that the request is refused.
+    /// Notify the holder of this receipt that the request is refused.
     Refuse(Receipt, Refusal),
 }
 
@@ -73,7 +75,7 @@ pub struct Entry {
     pub body: String,
     /// How the record belongs to threads, which decides what is read back at a restart.
     pub threads: Vec<Thread>,
-    /// A value that the store keeps beside the journal for good.
+    /// A value that the store keeps permanently, outside the journal.
     pub mark: Option<Mark>,
 }
 
@@ -93,7 +95,7 @@ impl Mark {
     /// Prefix of all keys.
     pub const PREFIX: &str = "workflow.ran/";
 
-    /// Key under which the store keeps it.
+    /// The key under which the store keeps the mark.
     pub fn key(&self) -> String {
         format!("{}{}/{}", Self::PREFIX, self.workflow, self.region)
     }
@@ -118,12 +120,12 @@ pub struct Done {
     pub execution: Option<ExecutionId>,
 }
 
-/// What an execution holds until it is over.
+/// A resource that an execution holds until it ends.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Claimed {
-    /// Its workflow.
+    /// The execution's workflow.
     Workflow(String),
-    /// A cluster whose roles it changes.
+    /// A cluster whose roles the execution changes.
     Cluster(String),
 }
 
@@ -155,7 +157,7 @@ pub enum Refusal {
         if *waits { "waits for an operator's decision" } else { "is not over" }
     )]
     Busy {
-        /// The workflow or cluster that is taken.
+        /// The workflow or cluster that is in use.
         what: Claimed,
         /// The other execution, or its workflow's name while it has no id yet.
         execution: String,
@@ -163,11 +165,11 @@ pub enum Refusal {
         waits: bool,
     },
     /// A region that the plan would use has an open obligation.
-    #[error("{region} still owes (obligation {obligation}): {what}")]
+    #[error("{region} has an open obligation ({obligation}): {what}")]
     Owes {
         /// The region.
         region: String,
-        /// What is owed.
+        /// A description of the obligation.
         what: String,
         /// Number of the obligation.
         obligation: ObligationId,
@@ -176,12 +178,12 @@ pub enum Refusal {
     #[error("{0}")]
     Closed(String),
     /// Too many executions are open.
-    #[error("there are {EXECUTIONS_MAX} executions that are not over")]
+    #[error("the limit of {EXECUTIONS_MAX} open executions is reached")]
     Full,
     /// No open execution has this name.
-    #[error("there is no execution `{0}` that is not over")]
+    #[error("there is no open execution `{0}`")]
     NoSuchExecution(String),
-    /// The execution is over. Holds how it ended.
+    /// The execution has ended. Holds a description of its end.
     #[error("{0}")]
     Over(String),
     /// No open obligation has this number.
@@ -190,17 +192,17 @@ pub enum Refusal {
     /// The order does not fit the current state. Holds the reason.
     #[error("{0}")]
     Unfit(String),
-    /// The store could not write it. Holds the reason.
-    #[error("it could not be stored: {0}")]
+    /// The store could not write the request. Holds the reason.
+    #[error("the request could not be stored: {0}")]
     NotStored(String),
 }
 
 /// Whether a call's outcome was still awaited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Heard {
-    /// It was awaited.
+    /// The outcome was awaited.
     Taken,
-    /// Nothing awaits it: it is a repetition, or answers a call that was given up.
+    /// The outcome is a duplicate, or belongs to a call that was abandoned.
     Late,
 }
 
@@ -227,11 +229,11 @@ pub(super) fn entry(at: Timestamp, record: &Record) -> Entry {
     Entry { at, kind: record.kind(), body: record.body(), threads: record.threads(), mark }
 }
 
-/// Cuts an agent's texts and outputs to a length that a person would read: all of it goes to the journal.
+/// Truncates an agent's texts and outputs, because they are stored in the journal.
 pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
     let clip = |text: &mut String| {
-        if text.len() > WORDS_MAX {
-            let cut = (0..=WORDS_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
+        if text.len() > TEXT_BYTES_MAX {
+            let cut = (0..=TEXT_BYTES_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
             text.truncate(cut);
             text.push('…');
         }

@@ -1,17 +1,17 @@
 //! Encodes the value that a parameter is given at a start for the place where it is substituted, so that a value cannot
 //! change the structure of a URL, a document or a query.
 
-use pointsman_config::yaml::Node;
+use pointsman_config::yaml::{Node, Value};
 
 /// A part of a workflow file, as far as it decides how a value is written there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Place {
     /// The mapping or list of stages. Its keys are names that the user chose.
     Stages,
-    /// Prose, or a name that is looked up in the configuration.
+    /// Free text, or a name that is looked up in the configuration.
     Text,
     /// A program's argument or variable, a host name, a file path or a DNS record. These have no quoting.
-    Word,
+    Unquoted,
     Url,
     /// The mapping of headers. Its keys are names that the user chose.
     Headers,
@@ -22,7 +22,7 @@ pub(super) enum Place {
     Promql,
 }
 
-/// Who gives a value.
+/// Who supplied a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Trust {
     /// An operator, or a caller whose value matches the parameter's own pattern.
@@ -31,7 +31,7 @@ pub(super) enum Trust {
     Caller,
 }
 
-const WORD_KEYS: [&str; 14] = [
+const UNQUOTED_KEYS: [&str; 14] = [
     "address",
     "command",
     "credential",
@@ -49,18 +49,18 @@ const WORD_KEYS: [&str; 14] = [
 ];
 
 impl Place {
-    /// The place of `value`, which stands under `key` in `parent`, a mapping at this place.
+    /// The place of `value`, which is the value of `key` in the mapping `parent` at this place.
     pub(super) fn below(self, parent: &Node, key: &str, value: &Node) -> Self {
         match (self, key) {
             (Self::Stages, _) => Self::Text,
             (Self::Headers, _) => Self::Header,
-            (Self::Word | Self::Header, _) => Self::Word,
+            (Self::Unquoted | Self::Header, _) => Self::Unquoted,
             (_, "url") => Self::Url,
             (_, "observe") if value.get("url").is_some() => Self::Text,
             (_, "headers") => Self::Headers,
             (_, "body") => Self::of_body(parent, value),
             (_, "query") => Self::Promql,
-            (_, key) if WORD_KEYS.contains(&key) => Self::Word,
+            (_, key) if UNQUOTED_KEYS.contains(&key) => Self::Unquoted,
             _ => Self::Text,
         }
     }
@@ -70,14 +70,14 @@ impl Place {
         if self == Self::Stages { Self::Text } else { self }
     }
 
-    /// The format of a body, by its `content-type` header or else by what it looks like.
+    /// The format of a body, from its `content-type` header or else from its content.
     fn of_body(spec: &Node, body: &Node) -> Self {
-        let text = |node: &Node| super::parameters::text(&node.value).to_ascii_lowercase();
+        let text = |node: &Node| text(&node.value).to_ascii_lowercase();
         let kind = spec.get("headers").and_then(|headers| {
             let key = headers.keys().find(|key| key.text.eq_ignore_ascii_case("content-type"))?;
             headers.get(&key.text).map(text)
         });
-        let is = |word: &str| kind.as_ref().is_some_and(|kind| kind.contains(word));
+        let is = |name: &str| kind.as_ref().is_some_and(|kind| kind.contains(name));
         let body = super::template::fill(text(body).trim(), &|_| Some("0".to_owned()));
         match body.as_bytes() {
             _ if is("json") => Self::Json,
@@ -89,14 +89,14 @@ impl Place {
         }
     }
 
-    /// The value as it must be written here after the text `before`.
+    /// Encodes a value for this place, after the text `before`.
     ///
     /// # Errors
-    /// The value cannot stand here. The text continues a sentence about the parameter.
+    /// The value is not allowed here. The error continues a sentence that starts with the parameter's name.
     pub(super) fn encode(self, before: &str, value: &str, trust: Trust) -> Result<String, String> {
         match self {
             Self::Stages | Self::Text => Ok(value.to_owned()),
-            Self::Word => word(value, trust, "a command, a host name, a file path or a record"),
+            Self::Unquoted => unquoted(value, trust, "a command, a host name, a file path or a record"),
             Self::Url => url(before, value, trust),
             Self::Headers | Self::Header
                 if value.contains(|char: char| char.is_control() && char != '\t') =>
@@ -112,7 +112,7 @@ impl Place {
             Self::Json => {
                 Err("is used outside quotes in a JSON body, so it must be one JSON value".to_owned())
             }
-            // The value is the whole body, which the file leaves to whoever starts it.
+            // The value is the whole body, so the file leaves its structure to the caller.
             Self::Xml | Self::Form if before.is_empty() => Ok(value.to_owned()),
             Self::Xml => Ok(xml(value)),
             Self::Form => Ok(percent(value, b"")),
@@ -126,12 +126,12 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Where nothing can be quoted, a caller's value must not look like an option, a path, or syntax of a shell.
-fn word(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
+fn unquoted(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    let is_word = value.bytes().next().is_some_and(plain)
+    let is_safe = value.bytes().next().is_some_and(plain)
         && value.bytes().all(|byte| plain(byte) || b".:-".contains(&byte))
         && !value.contains("..");
-    match is_word || trust == Trust::Operator {
+    match is_safe || trust == Trust::Operator {
         true => Ok(value.to_owned()),
         false => Err(format!(
             "is used in {used_in}, so a webhook may give it only ASCII letters, digits, `_`, and after those `.`, `:` and `-`. \
@@ -141,7 +141,7 @@ fn word(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
 }
 
 fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
-    // The value is in place of whole pairs, which an operator may give.
+    // The value replaces whole `key=value` pairs, which an operator may supply.
     if before.ends_with(['?', '&']) && trust == Trust::Operator {
         return Ok(percent(value, b"&,/:=@"));
     }
@@ -149,7 +149,7 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
         return Ok(percent(value, b",/:@"));
     }
     if !before.split_once("://").is_some_and(|(_, rest)| rest.contains('/')) {
-        return word(value, trust, "the host of a URL");
+        return unquoted(value, trust, "the host of a URL");
     }
     // No encoding helps here: a URL's parser removes `%2e%2e` as it removes `..`.
     if value.split('/').any(|segment| matches!(segment, "." | "..")) {
@@ -167,10 +167,10 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
 /// Percent-encodes all but the unreserved characters (RFC 3986 §2.3) and those that are `kept`.
 fn percent(value: &str, kept: &[u8]) -> String {
     let out = pointsman_base::percent_encoded(value, &[b"~", kept].concat());
-    // These stand for names, which need no encoding, and are filled in later.
-    super::template::WORDS
+    // These placeholders are filled in later, with names that need no encoding.
+    super::template::PLACEHOLDERS
         .iter()
-        .fold(out, |out, word| out.replace(&format!("%24%7B{word}%7D"), &format!("${{{word}}}")))
+        .fold(out, |out, name| out.replace(&format!("%24%7B{name}%7D"), &format!("${{{name}}}")))
 }
 
 fn xml(value: &str) -> String {
@@ -180,7 +180,7 @@ fn xml(value: &str) -> String {
 
 fn promql(before: &str, value: &str, trust: Trust) -> Result<String, String> {
     match open_quote(before, &['"', '\'', '`']) {
-        None => word(value, trust, "a Prometheus query outside quotes"),
+        None => unquoted(value, trust, "a Prometheus query outside quotes"),
         Some('`') if value.contains('`') => {
             Err("is used between backticks in a Prometheus query, so it cannot contain one".to_owned())
         }
@@ -203,6 +203,17 @@ fn open_quote(text: &str, quotes: &[char]) -> Option<char> {
         }
     }
     open
+}
+
+/// The value as it is inserted into a text.
+pub(super) fn text(value: &Value) -> String {
+    match value {
+        Value::Int(value) => value.to_string(),
+        Value::Float(value) => value.to_string(),
+        Value::Bool(value) => value.to_string(),
+        Value::Text(value) => value.clone(),
+        _ => String::new(),
+    }
 }
 
 #[cfg(test)]

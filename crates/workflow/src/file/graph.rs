@@ -9,8 +9,8 @@ use super::{Draft, Parser};
 use crate::Stage;
 
 impl Parser<'_> {
-    /// Resolves the names in `needs` to positions. `None` if the stages do not form a graph without cycles.
-    /// `main`: the names of all stages that are not under `finally`; `last`: these are.
+    /// Resolves the names in `needs` to positions. Returns `None` if the stages do not form an acyclic graph. `main`
+    /// has the names of all stages outside `finally`; `last` is set if `drafts` are the stages of `finally`.
     pub(super) fn graph(
         &mut self,
         drafts: Vec<Draft>,
@@ -18,14 +18,14 @@ impl Parser<'_> {
         last: bool,
     ) -> Option<Vec<(Stage, Hints)>> {
         let mut positions: HashMap<&str, usize> = HashMap::new();
-        let mut sound = true;
+        let mut is_valid = true;
         for (position, draft) in drafts.iter().enumerate() {
             if positions.insert(&draft.name.value, position).is_some() {
                 self.diagnostics.error(
                     &draft.name.place,
                     format!("there is already a stage named `{}`", draft.name.value),
                 );
-                sound = false;
+                is_valid = false;
             }
         }
         let mut needs: Vec<Vec<usize>> = Vec::with_capacity(drafts.len());
@@ -47,7 +47,7 @@ impl Parser<'_> {
                                 self.diagnostics
                                     .error(&name.place, format!("there is no stage `{}`", name.value))
                                     .maybe_help(help);
-                                sound = false;
+                                is_valid = false;
                             }
                         }
                     }
@@ -75,7 +75,8 @@ impl Parser<'_> {
                     needs[position].push(need);
                 }
             }
-            // Whether a stage has failed shows once it is over, and whether it was good once that is verified.
+            // A stage must wait for the stages whose failure it tests, and for the verification of the stages that it
+            // needs.
             let mut after = if last { Vec::new() } else { failed[position].clone() };
             let verified = needs[position].iter().map(|need| need + 1);
             after.extend(verified.filter(|at| drafts.get(*at).is_some_and(|draft| draft.verifies)));
@@ -92,15 +93,15 @@ impl Parser<'_> {
                 first.needs.as_ref().and_then(|needs| needs.first()).unwrap_or(&first.name).place.clone();
             self.diagnostics
                 .error(&place, format!("these stages wait for each other: {}", names.join(" → ")))
-                .help("each needs the one after it; none could ever start");
-            sound = false;
+                .help("each stage needs the next one, so none can start: remove one of these `needs`");
+            is_valid = false;
         }
         let mut stages = Vec::with_capacity(drafts.len());
         for ((mut draft, needs), failed) in drafts.into_iter().zip(needs).zip(failed) {
             draft.when.only.failed = failed;
             let hints = Hints { written: draft.written, nodes: draft.nodes };
             let Some(spec) = draft.spec else {
-                sound = false;
+                is_valid = false;
                 continue;
             };
             let (name, place) = (draft.name.value, draft.name.place);
@@ -108,12 +109,12 @@ impl Parser<'_> {
             let stage = Stage { name, description, needs, policy, spec, runs_on, when, rollback, place };
             stages.push((stage, hints));
         }
-        sound.then_some(stages)
+        is_valid.then_some(stages)
     }
 }
 
-/// The stages of the wave that a stage waits for: the one before its own. A stage with neither `wave` nor `needs` waits for
-/// the last wave above it, if it comes right after a stage of a wave.
+/// The stages of the preceding wave, which a stage waits for. A stage with neither `wave` nor `needs` that directly
+/// follows a stage of a wave waits for the last wave above it.
 fn wave_before(drafts: &[Draft], position: usize) -> impl Iterator<Item = usize> {
     let (draft, above) = (&drafts[position], &drafts[..position]);
     let follows_wave = above.iter().rfind(|other| !other.verifies).is_some_and(|other| other.wave.is_some());

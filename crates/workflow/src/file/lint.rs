@@ -1,7 +1,7 @@
 //! Checks a workflow as a whole, and against the configuration.
 //!
-//! Errors are contradictions that would send clients where nobody answers, or that could never run. A file with
-//! warnings still loads.
+//! Errors are contradictions that would send clients to a region that cannot serve them, or stages that could never
+//! run. A file with warnings still loads.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +9,12 @@ use pointsman_base::{Diagnostics, RegionId, SECRET_STARTS, is_secret_key, show_s
 use pointsman_config::yaml::{Key, Node, Value};
 use pointsman_config::{Config, Failback, SwitchedBy, Trigger, WorkflowUse};
 
-use super::super::plan::{Ends, Plan, Wish, other};
 use super::Written;
+use crate::ends::{Ends, Wish, other};
+use crate::plan::Plan;
 use crate::{Contradiction, DatabaseRole, OnFailure, Op, Shares, Side, Spec, Stage, Target, Workflow};
 
-/// From this many keys on, lexicographic order is taken for the work of a formatter.
+/// A mapping with at least this many keys in lexicographic order was probably sorted by a formatter.
 const SORTED_MIN: usize = 3;
 
 /// What the file itself says about a stage, as opposed to defaults.
@@ -44,7 +45,7 @@ pub(super) fn lint(
     }
 }
 
-/// A scheduled drill that would be refused each time.
+/// Warns about a scheduled drill that would always be refused.
 fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
     let for_a_share = use_.schedules.iter().filter_map(|scheduled| scheduled.drill).any(|drill| !drill.whole);
     let mut services = workflow.services().into_iter().filter(|_| for_a_share);
@@ -52,17 +53,17 @@ fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics:
         let name = config.services.name(service);
         diagnostics
             .warn(&use_.place, format!("its drill never starts: `{name}` has `switched_by: workflow`"))
-            .help("only a service that follows health is tried with a share of its clients; write `whole: true`");
+            .help("a partial drill needs services with `switched_by: health`; write `whole: true`");
     }
 }
 
-/// A way back that no failure ever takes.
+/// Warns about a `rollback` that no failure can trigger.
 fn undone(workflow: &Workflow, diagnostics: &mut Diagnostics) {
     let taken = workflow.stages.iter().any(|stage| stage.policy.on_failure == OnFailure::Rollback);
     for stage in workflow.stages.iter().filter(|stage| stage.rollback.is_some() && !taken) {
         diagnostics
-            .warn(&stage.place, format!("nothing ever undoes `{}`", stage.name))
-            .help("write `on_failure: rollback` at the stages whose failure shall undo the others, or in `defaults`");
+            .warn(&stage.place, format!("the rollback of `{}` never runs", stage.name))
+            .help("write `on_failure: rollback` at the stages whose failure should roll back the others, or in `defaults`");
     }
 }
 
@@ -97,7 +98,7 @@ fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
             diagnostics
                 .error(
                     &stage.place,
-                    format!("service `{name}` fails back by itself, and this workflow moves its writer"),
+                    format!("service `{name}` fails back automatically, but this workflow moves its writer"),
                 )
                 .help(
                     "clients would be sent back to a demoted writer: write `failback: manual` at the service",
@@ -111,7 +112,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
     if config.regions.len() < 2 {
         diagnostics.error(
             &use_.place,
-            "a workflow moves from one region to another; the configuration has not got two",
+            "a workflow moves from one region to another; the configuration has fewer than two regions",
         );
         return;
     }
@@ -119,7 +120,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
         let wish = Wish::of(trigger);
         let moves = possible(workflow, wish, config);
         if moves.is_empty() {
-            nowhere(workflow, use_, trigger, config, diagnostics);
+            report_trigger_without_move(workflow, use_, trigger, config, diagnostics);
             continue;
         }
         let region = config.regions.name(trigger.region);
@@ -129,14 +130,14 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
             if trigger.leaves() && ends.activate == trigger.region {
                 found
                     .warn(&trigger.place, format!("this moves to {region}, and it starts {starts}"))
-                    .help("no execution would start: `deactivate` is the region that is left");
+                    .help("no execution would start: `deactivate` must be the source region");
             }
             match workflow.plan(config, ends) {
                 Ok(plan) => {
                     consistent(workflow, &plan, &mut found);
                     for wrong in plan.contradictions(config) {
                         let place = &workflow.stages[wrong.stage].place;
-                        let then = if wrong.harms { "; as it stands, no execution starts" } else { "" };
+                        let then = if wrong.harms { "; until then, no execution starts" } else { "" };
                         found
                             .warn(place, format!("{} {starts}", wrong.words))
                             .help(format!("{}{then}", Contradiction::CURE));
@@ -158,12 +159,12 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
         }
     }
     if use_.when.is_empty() {
-        by_hand(workflow, use_, config, diagnostics);
+        check_manual_moves(workflow, use_, config, diagnostics);
     }
 }
 
 /// Reports a trigger that starts nothing, because it does not lead from one region to another.
-fn nowhere(
+fn report_trigger_without_move(
     workflow: &Workflow,
     use_: &WorkflowUse,
     trigger: &Trigger,
@@ -172,12 +173,12 @@ fn nowhere(
 ) {
     let (place, region) = (&use_.place, config.regions.name(trigger.region));
     if workflow.activate == Target::Asked && Wish::of(trigger).activate.is_none() {
-        diagnostics
-            .error(place, "there are more than two regions, and nothing tells which one to move to")
-            .help("name it with `activate`, or dial a service whose policy is `failover`: its order then decides");
+        diagnostics.error(place, "there are more than two regions, and no target region is set").help(
+            "name it with `activate`, or dial a service whose policy is `failover`: its order then decides",
+        );
     } else if trigger.activate == Some(trigger.region) && config.regions.len() > 2 {
         diagnostics
-            .error(place, "the region that flips is moved to, and nothing tells which one is left")
+            .error(place, "the region that flips is the target, and no source region is set")
             .help("name it with `deactivate`");
     } else {
         let turns = trigger.turns_words();
@@ -190,8 +191,13 @@ fn nowhere(
     }
 }
 
-/// A workflow without triggers needs only one direction that works, and one without contradictions.
-fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
+/// Checks a workflow without triggers: at least one direction must be possible, and one must be free of contradictions.
+fn check_manual_moves(
+    workflow: &Workflow,
+    use_: &WorkflowUse,
+    config: &Config,
+    diagnostics: &mut Diagnostics,
+) {
     let moves = possible(workflow, Wish::default(), config);
     let (mut failed, mut wrong, tried) = (Vec::new(), Vec::new(), moves.len());
     for ends in moves {
@@ -221,7 +227,7 @@ fn by_hand(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics
     }
 }
 
-/// The moves that a wish leaves possible.
+/// The moves that are possible with the regions that `wish` names.
 fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
     let named = workflow.deactivate.filter(|region| Some(*region) != wish.activate);
     let from: Vec<RegionId> = match wish.deactivate.or(named) {
@@ -263,8 +269,10 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
             match (earlier.role, database.role) {
                 (DatabaseRole::Writer, DatabaseRole::Writer) => {
                     let message =
-                        format!("`{}` and `{}` both make a writer of `{cluster}`", first.name, stage.name);
-                    diagnostics.error(&stage.place, message).help("one writer: one workflow makes one");
+                        format!("`{}` and `{}` both promote a writer of `{cluster}`", first.name, stage.name);
+                    diagnostics
+                        .error(&stage.place, message)
+                        .help("a workflow can promote only one writer for each cluster");
                 }
                 (a, b) if a != b && earlier.region == *region => {
                     diagnostics.error(
@@ -327,7 +335,7 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, diagnostics: &mu
         {
             diagnostics
                 .warn(&stage.place, format!("`{}` promotes before `{}` demotes", promote.name, stage.name))
-                .help("the old writer is fenced before the promotion whatever the order; say that it is meant with `needs`, or demote first");
+                .help("the old writer is fenced before the promotion whatever the order; confirm this order with `needs`, or demote first");
         }
         let Spec::Dial { shares, .. } = &stage.spec else { continue };
         for (at, promote) in workflow.stages.iter().enumerate() {
@@ -357,7 +365,7 @@ fn sorted(stages: &Node, diagnostics: &mut Diagnostics) {
     if keys.len() >= SORTED_MIN && keys.is_sorted() {
         diagnostics
             .warn(&stages.place, "the stages are in lexicographic order: was this file sorted by a formatter?")
-            .help("the order is the order of execution; if it is meant, write the stages as a list, each with its `name`");
+            .help("the order is the order of execution; if this order is intended, write the stages as a list, each with its `name`");
     }
 }
 
@@ -373,13 +381,18 @@ fn unobservable(stage: &Stage, diagnostics: &mut Diagnostics) {
     };
     if blind {
         diagnostics
-            .warn(&stage.place, format!("if the outcome of `{}` gets lost, it waits for an operator", stage.name))
-            .help("tell how to find out with `observe`, or that doing it twice does no harm with `idempotent: true`");
+            .warn(
+                &stage.place,
+                format!("if the outcome of `{}` gets lost, it waits for an operator", stage.name),
+            )
+            .help(
+                "add `observe` to check the outcome, or `idempotent: true` if the stage can safely run twice",
+            );
     }
 }
 
 fn too_long(stage: &Stage, hints: &Hints, diagnostics: &mut Diagnostics) {
-    // A wait is one long attempt by default, and a default is not the author's mistake.
+    // A wait is one long attempt by default, and a default deserves no warning.
     let waits = matches!(&stage.spec, Spec::Fixed(Op::Wait(_))) && !hints.written.attempt_timeout;
     // An approval asks once.
     if !hints.written.limits || waits || matches!(&stage.spec, Spec::Fixed(Op::Approval(_))) {
@@ -410,7 +423,10 @@ fn failures(stage: &Stage, diagnostics: &mut Diagnostics) {
             diagnostics
                 .error(
                     &stage.place,
-                    format!("`{}` makes the writer; the rest cannot go on without it", stage.name),
+                    format!(
+                        "`{}` promotes the writer, so the workflow cannot continue if it fails",
+                        stage.name
+                    ),
                 )
                 .help("clients would be sent to a standby: write `on_failure: pause`");
         }

@@ -9,7 +9,7 @@ use pointsman_config::read::{Placed, read as read_as};
 use pointsman_config::yaml::{Node, Value};
 use regex::Regex;
 
-use super::encode::{Place, Trust};
+use super::encode::{Place, Trust, text};
 use super::template;
 
 /// Each parameter by its name.
@@ -17,10 +17,10 @@ pub(super) type Parameters = BTreeMap<String, Parameter>;
 
 pub(super) struct Parameter {
     pub value: Value,
-    /// What a value must match that is not the default, and the same as the file has it.
+    /// The pattern that any value other than the default must match: compiled, and as written.
     pattern: Option<(Regex, String)>,
-    /// Who gave the value at the start, and the value that it replaces. `None` if it comes from a file, whose author
-    /// knows where it is used.
+    /// Who supplied the value at the start, and the value that it replaces. `None` if the value comes from a file,
+    /// whose author knows where it is used.
     given: Option<(Trust, String)>,
 }
 
@@ -32,7 +32,7 @@ struct Declared {
     pattern: Placed<String>,
 }
 
-/// The values that one start gives.
+/// The values that are supplied for one start.
 #[derive(Clone, Copy)]
 pub(super) struct Given<'a> {
     pub values: &'a BTreeMap<String, String>,
@@ -68,11 +68,11 @@ fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
     };
     for (name, default) in entries {
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        if template::WORDS.contains(&name.text.as_str())
+        if template::PLACEHOLDERS.contains(&name.text.as_str())
             || !name.text.bytes().all(fine)
             || name.text.is_empty()
         {
-            let others = template::WORDS.join(", ");
+            let others = template::PLACEHOLDERS.join(", ");
             diagnostics
                 .error(&name.place, format!("`{}` cannot name a parameter", name.text))
                 .help(format!("letters, digits, `-` and `_`; and not one of {others}"));
@@ -93,7 +93,9 @@ fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
                         &default.place,
                         format!("`{}` needs a default: a text, a number or a boolean", name.text),
                     )
-                    .help("it holds when the workflow starts by itself; `\"\"` is an empty text");
+                    .help(
+                        "the default applies when the workflow starts automatically; `\"\"` is an empty text",
+                    );
             }
         }
     }
@@ -137,9 +139,11 @@ fn set(
         }
         (Ok(value), _) if value == parameter.value => {}
         (Ok(_), _) if trust.is_some() && template::fault(text).is_some() => {
-            let words = template::WORDS.join(", ");
-            diagnostics
-                .error(by, format!("parameter `{name}` may contain `${{…}}` only with one of {words}"));
+            let placeholders = template::PLACEHOLDERS.join(", ");
+            diagnostics.error(
+                by,
+                format!("parameter `{name}` may contain `${{…}}` only with one of {placeholders}"),
+            );
         }
         (Ok(_), Some((regex, pattern))) if !regex.is_match(text) => {
             diagnostics
@@ -155,7 +159,7 @@ fn set(
     }
 }
 
-/// A text as a value of the same kind as another one; otherwise what that kind is.
+/// Parses a text as a value of the same type as `default`. The error names that type.
 fn like(default: &Value, text: &str) -> Result<Value, &'static str> {
     match default {
         Value::Int(_) => text.parse().map(Value::Int).map_err(|_| "a whole number"),
@@ -165,17 +169,6 @@ fn like(default: &Value, text: &str) -> Result<Value, &'static str> {
         },
         Value::Bool(_) => text.parse().map(Value::Bool).map_err(|_| "`true` or `false`"),
         _ => Ok(Value::Text(text.to_owned())),
-    }
-}
-
-/// The value as a text contains it.
-pub(super) fn text(value: &Value) -> String {
-    match value {
-        Value::Int(value) => value.to_string(),
-        Value::Float(value) => value.to_string(),
-        Value::Bool(value) => value.to_string(),
-        Value::Text(value) => value.clone(),
-        _ => String::new(),
     }
 }
 
@@ -197,7 +190,7 @@ pub(super) fn fill(
                     let Some((trust, usual)) = &parameter.given else { return Some(value) };
                     Some(place.encode(before, &value, *trust).unwrap_or_else(|why| {
                         diagnostics.error(&node.place, format!("parameter `{name}` {why}"));
-                        // The refused value could cause further errors, which would explain less.
+                        // The refused value could cause further, misleading errors.
                         usual.clone()
                     }))
                 })),

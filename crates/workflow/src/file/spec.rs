@@ -1,38 +1,30 @@
-//! Turns a stage's `spec` into a typed [`Spec`] for its agent; every unknown key is a mistake.
+//! Turns a stage's `spec` into a typed [`Spec`] for its agent. An unknown key is an error.
 //!
-//! Only `capacity` passes unknown keys on, because its hook is the operator's own.
+//! Only `capacity` accepts unknown keys, which it passes on to the operator's hook.
 
 mod update;
+mod wait;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 use pointsman_base::{
     ClusterId, Diagnostics, Index, Named, RegionId, SecretRef, ServiceId, SourceSpan, nearest,
 };
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{Node, Value};
-use pointsman_config::{
-    Alias, Channel, ClusterKind, Config, HeaderValue, InvalidValue, parse_host_port, parse_status, parse_url,
-};
+use pointsman_config::{Alias, Channel, ClusterKind, Config, HeaderValue, InvalidValue, parse_status};
 
 use super::shape::{self, Agent};
 use super::template;
 use crate::{
     ApprovalOp, DatabaseRole, ExecOp, HttpObserve, HttpOp, Mailboxes, NotifyOp, Op, PagerdutyService,
-    Receiver, Shares, Side, Spec, Text, Until, WaitOp,
+    Receiver, Shares, Side, Spec, Text,
 };
 
 const PERCENT_MAX: u32 = 1000;
 const PERSONS_MAX: u32 = 10;
 const ARGUMENTS_MAX: usize = 256;
-const CONSECUTIVE_MAX: u32 = 1000;
-/// How many checks in a row must fail until `while` has failed.
-const FAILURES: u32 = 3;
-const INTERVAL: Duration = Duration::from_secs(2);
-const INTERVAL_MIN: Duration = Duration::from_millis(100);
-const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 const SUCCESS: (u16, u16) = (200, 299);
 const METHODS: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"];
 
@@ -97,7 +89,7 @@ impl Reader<'_> {
         Some(Spec::Capacity { region, percent, hook, extra })
     }
 
-    /// The keys of a capacity spec that this program does not know, for the hook.
+    /// The keys of a capacity spec that Pointsman does not know, for the hook.
     fn passed_on(&mut self, node: &Node) -> BTreeMap<String, serde_json::Value> {
         let Value::Map(entries) = &node.value else { return BTreeMap::new() };
         let mut extra = BTreeMap::new();
@@ -146,7 +138,7 @@ impl Reader<'_> {
                 self.diagnostics
                     .error(&spec.cluster.place, format!("`{name}` is {}, not Galera", kind.word()))
                     .help(
-                        "only a Galera cluster is founded anew; other systems need `role: writer` or nothing",
+                        "only a Galera cluster can be bootstrapped; other systems need `role: writer` or nothing",
                     );
             }
             if let Some(region) = &spec.region {
@@ -160,7 +152,7 @@ impl Reader<'_> {
             let (name, system) = (self.config.clusters.name(cluster), kind.word());
             self.diagnostics
                 .error(&spec.cluster.place, format!("`{name}` is {system}, which chooses its own leader"))
-                .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters; `role: bootstrap` founds a Galera cluster anew");
+                .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters; `role: bootstrap` bootstraps a Galera cluster");
             return None;
         }
         let region = match (region, by_alias) {
@@ -189,11 +181,12 @@ impl Reader<'_> {
             (Some(name), None, None) | (None, Some(name), None) => self.service(name).map(|id| vec![id]),
             (None, None, Some(names)) => self.group(names),
             (Some(_), Some(endpoint), _) => {
-                self.diagnostics.error(&endpoint.place, "both `service` and `endpoint`: which of them?");
+                self.diagnostics.error(&endpoint.place, "`service` and `endpoint` cannot be used together");
                 None
             }
             (_, _, Some(names)) => {
-                self.diagnostics.error(&names.place, "`services` names all of them, without `service`");
+                self.diagnostics
+                    .error(&names.place, "`services` cannot be used together with `service` or `endpoint`");
                 None
             }
             (None, None, None) => {
@@ -211,7 +204,7 @@ impl Reader<'_> {
             (Some(name), None) => self.region(&name).map(|region| Shares::All(Side::Region(region))),
             (None, Some(shares)) => self.shares(&shares),
             (Some(name), Some(_)) => {
-                self.diagnostics.error(&name.place, "both `region` and `shares`: which of them?");
+                self.diagnostics.error(&name.place, "`region` and `shares` cannot be used together");
                 None
             }
         };
@@ -297,7 +290,7 @@ impl Reader<'_> {
             && !METHODS.contains(&method)
         {
             self.diagnostics
-                .error(&written.place, format!("`{method}` is not a method we send"))
+                .error(&written.place, format!("`{method}` is not a supported HTTP method"))
                 .help(format!("one of {}", METHODS.join(", ")));
         }
         if let Some(body) = &spec.body {
@@ -322,7 +315,7 @@ impl Reader<'_> {
             if applied == not_applied {
                 self.diagnostics.error(
                     &observe.url.place,
-                    format!("{applied} cannot mean both that it has happened and that it has not"),
+                    format!("{applied} cannot be the status code of both `applied` and `not_applied`"),
                 );
             }
             HttpObserve { url: observe.url.value, applied, not_applied }
@@ -352,92 +345,6 @@ impl Reader<'_> {
             }
         }
         ranges
-    }
-
-    fn wait(&mut self, node: &Node) -> Option<Spec> {
-        let spec: shape::Wait = read(node, self.diagnostics)?;
-        let interval = spec.interval.as_ref().map_or(INTERVAL, |interval| interval.value.0);
-        let usual = if spec.holds.is_some() { FAILURES } else { 1 };
-        let consecutive = spec.consecutive.as_ref().map_or(usual, |count| count.value);
-        let holds = match (spec.holds, &spec.span) {
-            (Some(holds), Some(_)) => Some(Box::new(self.until(holds)?)),
-            (Some(_), None) => {
-                let place = node.get("while").map_or(&node.place, |holds| &holds.place);
-                self.diagnostics
-                    .error(place, "`while` goes with `for`")
-                    .help("write how long it must stay so: `for: 5m`");
-                return None;
-            }
-            (None, _) => None,
-        };
-        let until = match (spec.span, spec.until) {
-            (Some(span), None) if holds.is_some() => Until::Elapsed(span.value.0),
-            (Some(span), None) => {
-                let idle = [
-                    ("interval", spec.interval.as_ref().map(|interval| &interval.place)),
-                    ("consecutive", spec.consecutive.as_ref().map(|count| &count.place)),
-                ];
-                for (key, place) in idle {
-                    if let Some(place) = place {
-                        self.diagnostics.error(
-                            place,
-                            format!("`{key}` goes with `until` or `while`, not with `for` alone"),
-                        );
-                    }
-                }
-                Until::Elapsed(span.value.0)
-            }
-            (None, Some(until)) => self.until(until)?,
-            (Some(span), Some(_)) => {
-                self.diagnostics.error(&span.place, "both `for` and `until`: which of them?");
-                return None;
-            }
-            (None, None) => {
-                if node.get("for").or(node.get("until")).is_none() {
-                    self.diagnostics.error(&node.place, "nothing to wait for").help(
-                        "write `for: 30s`, or `until: {http: {url: …}}`, or `until: {tcp: {address: …}}`",
-                    );
-                }
-                return None;
-            }
-        };
-        if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&interval)
-            && let Some(written) = &spec.interval
-        {
-            self.diagnostics.error(&written.place, "an interval is between 100ms and 1h");
-        }
-        if let Some(written) = &spec.consecutive
-            && !(1..=CONSECUTIVE_MAX).contains(&consecutive)
-        {
-            self.diagnostics
-                .error(&written.place, format!("{consecutive} is not between 1 and {CONSECUTIVE_MAX}"));
-        }
-        Some(Spec::Fixed(Op::Wait(WaitOp { until, holds, interval, consecutive, step: false })))
-    }
-
-    /// The URL that a wait asks. One with `${…}` is checked when that is filled in.
-    fn awaited(&mut self, url: &Placed<String>) -> Option<String> {
-        match template::fault(&url.value) {
-            None if url.value.contains("${") => return Some(url.value.clone()),
-            None => {}
-            // Released files with that must still load.
-            Some(fault) => drop(self.diagnostics.warn(&url.place, fault).help("it is sent as it stands")),
-        }
-        Some(self.value(url, parse_url)?.to_string())
-    }
-
-    fn until(&mut self, until: shape::Until) -> Option<Until> {
-        Some(match until {
-            shape::Until::Http(http) => {
-                let status = self.statuses(http.status.as_deref());
-                Until::Http { url: self.awaited(&http.url)?, status }
-            }
-            shape::Until::Tcp(tcp) => Until::Tcp { address: self.value(&tcp.address, parse_host_port)? },
-            shape::Until::Prometheus(prometheus) => {
-                let url = self.awaited(&prometheus.url)?;
-                Until::Prometheus { url, query: prometheus.query.value }
-            }
-        })
     }
 
     fn approval(&mut self, node: &Node) -> Option<Spec> {
@@ -478,12 +385,12 @@ impl Reader<'_> {
 
     // ── texts ──
 
-    /// Checks which agent carries out a stage.
+    /// Validates the agent that `runs_on` names.
     pub(super) fn runs_on(&mut self, name: &Placed<String>, agent: Agent) {
         self.template(name);
         if matches!(agent, Agent::Approval | Agent::Dial) {
             self.diagnostics
-                .error(&name.place, "the daemon itself carries out such a stage")
+                .error(&name.place, "this kind of stage always runs in the daemon")
                 .help("`runs_on` is for capacity, database, exec, http, notify, update and wait");
         } else if !name.value.contains("${") && !self.config.agents.contains_key(&name.value) {
             let near = nearest(&name.value, self.config.agents.keys().map(String::as_str));
@@ -496,9 +403,10 @@ impl Reader<'_> {
 
     fn template(&mut self, text: &Placed<String>) {
         if let Some(fault) = template::fault(&text.value) {
-            self.diagnostics
-                .error(&text.place, fault)
-                .help(format!("one of {}", template::WORDS.map(|word| format!("`${{{word}}}`")).join(", ")));
+            self.diagnostics.error(&text.place, fault).help(format!(
+                "one of {}",
+                template::PLACEHOLDERS.map(|word| format!("`${{{word}}}`")).join(", ")
+            ));
         }
     }
 
@@ -540,7 +448,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A reference to a secret, whose path starts from the workflow file.
+    /// A reference to a secret, with its path resolved relative to the workflow file.
     fn secret(&self, secret: SecretRef) -> SecretRef {
         match secret {
             SecretRef::File(path) => SecretRef::File(self.directory.join(path)),

@@ -1,10 +1,12 @@
-//! `steps` of a `dial` stage: clients move in parts, and after each part a `wait` stage checks that all is well.
+//! `steps` of a `dial` stage: clients move in parts, and a `wait` stage checks the result after each part.
 //!
 //! ```text
 //!  steps: {percent: [5, 50], wait: …}    ──►    dial.5 ─► dial.5.wait ─► dial.50 ─► dial.50.wait ─► dial
 //! ```
-//! A region that is lost is left at once: the steps are skipped unless it still serves, and their waits end if it is
-//! lost later (`decide::dials`). If a step fails, the clients go back, unless the file says otherwise.
+//!
+//! Clients leave a lost region at once: the steps are skipped unless the source region still serves, and their waits
+//! end if it is lost later (`decide::dials`). If a step fails, the clients move back, unless the file sets
+//! `on_failure`.
 
 use pointsman_base::Health;
 use pointsman_config::read::{Placed, read};
@@ -32,15 +34,15 @@ impl Reader<'_> {
         if let Some(Spec::Dial { shares: Shares::Percent(_), .. }) = spec {
             self.diagnostics
                 .error(&node.place, "`steps` lead to one region")
-                .help("leave out `shares`; `region` names another region than the one that is moved to");
+                .help("leave out `shares`; `region` selects a region other than the target");
         }
         let percent = &steps.percent;
         let grows = percent.windows(2).all(|pair| pair[0].value < pair[1].value);
         let fits = percent.iter().all(|percent| (1..=99).contains(&percent.value));
         if !grows || !fits || percent.is_empty() || percent.len() > STEPS_MAX {
             self.diagnostics
-                .error(&percent.place, "these are no steps")
-                .help(format!("1 to 99 percent, each more than the one before, as in `[5, 25]`; at most {STEPS_MAX}. The last step, to 100, comes by itself"));
+                .error(&percent.place, "these steps are not valid")
+                .help(format!("1 to 99 percent, each more than the one before, as in `[5, 25]`; at most {STEPS_MAX}. The last step, to 100, is added automatically"));
         }
         let mut wait = self.spec(Agent::Wait, Some(&steps.wait), &steps.wait.place)?;
         if let Spec::Fixed(Op::Wait(wait)) = &mut wait {
@@ -51,7 +53,7 @@ impl Reader<'_> {
 }
 
 impl Parser<'_> {
-    /// The stages of the steps before a dial, which now needs the last of them.
+    /// Generates the stages of the steps that precede a dial, and makes the dial depend on the last of them.
     pub(super) fn before(
         &mut self,
         dial: &mut Draft,

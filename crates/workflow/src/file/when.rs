@@ -1,24 +1,25 @@
-//! Reads `when`: under which conditions a stage is needed.
+//! Parses `when`, the condition under which a stage runs.
 
 use pointsman_base::{Health, SourceSpan, nearest};
 use pointsman_config::yaml::{Node, Value};
 
-use super::parameters::{Parameters, text};
+use super::encode::text;
+use super::parameters::Parameters;
 use super::shape;
 use super::spec::Reader;
 use crate::{Condition, Only};
 
 impl Reader<'_> {
-    /// Everything but the names of stages, which are known only when all were read.
+    /// Parses everything except the names of stages, which can be resolved only after all stages are parsed.
     pub(super) fn condition(&mut self, when: &shape::When, parameters: &Parameters, last: bool) -> Condition {
         for health in when.health.iter().filter(|health| health.value == Health::Unknown) {
             self.diagnostics
-                .error(&health.place, "what is unknown decides nothing")
+                .error(&health.place, "`unknown` cannot be used as a condition")
                 .help("`healthy`, `degraded`, `no_quorum` or `unreachable`");
         }
         if let Some(ended) = when.ended.first().filter(|_| !last) {
             self.diagnostics
-                .error(&ended.place, "how the execution ends shows only when its stages are over")
+                .error(&ended.place, "`ended` cannot be evaluated until all stages have ended")
                 .help("`ended` is for stages under `finally`; `failed` asks about a single stage");
         }
         Condition {
@@ -33,7 +34,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Which parameter has another value than the one that is asked for.
+    /// Describes the first parameter whose value differs from the required value.
     fn differs(&mut self, node: &Node, parameters: &Parameters) -> Option<String> {
         let Value::Map(wanted) = &node.value else {
             self.diagnostics

@@ -9,19 +9,16 @@ use pointsman_config::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::Op;
-use crate::Owed;
-
 /// Gives the writer role to one region's node, or takes it from one.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct DatabaseOp {
     /// The cluster's name.
     pub cluster: String,
-    /// The role that the region's node shall have.
+    /// The role that the region's node gets.
     pub role: DatabaseRole,
-    /// The region whose node is meant.
+    /// The region whose node changes its role.
     pub region: String,
-    /// Every node of the cluster. Of several in a region the first one is promoted, unless Patroni runs them.
+    /// Every node of the cluster. If a region has several, the first is promoted, unless Patroni manages them.
     pub nodes: Vec<DatabaseNode>,
     /// Password of the database role that the agent logs in as.
     pub password: Option<SecretRef>,
@@ -33,7 +30,7 @@ pub struct DatabaseOp {
     /// How to reach Patroni, if it runs the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patroni: Option<Box<PatroniRest>>,
-    /// What only MySQL and MariaDB need; `None`: the servers are PostgreSQL's.
+    /// Settings for MySQL and MariaDB; `None` for PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mysql: Option<Box<MysqlOp>>,
     /// The applications' roles, which a fence shuts out.
@@ -97,26 +94,6 @@ pub struct TookOver {
 }
 
 impl DatabaseOp {
-    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers the whole region,
-    /// because any of its servers may become the leader.
-    ///
-    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of that region. So a
-    /// server in the new writer's region is given a region of its own, named after the server.
-    pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
-        let name = if self.patroni.is_some() { node.region.clone() } else { self.name_of(node) };
-        let mut op = Self { role: DatabaseRole::Reader, writer_log: None, ..self.clone() };
-        fence.server = self.patroni.is_none().then(|| node.target.address.clone());
-        fence.within = (node.region == self.region).then(|| node.region.clone());
-        op.region = if fence.within.is_some() { name.clone() } else { node.region.clone() };
-        for own in op.nodes.iter_mut().filter(|own| *own == node) {
-            own.region.clone_from(&op.region);
-        }
-        op.owed = Some(Box::new(fence));
-        let what =
-            format!("fence the old writer of `{}` in {name}, which {} has replaced", op.cluster, self.region);
-        Owed { region: op.region.clone(), what, op: Op::Database(op) }
-    }
-
     /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves could promote two.
     pub fn candidate(&self) -> Option<&DatabaseNode> {
         self.nodes.iter().find(|node| node.region == self.region)
@@ -141,14 +118,14 @@ impl DatabaseOp {
     }
 }
 
-/// What a `database` stage needs of MySQL and MariaDB alone.
+/// The settings of a `database` stage that only MySQL and MariaDB need.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct MysqlOp {
-    /// The user as which an old writer replicates from the new one, and the place of the password.
+    /// The user with which an old writer replicates from the new writer, and the reference to its password.
     pub replication: Option<MysqlUser>,
 }
 
-/// The role that a database node shall have.
+/// The role that a database node gets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DatabaseRole {
@@ -156,14 +133,14 @@ pub enum DatabaseRole {
     Writer,
     /// Fence this node.
     Reader,
-    /// Found a Galera cluster anew. Its plan is a [`super::BootstrapOp`].
+    /// Bootstrap a Galera cluster. This is planned as a [`super::BootstrapOp`].
     Bootstrap,
 }
 
 /// One node of a database.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct DatabaseNode {
-    /// The region it lies in.
+    /// The node's region.
     pub region: String,
     /// How to reach it.
     pub target: DatabaseTarget,
@@ -172,7 +149,7 @@ pub struct DatabaseNode {
 /// The roles that applications write as; see [`pointsman_config::Application`].
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct ApplicationOp {
-    /// Their names; if empty, the agent finds them out at the node.
+    /// The names of the roles. If empty, the agent reads them from the node.
     pub roles: Vec<String>,
     /// A role and its password, with which the agent proves that a write is refused.
     pub proof: Option<(String, Option<SecretRef>)>,
@@ -186,14 +163,14 @@ mod tests {
     use crate::Op;
 
     #[test]
-    fn the_plan_for_postgresql_is_written_as_ever() {
+    fn the_serialised_plan_for_postgresql_is_unchanged() {
         let text = r#"{"database":{"cluster":"db","role":"writer","region":"us","nodes":[{"region":"us","target":{"address":{"host":"db1","port":5432},"user":"p","database":"postgres","tls":"disable"}}],"password":null,"ca":null,"application":{"roles":[],"proof":null,"database":null},"unreachable_writer":"ask","maximum_lag":{"bytes":1048576,"time":{"secs":10,"nanos":0}}}}"#;
         let op: Op = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&op).unwrap(), text);
     }
 
     #[test]
-    fn a_plan_of_a_version_that_knew_no_bounds_is_held_to_the_usual_ones() {
+    fn a_plan_without_lag_bounds_gets_the_defaults() {
         let old = r#"{"database": {"cluster": "db", "role": "writer", "region": "us", "nodes": [], "password": null,
             "ca": null, "application": {"roles": [], "proof": null, "database": null}, "unreachable_writer": "promote"}}"#;
         let Op::Database(op) = serde_json::from_str(old).unwrap() else { panic!() };

@@ -13,11 +13,11 @@ use super::proof::{self, Writes};
 use super::record;
 use crate::database::server::Entry;
 use crate::database::task::{Task, pause, stopped};
-use crate::{Step, not_applied, unknown};
+use crate::{CallResult, not_applied, unknown};
 
-/// Lets a replica continue, once. One that waits to connect again, for a minute by default, does so now. One that an
-/// earlier attempt has stopped is started; one that somebody else has stopped is left to them.
-pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> Step<()> {
+/// Resumes a replica's replication, once per session. A replica that is waiting to reconnect (one minute by default)
+/// reconnects now. A replica is started if an earlier attempt stopped it, but not if somebody else did.
+pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> CallResult<()> {
     let Some(source) = target.state.source.as_ref().filter(|_| !target.nudged) else { return Ok(()) };
     let Some(trouble) = source.trouble() else { return Ok(()) };
     let key = task.call.idempotency_key();
@@ -39,7 +39,12 @@ pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> Step<()> {
 }
 
 /// Waits until a server has applied these transactions.
-pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: &GtidSet, until: Deadline) -> Step<()> {
+pub(super) async fn replay(
+    target: &mut Node,
+    task: Task<'_>,
+    to: &GtidSet,
+    until: Deadline,
+) -> CallResult<()> {
     let region = target.region().to_owned();
     loop {
         let state = target.current(task).await?;
@@ -49,7 +54,8 @@ pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: &GtidSet, unti
         }
         let lacks = format!("{region} lacks {} of the writer", amount(short, LagUnit::Entries));
         let Some(source) = &state.source else {
-            let why = format!("{lacks}, and follows nobody: make it a replica of the writer first.");
+            let why =
+                format!("{lacks}, and has no replication source: make it a replica of the writer first.");
             return Err(not_applied(why, Retry::Backoff));
         };
         if !source.applies {
@@ -85,10 +91,10 @@ async fn blockers(target: &mut Node, task: Task<'_>) -> Result<Option<String>, M
 
 /// Ends a replica's replication. `requested` is set once it may have forgotten its source: from then on only another
 /// attempt can continue.
-pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> Step<()> {
+pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> CallResult<()> {
     let drained = async {
         stop_replicating(target, task, "STOP REPLICA IO_THREAD").await?;
-        // What has arrived until now is applied too, or it would be forgotten with the source.
+        // Apply everything that was received, because resetting the source discards it.
         let received = target.current(task).await?.received.clone();
         replay(target, task, &received, task.before_promotion()).await?;
         stop_replicating(target, task, "STOP REPLICA").await
@@ -107,7 +113,7 @@ pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut b
 
 /// Writes the record, and lets applications write. MySQL keeps the server read-only at its next start, as MariaDB's
 /// configuration does: by then another one may be the writer.
-pub(super) async fn accept_writes(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> Step<()> {
+pub(super) async fn accept_writes(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<()> {
     seal(target, task).await?;
     unseal(target, task).await?;
     record::write(target, task, Stage::Writer, entry).await?;
@@ -118,18 +124,18 @@ pub(super) async fn accept_writes(target: &mut Node, task: Task<'_>, entry: &Ent
     }
 }
 
-/// The outcome of a promotion that broke off in the middle.
+/// The outcome of a promotion that was interrupted.
 pub(super) fn half(region: &str, outcome: Outcome) -> Outcome {
     match outcome {
-        Outcome::NotApplied { reason, .. } => unknown(format!(
-            "{region} was told to become the writer, and nobody knows whether it has: {reason}"
-        )),
+        Outcome::NotApplied { reason, .. } => {
+            unknown(format!("{region} was asked to become the writer, and the result is unknown: {reason}"))
+        }
         other => other,
     }
 }
 
-/// Proves that a commit comes back at the new writer, and that applications may write. Returns a description.
-pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+/// Proves that the new writer acknowledges a commit, and that applications may write. Returns a description.
+pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
     let region = target.region().to_owned();
     let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
     let cannot = |why: &str| {
@@ -138,21 +144,24 @@ pub(super) async fn prove(target: &mut Node, task: Task<'_>, entry: &Entry<'_>) 
     };
     record::write(target, task, Stage::Writer, &entry).await.map_err(|outcome| match outcome {
         Outcome::NotApplied { reason, .. } => cannot(&format!(
-            "a commit does not come back: {reason}; it may wait for a standby (rpl_semi_sync_…_enabled)"
+            "a commit is not acknowledged: {reason}; it may wait for a standby (rpl_semi_sync_…_enabled)"
         )),
         other => other,
     })?;
     match proof::writes(target, task).await {
-        Writes::NotTried => Ok("a commit comes back".to_owned()),
-        Writes::Accepted { user } => Ok(format!("a commit comes back, and writes of `{user}` are accepted")),
+        Writes::NotTried => Ok("a commit is acknowledged".to_owned()),
+        Writes::Accepted { user } => {
+            Ok(format!("a commit is acknowledged, and writes of `{user}` are accepted"))
+        }
         Writes::Refused { user } => Err(cannot(&format!("writes of `{user}` are refused as read-only"))),
-        Writes::Unproven { why } => Ok(format!("a commit comes back; no write was tried: {why}")),
+        Writes::Unproven { why } => Ok(format!("a commit is acknowledged; no write was tried: {why}")),
     }
 }
 
-/// Stops a replica, or a part of it. One that has died while it was told to forget its source has none to stop.
-pub(super) async fn stop_replicating(target: &mut Node, task: Task<'_>, statement: &str) -> Step<()> {
-    /// The server is no replica; its notes of the source cannot be read.
+/// Stops replication, or one of its threads. A server that crashed while its source was being reset has nothing to
+/// stop.
+pub(super) async fn stop_replicating(target: &mut Node, task: Task<'_>, statement: &str) -> CallResult<()> {
+    /// The server is not a replica, or its source metadata is unreadable.
     const NO_SOURCE: [u16; 2] = [1200, 1201];
     let stop = target.of_replica(statement);
     match target.sql(task, &stop).await {

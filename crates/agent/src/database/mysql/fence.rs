@@ -21,22 +21,22 @@ use super::settings::starts_read_only;
 use super::{record, writers};
 use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// How long `read_only` may wait for statements that hold locks, before their sessions are ended.
 const COMMITS_END_WITHIN: &str = "SET SESSION lock_wait_timeout = 1";
-/// The wait for a lock was too long.
+/// Lock wait timeout.
 const LOCKED: u16 = 1205;
 /// How long it may take in all until the server refuses writes.
 const SHUT_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long ending sessions may take. Those that are left can only read.
 const SESSIONS_TIME_MAX: Duration = Duration::from_secs(3);
-/// Sessions of applications and people: not ours, no standby's, none of the server's own.
+/// The sessions of applications and people, without those of Pointsman, of standbys and of the server itself.
 const SESSIONS: &str = "SELECT id FROM information_schema.processlist \
     WHERE command NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon') \
       AND user NOT IN ('system user', 'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', 1)) \
     ORDER BY id LIMIT 500";
-/// The session has ended by itself, or belongs to an administrator whom this user may not touch.
+/// The session has already ended, or belongs to an administrator whose sessions this user may not kill.
 const LEFT_ALONE: [u16; 3] = [1094, 1095, 1227];
 
 /// How long a user whose privileges are not visible is given to connect again and show that it can still write.
@@ -48,29 +48,29 @@ pub(super) async fn fence(
     task: Task<'_>,
     fencing: Fencing,
     begun: &mut Option<Vec<String>>,
-) -> Step<Fence> {
+) -> CallResult<Fence> {
     let region = node.region().to_owned();
     let (wrote, recorded) = (node.role() != ServerRole::Idle, fencing.record);
     let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
     let entry = Entry { number: None, owed: None, notes };
     let may_bypass =
         recorded && writers::sessions(node, task).await.is_ok_and(|users| !users.unknown.is_empty());
-    // Once the fence has set it, nobody can tell any more what is configured.
+    // Read this first: once the fence sets `read_only`, the configured value is no longer visible.
     let comes_back = starts_read_only(node, task).await.is_ok_and(|known| known == Some(false));
     if recorded {
         unseal(node, task).await?;
         record::write(node, task, Stage::Fencing, &entry).await?;
     }
-    // From here on applications may be without a writer, even if this program ends.
+    // From here on applications may be without a writer, even if Pointsman ends.
     *begun = wrote.then(Vec::new);
     shut(node, task).await?;
     pointsman_log::info!(region, "the server refuses writes");
     end_sessions(node, task).await.map_err(|error| unfinished(&region, &error))?;
-    let mut words = match proof::writes(node, task).await {
+    let mut description = match proof::writes(node, task).await {
         Writes::Refused { user } => format!("a write as `{user}` is refused"),
         Writes::Accepted { user } => {
             let why = format!(
-                "{region}: the fence does not hold: `{user}` can still write at {}, because it has a right that read_only does not bind (READ ONLY ADMIN, SUPER)",
+                "{region}: the fence does not hold: `{user}` can still write at {}, because it has a privilege that bypasses read_only (READ ONLY ADMIN, SUPER)",
                 node.spec.target.address
             );
             return Err(not_applied(why, Retry::Backoff));
@@ -83,22 +83,22 @@ pub(super) async fn fence(
     }
     seal(node, task).await?;
     if comes_back {
-        words.push_str(
+        description.push_str(
             "; it would accept writes again after a restart: write `read_only = ON` into its configuration",
         );
     }
     let executed = node.current(task).await?.executed.clone();
-    pointsman_log::info!(region, %executed, proof = words, "fenced");
+    pointsman_log::info!(region, %executed, proof = description, "fenced");
     let position = ("fence_gtids", executed.to_string());
     node.fenced_at = Some(executed);
     if may_bypass {
         let _ = task.deadline.sleep(RECONNECTS_WITHIN).await;
     }
-    Ok(Fence { proof: words, position })
+    Ok(Fence { proof: description, position })
 }
 
-/// Lets administrators write, where nobody may: also the fence record is written.
-pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> Step<()> {
+/// Lets administrators write again, which is needed to write the fence record.
+pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     if node.state.product != Product::Mysql {
         return Ok(());
     }
@@ -106,14 +106,14 @@ pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> Step<()> {
 }
 
 /// Shuts out administrators as well, now and after every restart.
-pub(super) async fn seal(node: &mut Node, task: Task<'_>) -> Step<()> {
+pub(super) async fn seal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     if node.state.product != Product::Mysql {
         return Ok(());
     }
     node.change(task, "cannot keep the fence over restarts", "SET PERSIST super_read_only = ON").await
 }
 
-async fn shut(node: &mut Node, task: Task<'_>) -> Step<()> {
+async fn shut(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     let region = node.region().to_owned();
     let until = task.deadline.within(SHUT_TIME_MAX);
     node.change(task, "cannot fence", COMMITS_END_WITHIN).await?;

@@ -1,8 +1,8 @@
-//! Lets one attempt at a time act on a server, by a named lock of the server, which ends with the session that holds it.
+//! Lets one attempt at a time act on a server, through a named lock that ends with its session.
 //!
-//! Connections are numbered as they come. So the session of an attempt that came earlier has a lower number, and is
-//! ended: whatever was left to do there is up to the later attempt. Which of two attempts is the newer one says the fence
-//! record, which is read once the lock is held.
+//! Connection ids increase, so the session of an earlier attempt has a lower id. The later attempt kills that session
+//! and finishes its work. The fence record, which is read once the lock is held, decides which attempt has the newer
+//! token.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use pointsman_workflow::Retry;
 use super::node::Node;
 use super::record;
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// How long to wait until an earlier attempt's session has ended, after it was killed.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
@@ -20,8 +20,8 @@ const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 const NO_SUCH_SESSION: u16 = 1094;
 
 impl Node {
-    /// Takes the lock, and reads the fence record anew: what was read before may have been an intermediate state.
-    pub(super) async fn take_lock(&mut self, task: Task<'_>) -> Step<()> {
+    /// Takes the lock and reads the fence record again, because an earlier read may have seen an intermediate state.
+    pub(super) async fn take_lock(&mut self, task: Task<'_>) -> CallResult<()> {
         let until = task.deadline.within(LOCK_TIME_MAX);
         let region = self.region().to_owned();
         let failed = |error: MysqlFailure| stopped(&format!("cannot lock {region}"), &error);
@@ -29,7 +29,7 @@ impl Node {
         while self.value(task, &get).await.map_err(failed)? != "1" {
             if let Some((holder, own)) = self.holder(task).await.map_err(failed)? {
                 if holder > own {
-                    let why = format!("{region}: a later attempt is at work on `{}`", task.op.cluster);
+                    let why = format!("{region}: a later attempt is running on `{}`", task.op.cluster);
                     return Err(not_applied(why, Retry::Backoff));
                 }
                 match self.sql(task, &format!("KILL {holder}")).await {
@@ -47,7 +47,7 @@ impl Node {
     }
 
     /// Whether a session of another attempt holds the lock.
-    pub(super) async fn others_at_work(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
+    pub(super) async fn is_locked_by_another(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
         Ok(self.holder(task).await?.is_some())
     }
 
@@ -61,7 +61,7 @@ impl Node {
     }
 }
 
-/// The lock's name; MySQL takes 64 characters.
+/// The lock's name. MySQL allows at most 64 characters.
 fn name(task: Task<'_>) -> String {
     let cluster: String = task.op.cluster.chars().take(50).collect();
     quoted(&format!("pointsman/{cluster}"))

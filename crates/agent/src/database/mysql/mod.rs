@@ -1,18 +1,18 @@
-//! MySQL and MariaDB: the same steps, with other means.
+//! The steps of a promotion for MySQL and MariaDB.
 //!
-//! **The fence** is `read_only`: it refuses the writes of all applications, also of transactions that are open, and takes
-//! effect once no commit is under way. With MySQL `super_read_only` shuts out administrators as well, and is kept over
-//! restarts (`SET PERSIST`); with MariaDB the configuration file has to say `read_only = ON`. So an old writer comes back
-//! read-only, even if it was lost before anybody could fence it.
+//! **The fence** is `read_only`. It refuses the writes of all applications, including open transactions, and takes
+//! effect once no commit is in progress. With MySQL, `super_read_only` also blocks administrators and survives restarts
+//! (`SET PERSIST`). With MariaDB, the configuration file must set `read_only = ON`. An old writer therefore restarts
+//! read-only, even if it was lost before it could be fenced.
 //!
-//! **The fence record** (`pointsman.fence`) is written before the fence and after it, and replicates like everything else.
-//! A server that a promotion has left behind gets no record: a transaction that only it has would keep it from following
-//! the new writer.
+//! **The fence record** (`pointsman.fence`) is written before and after the fence, and is replicated like other data. A
+//! server that a promotion has replaced gets no record, because a transaction that only this server has would keep it
+//! from following the new writer.
 //!
-//! **Waiting** is for GTIDs: the new writer must have every transaction that the old one had when it was fenced.
+//! **Catching up** uses GTIDs: the new writer must have every transaction that the old writer had when it was fenced.
 //!
-//! **The promotion** forgets the source, then writes the record, then switches `read_only` off. A server that stops in
-//! between accepts no writes, and the next attempt goes on from there.
+//! **The promotion** resets the source, writes the record, and then switches `read_only` off. A server that stops in
+//! between accepts no writes, and the next attempt continues from there.
 
 mod changes;
 mod fence;
@@ -22,7 +22,7 @@ mod lock;
 mod node;
 mod proof;
 mod record;
-mod rights;
+mod privileges;
 mod settings;
 mod writers;
 
@@ -40,7 +40,7 @@ use self::settings::Settings;
 use super::pulse::Pulse;
 use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
 use super::task::Task;
-use crate::Step;
+use crate::CallResult;
 
 /// Too many connections, of all users or of this one.
 const NO_ROOM: [u16; 3] = [1040, 1203, 1226];
@@ -85,7 +85,9 @@ impl Node {
 
 impl Server for Node {
     async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer> {
-        Ok(Self::connect(task, spec, budget).await?)
+        let mut node = Self::connect(task, spec, budget).await?;
+        node.record = record::read(&mut node, task).await?;
+        Ok(node)
     }
 
     async fn record(&mut self, task: Task<'_>) -> Result<Option<Record>, NoAnswer> {
@@ -93,7 +95,7 @@ impl Server for Node {
         Ok(self.record.clone())
     }
 
-    async fn look(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
+    async fn read_state(&mut self, task: Task<'_>) -> Result<(State, Option<Pulse>), NoAnswer> {
         let record = self.record(task).await?;
         let role = match self.refresh(task).await?.role() {
             ServerRole::Writer | ServerRole::WritableReplica => Role::Writer,
@@ -107,7 +109,7 @@ impl Server for Node {
             stream,
             stalled: self.state.source.as_ref().filter(|_| role == Role::Standby).and_then(Source::trouble),
             late_commits: self.fenced_at.as_ref().map_or(0, |fenced| fenced.lacks(&self.state.executed)),
-            busy: task.call.act == Act::Observe && self.others_at_work(task).await?,
+            busy: task.call.act == Act::Observe && self.is_locked_by_another(task).await?,
             ..State::new(role, self.log())
         };
         Ok((state, pulse))
@@ -117,11 +119,11 @@ impl Server for Node {
         Ok(inspect::defects(self, task, depth).await?)
     }
 
-    async fn lock(&mut self, task: Task<'_>) -> Step<()> {
+    async fn lock(&mut self, task: Task<'_>) -> CallResult<()> {
         self.take_lock(task).await
     }
 
-    async fn reconnect(&mut self, task: Task<'_>) -> Step<()> {
+    async fn reconnect(&mut self, task: Task<'_>) -> CallResult<()> {
         changes::connect(self, task).await
     }
 
@@ -130,26 +132,26 @@ impl Server for Node {
         task: Task<'_>,
         fencing: Fencing,
         shut: &mut Option<Vec<String>>,
-    ) -> Step<Fence> {
+    ) -> CallResult<Fence> {
         fence::fence(self, task, fencing, shut).await
     }
 
-    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> Step<()> {
+    async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()> {
         let Log::Gtids { received, .. } = log else { return Ok(()) };
         changes::replay(self, task, received, until).await
     }
 
-    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> Step<TookOver> {
+    async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver> {
         changes::promote(self, task, requested).await?;
         self.cut(task).await.map_err(|outcome| changes::half(self.region(), outcome))
     }
 
-    async fn cut(&mut self, task: Task<'_>) -> Step<TookOver> {
+    async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver> {
         self.current(task).await?;
         Ok(self.log().as_cut().unwrap_or_default())
     }
 
-    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<Vec<String>> {
+    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
         match self.role() {
             ServerRole::Writer => {
                 record::write(self, task, pointsman_promotion::Stage::Writer, entry).await?
@@ -161,7 +163,7 @@ impl Server for Node {
         Ok(Vec::new())
     }
 
-    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> Step<String> {
+    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
         changes::prove(self, task, entry).await
     }
 

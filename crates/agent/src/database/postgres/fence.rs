@@ -22,7 +22,7 @@ use super::record::{self, fenced_roles, in_transaction, quoted};
 use super::sessions;
 use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// A role that a fence shuts out.
 pub(super) struct Role {
@@ -72,7 +72,7 @@ pub(super) async fn fence(
     task: Task<'_>,
     fencing: Fencing,
     shut: &mut Option<Vec<String>>,
-) -> Step<Fence> {
+) -> CallResult<Fence> {
     let region = node.region();
     let unread = |error: SqlFailure| stopped(&format!("{region}: cannot read the fence"), &error);
     let roles = roles(node, task).await.map_err(unread)?;
@@ -81,10 +81,10 @@ pub(super) async fn fence(
     let losing: Vec<String> = losing.map(|role| role.name.clone()).collect();
     let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
     let entry = Entry { number: None, owed: None, notes };
-    // Standbys that still replicate from a replaced server should not get more than they must.
+    // Write as little as possible, because standbys may still replicate from a replaced server.
     let is_new = fencing.record || !stands(node, &roles);
     if is_new {
-        // From here on applications may be without a writer, even if this program ends.
+        // From here on applications may be without a writer, even if Pointsman ends.
         *shut = Some(losing.clone());
         let taking = take_logins(node, task, &roles, &entry);
         if let Err(outcome) =
@@ -123,7 +123,7 @@ pub(super) async fn fence(
 }
 
 /// Within a transaction: takes the roles' LOGIN, and records which roles had it.
-async fn take_logins(node: &Node, task: Task<'_>, roles: &[Role], entry: &Entry<'_>) -> Step<()> {
+async fn take_logins(node: &Node, task: Task<'_>, roles: &[Role], entry: &Entry<'_>) -> CallResult<()> {
     const RECORD: &str = "
         INSERT INTO pointsman.fenced_role (cluster, role) SELECT $1, unnest($2::text[]) ON CONFLICT DO NOTHING";
     record::prepare(node, task).await?;
@@ -156,7 +156,7 @@ async fn any_lost(node: &Node, task: Task<'_>, roles: &[Role]) -> Result<bool, S
 }
 
 async fn position(node: &Node, task: Task<'_>) -> Result<PgLsn, SqlFailure> {
-    // This program's own commit has just been flushed, and with it everything before it.
+    // Pointsman's own commit has just been flushed, and with it everything before it.
     Ok(node.session.row("SELECT pg_current_wal_flush_lsn()", &[], task.statement()).await?.get(0))
 }
 

@@ -11,15 +11,14 @@ use pointsman_workflow::{Outcome, Retry};
 
 use super::node::{NAME, Node};
 use crate::database::task::{Task, stopped};
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// How long to wait until an older attempt's session has ended, after it was terminated.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 impl Node {
-    /// Takes the lock by which one attempt at a time acts on this node. It ends with the session.
-    /// If an older attempt still holds it, that session is terminated: whatever was left to do
-    /// there is up to this attempt now.
-    pub(super) async fn take_lock(&self, task: Task<'_>) -> Step<()> {
+    /// Takes the lock that lets one attempt at a time act on this node. The lock ends with the session. If an older
+    /// attempt holds it, this attempt terminates that session and finishes its work.
+    pub(super) async fn take_lock(&self, task: Task<'_>) -> CallResult<()> {
         let key = lock_key(&task.op.cluster);
         let until = task.deadline.within(LOCK_TIME_MAX);
         let failed = |error: SqlFailure| stopped(&format!("cannot lock {}", self.region()), &error);
@@ -31,7 +30,7 @@ impl Node {
             for holder in holders(&self.session, key, task.statement()).await.map_err(failed)? {
                 match holder.token {
                     Some(token) if token > task.call.token => {
-                        let reason = format!("{}: a newer attempt ({token}) is at work", self.region());
+                        let reason = format!("{}: a newer attempt ({token}) is running", self.region());
                         return Err(Outcome::Stale { reason });
                     }
                     Some(token) if token < task.call.token => {
@@ -53,7 +52,7 @@ impl Node {
     }
 
     /// Whether a session of another attempt holds the lock.
-    pub(super) async fn others_at_work(&self, task: Task<'_>) -> Result<bool, SqlFailure> {
+    pub(super) async fn is_locked_by_another(&self, task: Task<'_>) -> Result<bool, SqlFailure> {
         let key = lock_key(&task.op.cluster);
         Ok(!holders(&self.session, key, task.statement()).await?.is_empty())
     }

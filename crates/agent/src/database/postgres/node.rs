@@ -92,9 +92,9 @@ SELECT current_setting('server_version_num')::int AS version,
        coalesce(host(inet_server_addr()), '') AS host, coalesce(inet_server_port(), 0) AS port
   FROM (VALUES (1)) AS one LEFT JOIN pg_stat_wal_receiver AS receiver ON true";
 
-/// Settings of a session, limited to those that the server knows. A statement that hangs must end by itself; this
-/// program's commits wait for no standby, because there may be none; and no function that another user has created may
-/// replace one of PostgreSQL's own.
+/// The session settings, limited to those that the server knows. A statement that hangs must time out. Pointsman's
+/// commits wait for no standby, because there may be none. No function that another user has created may shadow a
+/// built-in function.
 const SETTINGS: &str = "
 SELECT set_config(name, value, false)
   FROM (VALUES ('search_path', 'pg_catalog'), ('synchronous_commit', 'local'),
@@ -118,7 +118,7 @@ impl Node {
         // A little longer than the attempt, so that the server never gives up first.
         let longest = format!("{}ms", (task.call.timeout + Duration::from_secs(10)).as_millis());
         session.query(SETTINGS, &[&longest], contact.deadline()).await?;
-        let mut facts = look(&session, spec, contact.deadline()).await?;
+        let mut facts = read_facts(&session, spec, contact.deadline()).await?;
         let received_timeline = match facts.in_recovery {
             true => received_timeline(&session, contact.deadline()).await?,
             false => 0,
@@ -140,14 +140,14 @@ impl Node {
         log_in(&mut contact, task, &spec, Some(self.session.peer())).await
     }
 
-    /// The region it lies in.
+    /// The server's region.
     pub(super) fn region(&self) -> &str {
         &self.spec.region
     }
 
     /// Reads the server's facts again.
     pub(super) async fn refresh(&mut self, deadline: Deadline) -> Result<&Facts, SqlFailure> {
-        let facts = look(&self.session, &self.spec, deadline).await?;
+        let facts = read_facts(&self.session, &self.spec, deadline).await?;
         self.facts = Facts { timeline: facts.timeline.max(self.received_timeline), ..facts };
         Ok(&self.facts)
     }
@@ -187,7 +187,7 @@ async fn received_timeline(session: &Session, deadline: Deadline) -> Result<u32,
     }
 }
 
-async fn look(session: &Session, spec: &DatabaseNode, deadline: Deadline) -> Result<Facts, SqlFailure> {
+async fn read_facts(session: &Session, spec: &DatabaseNode, deadline: Deadline) -> Result<Facts, SqlFailure> {
     let row = match session.row(QUESTION, &[], deadline).await {
         // The node was promoted while it evaluated the query: ask again.
         Err(error) if error.is(&SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) => {

@@ -12,7 +12,7 @@ use crate::database::task::Task;
 /// Time limit of one login.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Most roles that are tried without a password: if one role needs a password, another may not.
+/// The maximum number of roles that are tried without a password. If one role needs a password, another may not.
 const ROLES_TRIED_MAX: usize = 3;
 
 /// What an attempt to log in as an application role has shown.
@@ -55,7 +55,7 @@ pub(super) async fn can_write(node: &Node, task: Task<'_>, role: &str) -> Result
         return Err(format!("`{role}` gets read-only transactions: default_transaction_read_only is on"));
     }
     let written = written::write(node, task, &session).await;
-    written.map_err(|error| format!("a write as `{role}` does not end: {error}"))
+    written.map_err(|error| format!("a write as `{role}` does not complete: {error}"))
 }
 
 pub(super) async fn log_in(node: &Node, task: Task<'_>, role: &str) -> Result<Session, SqlFailure> {

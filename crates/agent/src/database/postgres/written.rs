@@ -76,8 +76,8 @@ impl Settings {
 /// # Errors
 /// Why applications cannot commit, for operators, with the fix.
 pub(super) async fn prove(node: &Node, task: Task<'_>) -> Result<String, String> {
-    let words = |error: SqlFailure| error.to_string();
-    let settings = Settings::of(node, task).await.map_err(words)?;
+    let description = |error: SqlFailure| error.to_string();
+    let settings = Settings::of(node, task).await.map_err(description)?;
     if settings.read_only {
         return Err(format!(
             "applications get read-only transactions: default_transaction_read_only is on; on {}: {}",
@@ -85,21 +85,21 @@ pub(super) async fn prove(node: &Node, task: Task<'_>) -> Result<String, String>
             "ALTER SYSTEM SET default_transaction_read_only = off; SELECT pg_reload_conf();"
         ));
     }
-    let session = node.another_session(task, &node.spec.target.database).await.map_err(words)?;
+    let session = node.another_session(task, &node.spec.target.database).await.map_err(description)?;
     let commit = format!("SET synchronous_commit = '{}'", settings.waits);
-    session.simple(&commit, task.statement()).await.map_err(words)?;
+    session.simple(&commit, task.statement()).await.map_err(description)?;
     match write(node, task, &session).await {
-        Ok(()) => Ok(format!("a commit with synchronous_commit = {} comes back", settings.waits)),
+        Ok(()) => Ok(format!("a commit with synchronous_commit = {} is acknowledged", settings.waits)),
         Err(error) => Err(format!(
-            "a commit with synchronous_commit = {} does not come back: {error}{}",
+            "a commit with synchronous_commit = {} is not acknowledged: {error}{}",
             settings.waits,
-            cure(node, &settings)
+            synchronous_standby_hint(node, &settings)
         )),
     }
 }
 
-/// How to help if commits wait for standbys that are not connected.
-fn cure(node: &Node, settings: &Settings) -> String {
+/// The hint for commits that wait for standbys which are not connected.
+fn synchronous_standby_hint(node: &Node, settings: &Settings) -> String {
     if !settings.wait() {
         return String::new();
     }
@@ -131,7 +131,7 @@ pub(super) async fn write(node: &Node, task: Task<'_>, session: &Session) -> Res
 /// Why commits of applications would hang if a standby were promoted now; `None` if they would not.
 pub(super) async fn would_hang(node: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
     let settings = Settings::of(node, task).await?;
-    // A standby may come to follow it: Patroni sees to that, and one in a third region may name several hosts.
+    // A standby may start to follow it: Patroni arranges that, and a standby in a third region may list several hosts.
     let regions: BTreeSet<&str> = task.op.nodes.iter().map(|node| node.region.as_str()).collect();
     let may_be_followed = regions.len() > 2 || (task.op.patroni.is_some() && task.op.nodes.len() > 2);
     if may_be_followed || !settings.wait() {

@@ -4,18 +4,18 @@ use pointsman_base::{Secret, SecretRef};
 use pointsman_io::{Deadline, read_secret};
 use pointsman_workflow::{AwsCredentials, Retry};
 
-use crate::{Step, not_applied};
+use crate::{CallResult, not_applied};
 
 /// An access key.
 pub(super) struct Keys {
     pub access_key_id: Secret,
     pub secret_access_key: Secret,
-    /// What a temporary key has besides.
+    /// The session token of a temporary key.
     pub session_token: Option<Secret>,
 }
 
 impl Keys {
-    pub async fn read(credentials: &AwsCredentials, deadline: Deadline) -> Step<Self> {
+    pub async fn read(credentials: &AwsCredentials, deadline: Deadline) -> CallResult<Self> {
         let read = async |place: &SecretRef| {
             let secret = read_secret(place, deadline).await;
             secret.map_err(|failure| not_applied(failure.words, Retry::Backoff))

@@ -1,17 +1,17 @@
-//! What a stage does, in a few words for people who look at it before it runs.
+//! Short descriptions of operations, for operators who review a plan.
 
 use pointsman_base::{listed, show_span};
 
 use super::{DatabaseRole, Op, Provider, Until};
 
 impl Op {
-    /// What it does, as in "makes us-east the writer of `petstore-db`".
+    /// Describes the operation, as in "makes us-east the writer of `petstore-db`".
     pub fn does(&self) -> String {
         match self {
             Self::Approval(op) if op.persons > 1 => format!("asks {} persons: {}", op.persons, op.question),
             Self::Approval(op) => format!("asks: {}", op.question),
             Self::Bootstrap(op) => {
-                format!("founds `{}` anew at its most advanced member, if it has no quorum", op.cluster)
+                format!("bootstraps `{}` from its most advanced member, if it has no quorum", op.cluster)
             }
             Self::Capacity(op) => {
                 let by = match &op.from {
@@ -31,7 +31,7 @@ impl Op {
             Self::Dial(op) => {
                 let services: Vec<&str> = op.services().collect();
                 if let Some(undone) = &op.undoes {
-                    return format!("gives {} back what `{}` has changed", listed(&services), undone.stage);
+                    return format!("reverts for {} what `{}` has changed", listed(&services), undone.stage);
                 }
                 let shares = op.shares.iter().filter(|(_, share)| **share > 0);
                 let to: Vec<String> = shares
@@ -45,7 +45,7 @@ impl Op {
             }
             Self::Exec(op) => format!("runs {}", op.argv.join(" ")),
             Self::Http(op) => format!("sends {} to {}", op.method, without_query(&op.url)),
-            Self::Notify(op) => format!("tells `{}`: {}", op.channel, op.message),
+            Self::Notify(op) => format!("notifies `{}`: {}", op.channel, op.message),
             Self::Remote(remote) => format!("{}, by agent `{}`", remote.op.does(), remote.agent),
             Self::Update(op) => {
                 let records = op.records.get(&op.region).map_or(0, Vec::len);
@@ -54,27 +54,27 @@ impl Op {
             Self::Wait(op) => match (&op.until, &op.holds) {
                 (Until::Elapsed(span), None) => format!("waits for {}", show_span(*span)),
                 (Until::Elapsed(span), Some(holds)) => {
-                    format!("checks for {} that {}", show_span(*span), holds.words())
+                    format!("checks for {} that {}", show_span(*span), holds.describe())
                 }
-                (until, _) => format!("waits until {}", until.words()),
+                (until, _) => format!("waits until {}", until.describe()),
             },
         }
     }
 }
 
 impl Until {
-    /// The condition, as in "ADDRESS takes connections".
-    fn words(&self) -> String {
+    /// Describes the condition, as in "ADDRESS accepts connections".
+    fn describe(&self) -> String {
         match self {
             Self::Elapsed(span) => format!("{} have passed", show_span(*span)),
-            Self::Http { url, .. } => format!("{} answers well", without_query(url)),
-            Self::Tcp { address } => format!("{address} takes connections"),
+            Self::Http { url, .. } => format!("{} returns an expected status", without_query(url)),
+            Self::Tcp { address } => format!("{address} accepts connections"),
             Self::Prometheus { query, .. } => format!("`{query}` has a result"),
         }
     }
 }
 
-/// A URL without what may hold a secret.
+/// A URL without its query, which may contain a secret.
 fn without_query(url: &str) -> &str {
     url.split('?').next().unwrap_or_default()
 }
@@ -87,7 +87,7 @@ mod tests {
     use crate::DialOp;
 
     #[test]
-    fn a_dial_names_who_goes_where() {
+    fn a_dial_names_its_services_and_regions() {
         let shares = |shares: &[(&str, u32)]| -> BTreeMap<String, u32> {
             shares.iter().map(|(region, share)| ((*region).to_owned(), *share)).collect()
         };
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(one.does(), "sends the clients of shop to us");
         let with = vec!["cart".to_owned()];
         let both = DialOp { with, ..DialOp::of("shop", shares(&[("eu", 30), ("us", 70)])) };
-        let words = Op::Dial(both).does();
-        assert_eq!(words, "sends the clients of shop, cart to eu (30 percent), us (70 percent)");
+        let describe = Op::Dial(both).does();
+        assert_eq!(describe, "sends the clients of shop, cart to eu (30 percent), us (70 percent)");
     }
 }

@@ -1,6 +1,6 @@
-//! The rights that this program's user lacks, and the statements that grant them.
+//! The privileges that Pointsman's user lacks, and the statements that grant them.
 //!
-//! They are granted on the writer and replicate: once the writer is dead, nothing can be granted any more.
+//! Privileges are granted on the writer and are replicated, so they cannot be granted after the writer has failed.
 
 use std::collections::BTreeSet;
 
@@ -9,30 +9,30 @@ use pointsman_io::mysql::{MysqlFailure, Product};
 use super::node::Node;
 use crate::database::task::Task;
 
-/// Until this version MariaDB's SUPER comprises the rights that have names of their own.
+/// Before this version, MariaDB's SUPER includes the finer-grained privileges.
 pub(super) const SUPER_IS_LESS_SINCE: (u32, u32, u32) = (10, 11, 0);
 
-/// Each global right, what it is for, and the name by which it is granted if that is another one.
-type Right = (&'static str, &'static str);
-const OF_MYSQL: [Right; 6] = [
+/// A global privilege, and what it is needed for.
+type Privilege = (&'static str, &'static str);
+const OF_MYSQL: [Privilege; 6] = [
     ("SYSTEM_VARIABLES_ADMIN", "refuse and accept writes"),
     ("CONNECTION_ADMIN", "end sessions, and write where applications may not"),
     ("REPLICATION_SLAVE_ADMIN", "stop and start replication"),
-    ("RELOAD", "forget the server that one replicated from"),
-    ("REPLICATION CLIENT", "see how replication goes"),
+    ("RELOAD", "reset the replication source"),
+    ("REPLICATION CLIENT", "read the replication status"),
     ("PROCESS", "see the applications' sessions"),
 ];
-const OF_MARIADB: [Right; 6] = [
+const OF_MARIADB: [Privilege; 6] = [
     ("READ_ONLY ADMIN", "refuse and accept writes"),
     ("CONNECTION ADMIN", "end sessions"),
     ("REPLICATION SLAVE ADMIN", "stop and start replication"),
-    ("RELOAD", "forget the server that one replicated from"),
-    ("REPLICA MONITOR", "see how replication goes"),
+    ("RELOAD", "reset the replication source"),
+    ("REPLICA MONITOR", "read the replication status"),
     ("PROCESS", "see the applications' sessions"),
 ];
 const ON_RECORD: [&str; 4] = ["CREATE", "SELECT", "INSERT", "UPDATE"];
 
-/// A right that is missing.
+/// A missing privilege.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Lacking {
     /// What the user cannot do.
@@ -42,14 +42,14 @@ pub(super) struct Lacking {
 }
 
 impl Node {
-    /// Every right that is missing on this server.
+    /// Every privilege that is missing on this server.
     pub(super) async fn lacking(&mut self, task: Task<'_>) -> Result<Vec<Lacking>, MysqlFailure> {
-        const RIGHTS: &str = "
+        const PRIVILEGES: &str = "
             SELECT '', privilege_type FROM information_schema.user_privileges
              WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')
             UNION SELECT REPLACE(table_schema, '\\\\', ''), privilege_type FROM information_schema.schema_privileges
              WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')";
-        let rows = self.sql(task, RIGHTS).await?;
+        let rows = self.sql(task, PRIVILEGES).await?;
         let pairs = rows.into_iter().filter_map(|row| {
             let mut cells = row.into_iter();
             Some((cells.next()??, cells.next()??))
@@ -70,40 +70,43 @@ fn granted(line: &str) -> Option<Vec<(String, String)>> {
     Some(privileges.split(',').map(|privilege| (schema.clone(), privilege.trim().to_owned())).collect())
 }
 
-/// `has`: rights with the schema that they are for; global ones without.
+/// `has`: the granted privileges, each with its schema, which is empty for a global privilege.
 fn missing(
     product: Product,
     version: (u32, u32, u32),
     has: &BTreeSet<(String, String)>,
     user: &str,
 ) -> Vec<Lacking> {
-    let has = |schema: &str, right: &str| {
-        [right, "ALL PRIVILEGES"].iter().any(|right| has.contains(&(schema.to_owned(), (*right).to_owned())))
+    let has = |schema: &str, privilege: &str| {
+        [privilege, "ALL PRIVILEGES"]
+            .iter()
+            .any(|privilege| has.contains(&(schema.to_owned(), (*privilege).to_owned())))
     };
-    let rights = if product == Product::Mysql { OF_MYSQL } else { OF_MARIADB };
-    let by_super = |right: &str| {
-        let split = right.ends_with("ADMIN") || right.ends_with("MONITOR");
+    let privileges = if product == Product::Mysql { OF_MYSQL } else { OF_MARIADB };
+    let by_super = |privilege: &str| {
+        let split = privilege.ends_with("ADMIN") || privilege.ends_with("MONITOR");
         product == Product::Mariadb && version < SUPER_IS_LESS_SINCE && split && has("", "SUPER")
     };
-    // MariaDB grants this right by either name, and lists it by the old one.
-    let listed = |right: &str| has("", right) || (right == "REPLICA MONITOR" && has("", "SLAVE MONITOR"));
-    let global = rights.into_iter().filter(|(right, _)| !listed(right) && !by_super(right));
+    // MariaDB grants this privilege by either name, and lists it by the old name.
+    let listed =
+        |privilege: &str| has("", privilege) || (privilege == "REPLICA MONITOR" && has("", "SLAVE MONITOR"));
+    let global = privileges.into_iter().filter(|(privilege, _)| !listed(privilege) && !by_super(privilege));
     let mut lacking: Vec<Lacking> = global
-        .map(|(right, what)| Lacking {
+        .map(|(privilege, what)| Lacking {
             what: what.to_owned(),
-            grant: format!("GRANT {right} ON *.* TO {user};"),
+            grant: format!("GRANT {privilege} ON *.* TO {user};"),
         })
         .collect();
-    if ON_RECORD.iter().any(|right| !has("", right) && !has("pointsman", right)) {
-        let rights = ON_RECORD.join(", ");
+    if ON_RECORD.iter().any(|privilege| !has("", privilege) && !has("pointsman", privilege)) {
+        let privileges = ON_RECORD.join(", ");
         lacking.push(Lacking {
-            what: "write down what it does".to_owned(),
-            grant: format!("GRANT {rights} ON pointsman.* TO {user};"),
+            what: "write the fence record".to_owned(),
+            grant: format!("GRANT {privileges} ON pointsman.* TO {user};"),
         });
     }
     if product == Product::Mysql && !has("", "SELECT") && !has("performance_schema", "SELECT") {
         lacking.push(Lacking {
-            what: "see whether a server comes back read-only".to_owned(),
+            what: "see whether a server restarts read-only".to_owned(),
             grant: format!("GRANT SELECT ON performance_schema.* TO {user};"),
         });
     }
@@ -115,14 +118,15 @@ mod tests {
     use super::*;
 
     fn grants(product: Product, version: (u32, u32, u32), has: &[(&str, &str)]) -> Vec<String> {
-        let has = has.iter().map(|(schema, right)| ((*schema).to_owned(), (*right).to_owned())).collect();
+        let has =
+            has.iter().map(|(schema, privilege)| ((*schema).to_owned(), (*privilege).to_owned())).collect();
         missing(product, version, &has, "`p`@`%`").into_iter().map(|lacking| lacking.grant).collect()
     }
 
     #[test]
     fn names_what_is_missing_with_the_statement_that_grants_it() {
-        let record = ON_RECORD.map(|right| ("pointsman", right));
-        let mut all: Vec<_> = OF_MARIADB.map(|(right, _)| ("", right)).into();
+        let record = ON_RECORD.map(|privilege| ("pointsman", privilege));
+        let mut all: Vec<_> = OF_MARIADB.map(|(privilege, _)| ("", privilege)).into();
         all.extend(record);
         let new = (11, 4, 2);
         assert_eq!(grants(Product::Mariadb, new, &all), Vec::<String>::new());
@@ -130,7 +134,7 @@ mod tests {
         let by_super = [&[("", "SUPER"), ("", "RELOAD"), ("", "PROCESS")], &record[..]].concat();
         assert_eq!(grants(Product::Mariadb, (10, 6, 12), &by_super), Vec::<String>::new());
         assert_eq!(grants(Product::Mariadb, new, &by_super).len(), 4);
-        let mut all: Vec<_> = OF_MYSQL.map(|(right, _)| ("", right)).into();
+        let mut all: Vec<_> = OF_MYSQL.map(|(privilege, _)| ("", privilege)).into();
         all.push(("performance_schema", "SELECT"));
         assert_eq!(
             grants(Product::Mysql, (8, 0, 36), &all),
