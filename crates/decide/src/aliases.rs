@@ -30,6 +30,7 @@ use pointsman_wire::{Name, RecordType};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::alias_state::AliasState;
 use super::journal::Outbox;
 use super::{Setup, Traffic};
 
@@ -91,36 +92,6 @@ impl Lookup {
         match &self.families {
             [Resolved::Addresses(..), _] | [_, Resolved::Addresses(..)] => None,
             [Resolved::Nothing(why) | Resolved::Unknown(why), _] => Some(why),
-        }
-    }
-}
-
-/// How an alias target stands.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AliasState {
-    /// No address was found yet.
-    #[default]
-    Unresolved,
-    /// Its addresses are answered.
-    Current,
-    /// Nobody says what its addresses are, and those that were known are older than their TTL. They are answered.
-    Stale,
-    /// It has no address any more.
-    Gone,
-}
-
-impl AliasState {
-    /// All values.
-    pub const ALL: [AliasState; 4] = [Self::Unresolved, Self::Current, Self::Stale, Self::Gone];
-
-    /// The word for it in metrics, logs and output.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Unresolved => "unresolved",
-            Self::Current => "current",
-            Self::Stale => "stale",
-            Self::Gone => "gone",
         }
     }
 }

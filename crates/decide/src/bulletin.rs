@@ -1,13 +1,15 @@
 //! What other tasks have found out, kept only so that status requests can show it. No decision depends on it.
 
+mod daemon;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_base::{Now, Timestamp};
+use pointsman_base::Timestamp;
 use pointsman_sign::ZoneView;
 use pointsman_wire::Name;
 use pointsman_workflow::Readiness;
 
-use super::{Daemon, Setup, view};
+use super::Setup;
 
 #[derive(Debug, Default)]
 pub(super) struct Bulletin {
@@ -29,53 +31,5 @@ impl Bulletin {
         let known: BTreeSet<&str> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
         self.readiness.extend(readiness.into_iter().map(|of| (of.workflow.clone(), of)));
         self.readiness.retain(|workflow, _| known.contains(workflow.as_str()));
-    }
-}
-
-impl Daemon {
-    /// Keeps the results of testing some workflows, in place of their earlier ones.
-    pub fn note_readiness(&mut self, readiness: Vec<Readiness>) {
-        self.bulletin.note_readiness(readiness, &self.setup);
-    }
-
-    /// Keeps the state of the keys of signed zones.
-    pub fn show_keys(&mut self, zones: Vec<ZoneView>) {
-        self.bulletin.signed_zones = zones;
-    }
-
-    /// The state of the keys of signed zones.
-    pub fn signed_zones(&self) -> &[ZoneView] {
-        &self.bulletin.signed_zones
-    }
-
-    /// Notes the result of a reload: of one zone, or with `None` of the whole configuration. `trouble`: why it was
-    /// refused.
-    pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, now: Now) {
-        let refused = &mut self.bulletin.refused_reloads;
-        match trouble {
-            Some(why) => drop(refused.insert(zone, (now.wall, why))),
-            // A full reload has read each zone as well.
-            None if zone.is_none() => refused.clear(),
-            None => drop(refused.remove(&zone)),
-        }
-    }
-
-    /// Reloads that were refused, so that what is on disk is not in use.
-    pub fn refused_reloads(&self) -> impl Iterator<Item = view::RefusedReload> {
-        self.bulletin.refused_reloads.iter().map(|(zone, (since, why))| view::RefusedReload {
-            zone: zone.as_ref().map(ToString::to_string),
-            since: *since,
-            why: why.clone(),
-        })
-    }
-
-    /// Notes why newer data on where clients are cannot be loaded; `None`: the newest are in use.
-    pub fn geo_in_trouble(&mut self, why: Option<String>) {
-        self.bulletin.geo_trouble = why;
-    }
-
-    /// Why newer data on where clients are cannot be loaded; `None` if they were.
-    pub fn geo_trouble(&self) -> Option<&str> {
-        self.bulletin.geo_trouble.as_deref()
     }
 }

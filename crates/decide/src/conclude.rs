@@ -1,6 +1,6 @@
 //! Decides once for all inputs since the last conclusion, and reports what happened.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pointsman_base::{Index, Mono, Now, RegionId, ServiceId};
@@ -309,9 +309,4 @@ fn differs(known: Option<&Known>, kept: Option<&Known>) -> bool {
         }
         (known, kept) => known.is_some() != kept.is_some(),
     }
-}
-
-pub(super) fn shares_words(shares: &BTreeMap<String, u32>) -> String {
-    let parts: Vec<_> = shares.iter().map(|(region, share)| format!("{region} {share}")).collect();
-    parts.join(", ")
 }

@@ -31,16 +31,18 @@
 //! - Step 3, by a caller that only wants the table, such as `pointsman query`. What happened then waits for the next
 //!   aftermath; until then nothing is written, and no stage of a workflow begins.
 
+mod reload;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pointsman_base::{Expiry, Mono, Named, Now, RegionId, ServiceId, Timestamp};
+use pointsman_base::{Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_cluster::Round;
 use pointsman_config::Config;
 use pointsman_health::{EarlyProbe, Sample};
 use pointsman_region::{Duty, Known, Override};
 use pointsman_sign::{SharedKeys, ZoneKeys};
-use pointsman_table::{Image, Signed, Table};
+use pointsman_table::{Signed, Table};
 use pointsman_wire::Name;
 use pointsman_workflow::{
     Call, DatabaseRole, Engine, ExecutionView, Heard, Op, Outcome, Receipt, Refusal, Replayed,
@@ -51,15 +53,16 @@ use serde_json::Value;
 use super::aliases::{Aliases, Changed, Lookup};
 use super::arming::Arming;
 use super::bulletin::Bulletin;
-use super::dial_book::{DialBook, StoredDial, displaced, is_unusable};
+use super::dial_book::{DialBook, StoredDial};
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
 use super::notices::Notices;
+use super::order::Off;
 use super::oversight::Oversight;
 use super::positions::Positions;
 use super::publisher::Publisher;
 use super::seen::Nodes;
-use super::sense::{Change, place_name};
+use super::sense::Change;
 use super::sites::{SharedWork, Sites, Ticket};
 use super::traffic::Moved;
 use super::updates::Ledger;
@@ -133,14 +136,6 @@ pub enum OrderResult {
     Later(Receipt),
     /// Another site carries the order out; the answer follows in [`SharedWork::answers`] under this key.
     Asked(String),
-}
-
-/// An operator's order that keeps workflows from starting and going on.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Off {
-    pub(super) owner: String,
-    pub(super) reason: String,
-    pub(super) expires: Expiry,
 }
 
 /// The daemon's whole state, and everything that decides from it.
@@ -485,127 +480,6 @@ impl Daemon {
     pub fn stop(&mut self) {
         self.stopping = true;
         self.publisher.zones.seal(&mut self.outbox);
-    }
-
-    /// Why another configuration must be refused: it would move clients that a dial has placed, for example to the
-    /// first region of a policy, whose database may no longer be the writer.
-    pub fn stranded(&self, new: &Config) -> Option<String> {
-        displaced(&self.setup.config, new, |service| self.traffic.dial(service))
-    }
-
-    /// Gives services the dials that were stored for their DNS names, and stores each dial with its present names.
-    fn inherit_dials(&mut self, dials: &DialBook) {
-        let config = Arc::clone(&self.setup.config);
-        for service in config.services.ids() {
-            let Some(StoredDial { dial: Some(dial), left, .. }) = dials.applying_to(&config, service) else {
-                continue;
-            };
-            if !is_unusable(&config, service, dial) {
-                self.traffic.take_over(&config, service, Some(dial.clone()), left.clone());
-            }
-            let stored = dials.get(config.services.name(service)).map(|stored| (&stored.dial, &stored.names));
-            let ServiceMemory { dial, names, .. } = self.traffic.memory(&config, service);
-            if stored != Some((&dial, &names)) {
-                self.keep_service(service);
-            }
-        }
-    }
-
-    /// Warnings for the operator who reloads zones: files that have changed under a serial that is not newer.
-    pub fn stale_zones(&self, new: &Setup) -> Vec<String> {
-        self.publisher.zones.stale(new).collect()
-    }
-
-    /// Takes over another configuration. Regions, services, checks and triggers of the same name keep their state.
-    pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
-        let image = Arc::clone(&setup.image);
-        self.reconfigure_with(setup, &image, words);
-    }
-
-    /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones are compiled here.
-    pub fn reconfigure_with(&mut self, setup: Arc<Setup>, image: &Arc<Image>, words: String) {
-        let image = image.with_updates(self.updates.stored());
-        let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
-        self.park(&old, &new);
-        let mut dials = local_dials(&self.parked);
-        for service in old.services.ids().filter(|service| self.traffic.ordered(*service).0.is_some()) {
-            let ServiceMemory { dial, left, names, .. } = self.traffic.memory(&old, service);
-            dials.set(old.services.name(service), Some(StoredDial { dial, left, at: None, names }));
-        }
-        let parked = &self.parked;
-        self.senses = self.senses.reconfigured(
-            &old,
-            &new,
-            |region| value(parked, StateKey::Region(region)),
-            |place| value(parked, StateKey::Place(place)),
-        );
-        self.traffic = self.traffic.reconfigured(
-            &old,
-            &new,
-            |region| value(parked, StateKey::Override(region)),
-            |service| value(parked, StateKey::Service(service)),
-        );
-        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
-        self.triggers.reconfigure(&self.setup, &setup);
-        self.writers.reconfigure(&setup);
-        self.duties = new.regions.map(|id, _| {
-            old.regions.id(new.regions.name(id)).map_or(Duty::Active, |before| self.duties[before])
-        });
-        self.kept = new.regions.map(|id, _| self.senses.regions[id].known().cloned());
-        self.kept_places = kept_places(&self.senses);
-        self.aliases.reconfigured(&setup, &image);
-        self.publisher.reconfigured(&setup, image, self.storeless.is_some(), &mut self.events);
-        self.outside.nameless = self.aliases.gone();
-        self.oversight.reconfigure(&setup);
-        if let Some(sites) = &mut self.sites {
-            sites.reconfigured(&setup);
-        }
-        self.setup = setup;
-        self.inherit_dials(&dials);
-        self.geo_in_trouble(None);
-        self.notices.stale = true;
-        self.events.push(Event::Reloaded { words });
-    }
-
-    /// Takes over new data on where clients are, under the same configuration. Only answers change.
-    pub fn relocate(&mut self, setup: Arc<Setup>, words: String) {
-        debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
-        self.setup = setup;
-        self.traffic.relocated(&self.setup.config);
-        self.geo_in_trouble(None);
-        self.publisher.forget_answers();
-        self.events.push(Event::Relocated { words });
-    }
-
-    /// Keeps the state of regions and services that a new configuration does not have, as the store does. If a later
-    /// configuration brings them back, they must not begin anew.
-    fn park(&mut self, old: &Config, new: &Config) {
-        let mut park = |key: StateKey<'_>, value: serde_json::Result<Value>| {
-            self.parked.insert(key.to_string(), value.expect("keys are texts and numbers are finite"));
-        };
-        for region in old.regions.ids() {
-            let name = old.regions.name(region);
-            if new.regions.id(name).is_some() {
-                continue;
-            }
-            if let Some(known) = self.senses.regions[region].known() {
-                park(StateKey::Region(name), serde_json::to_value(known));
-            }
-            if let Some(word) = self.traffic.override_of(region) {
-                park(StateKey::Override(name), serde_json::to_value(word));
-            }
-        }
-        for (&(service, region), state) in &self.senses.places {
-            let place = place_name(old, service, region);
-            let stays = !is_unknown_to(new, StateKey::Place(&place));
-            if let Some(known) = state.known().filter(|_| !stays) {
-                park(StateKey::Place(&place), serde_json::to_value(known));
-            }
-        }
-        for service in old.services.ids().filter(|id| new.services.id(old.services.name(*id)).is_none()) {
-            let memory = self.traffic.memory(old, service);
-            park(StateKey::Service(old.services.name(service)), serde_json::to_value(memory));
-        }
     }
 }
 

@@ -11,9 +11,9 @@ use pointsman_region::Dial;
 use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
 
 use super::command::command;
-use super::conclude::shares_words;
 use super::daemon::Daemon;
 use super::obey::DialRefused;
+use super::text::shares_words;
 use super::trigger::target_objection;
 use super::{EvenIf, Guard, OrderKind};
 

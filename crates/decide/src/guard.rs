@@ -9,8 +9,8 @@ use pointsman_health::Verdict;
 use pointsman_region::{OverrideKind, UNKNOWN};
 use pointsman_workflow::{Contradiction, DatabaseRole, Op, Plan, StageState, StageView, Subject, Word};
 
-use super::admit::{Objection, Obstacle};
 use super::command::command;
+use super::objection::{Objection, Obstacle};
 use super::state_view::StateView;
 use super::trigger::target_objection;
 use super::{Guard, OrderKind};

@@ -12,8 +12,7 @@ use pointsman_workflow::{Entry, ExecutionView, Record};
 use serde_json::Value;
 
 use super::Event;
-use super::publisher::CEILING;
-use super::zones;
+use super::keys::{CEILING, ZONES};
 
 /// The most facts that wait; the workflow engine's records are not counted.
 const WAITING_MAX: usize = 20_000;
@@ -22,7 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Whether a state key holds the highest table generation or zone serial that may have been published.
 fn is_bound(key: &str) -> bool {
-    key == CEILING || key.starts_with(zones::KEY)
+    key == CEILING || key.starts_with(ZONES)
 }
 
 /// State keys and their new values; `None` removes a key.

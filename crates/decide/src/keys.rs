@@ -2,16 +2,8 @@
 
 use std::fmt;
 
-use pointsman_region::{Known, Override};
-use serde::de::DeserializeOwned;
-
-use super::ServiceMemory;
-use super::arming::Ahead;
-use super::daemon::Off;
-use super::dial_book::StoredDial;
-use super::sites::{Lineage, Stamp};
-use super::updates::{SETS, ZoneHead, read_set};
-use super::zones::SharedVersion;
+/// Prefix of the state keys of record sets.
+pub(super) const SETS: &str = "records/";
 
 /// A key of the stored state. The texts are names of regions, services, clusters or zones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,31 +88,6 @@ impl<'a> StateKey<'a> {
     pub(super) fn shared(self) -> String {
         format!("state/{self}")
     }
-
-    /// Checks that this release can read a value. Taking an unreadable value for a missing one would end a drain or
-    /// a dial. Only what this site measures again within seconds is not checked.
-    ///
-    /// # Errors
-    /// What is wrong with the value.
-    pub(super) fn check(self, text: &str, is_shared: bool) -> Result<(), serde_json::Error> {
-        fn is<T: DeserializeOwned>(text: &str) -> Result<(), serde_json::Error> {
-            serde_json::from_str::<T>(text).map(drop)
-        }
-        match self {
-            Self::Health(_) => is::<Known>(text),
-            Self::Override(_) => is::<Override>(text),
-            Self::Service(_) => is::<ServiceMemory>(text),
-            Self::Dial(_) => is::<StoredDial>(text),
-            Self::Automation => is::<Off>(text),
-            Self::Ordered(_) => is::<Stamp>(text),
-            Self::Update(_) => is::<ZoneHead>(text),
-            Self::Records(set) => read_set(set, Some(text)).map(drop).map_err(serde::de::Error::custom),
-            Self::Zone(_) if is_shared => is::<SharedVersion>(text),
-            Self::Ahead => is::<Ahead>(text),
-            Self::Lineage => is::<Lineage>(text),
-            _ => Ok(()),
-        }
-    }
 }
 
 impl fmt::Display for StateKey<'_> {
@@ -151,6 +118,12 @@ impl fmt::Display for StateKey<'_> {
         write!(f, "{prefix}{name}")
     }
 }
+
+/// The key of the state value that holds the highest reserved table generation.
+pub(super) const CEILING: &str = "table/ceiling";
+
+/// Prefix of the state keys of zone versions; the zone's name follows.
+pub(super) const ZONES: &str = "zone/";
 
 #[cfg(test)]
 mod tests {

@@ -9,9 +9,10 @@ use pointsman_config::SwitchedBy;
 use pointsman_workflow::{Wish, Workflow};
 use serde::{Deserialize, Serialize};
 
-use super::admit::{Initiator, Obstacle};
+use super::admit::Initiator;
 use super::command::command;
 use super::daemon::Daemon;
+use super::objection::Obstacle;
 use super::state_view::StateView;
 use super::{EvenIf, OrderKind};
 

@@ -1,10 +1,19 @@
-//! Everything that the daemon decides, as one fold over its inputs and the present time.
+//! Everything that the daemon decides, as a state machine: inputs and the current time go in, and routing tables, calls
+//! to agents and writes to the store come out.
+//!
+//! Invariants:
+//! - The crate performs no I/O, never waits and reads no clock, so the simulators run the same code as the daemon.
+//! - DNS answers follow health even while the store fails. Workflows act only on what is stored.
+//! - Every start of a workflow, automatic or manual, passes the same guards (`admit`).
+//! - Among sites that share a store, only the leader runs workflows and writes shared state.
 //!
 //! `sense` turns samples into flips, `traffic` turns flips and operators' orders into choices, `trigger` starts
-//! workflows, `daemon` puts them together with the workflow engine and the table, and `view` shows the state. Nothing
-//! here waits, and nothing here has a clock. The head of `daemon` says in which order its methods are called.
+//! workflows, `daemon` combines them with the workflow engine and the table, and `view` shows the state. The module
+//! documentation of `daemon` gives the order in which its methods are called. A submodule named `daemon` holds the
+//! methods of [`Daemon`] that use its parent's state.
 
 mod admit;
+mod alias_state;
 mod aliases;
 mod arming;
 mod bulletin;
@@ -22,6 +31,7 @@ mod journal;
 mod keys;
 mod leave;
 mod notices;
+mod objection;
 mod order;
 mod obey;
 pub mod oversight;
@@ -37,7 +47,9 @@ mod sites;
 mod show;
 mod stall;
 mod state_view;
+mod stored_values;
 mod switchover;
+mod text;
 mod traffic;
 mod trigger;
 mod undo;
@@ -47,26 +59,26 @@ mod watch;
 mod writer;
 mod zones;
 
-pub use aliases::{AliasState, AliasView, Lookup, Resolved};
+pub use alias_state::AliasState;
+pub use aliases::{AliasView, Lookup, Resolved};
 pub use arming::Ahead;
 pub use command::command;
 pub use daemon::{Aftermath, Daemon, Effects, OrderResult, Restored};
 pub use event::{Answer, Event, SitesEvent};
 pub use journal::Write;
 pub use leave::WayOut;
-pub use order::{EvenIf, Guard, OVERRIDE_SPAN_MAX, Order, OrderKind};
+use order::OVERRIDE_SPAN_MAX;
+pub use order::{EvenIf, Guard, Order, OrderKind};
 pub use ready::{Prospect, ReadinessBasis};
 pub use report::{Report, Step, Written, report, report_begins};
 pub use sense::{Change, GroupState, HealthTracker};
 pub use setup::{Setup, in_place_of_refused};
 pub use sites::{
-    Attempt, Campaign, Changes, Feed, Head, Interruption, KeyChange, Leader, LeaderWrite, SharedEvent,
-    SharedWork, Sighting, SiteReport, StoreUsage, Ticket, spare_sites,
+    Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Head, Interruption, KeyChange, Leader,
+    LeaderWrite, SharedEvent, SharedJournal, SharedWork, StoreMode, StoreUsage, Ticket, convert, spare_sites,
 };
-pub use sites::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
-pub use stall::StallView;
 pub use traffic::{Moved, Outside, ServiceMemory, Traffic};
-pub use trigger::{TriggerState, objection, target_objection};
+use trigger::TriggerState;
 pub use updates::{
     Amended, Amendment, Compiled, INLINE_NAMES_MAX, conflicts, overridden, read_updates, write_updates,
     zone_text,

@@ -12,9 +12,10 @@ use pointsman_wire::{Name, Rcode};
 use pointsman_workflow::{By, Cause, DialOp, Plan, Wish, quoted};
 
 use super::admit::Initiator;
-use super::conclude::shares_words;
-use super::daemon::{Daemon, Off, OrderResult};
+use super::daemon::{Daemon, OrderResult};
 use super::keys::StateKey;
+use super::order::Off;
+use super::text::shares_words;
 use super::{Event, OVERRIDE_SPAN_MAX, Order, OrderKind};
 
 impl Daemon {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::Timestamp;
+use pointsman_base::{Expiry, Timestamp};
 use pointsman_region::OverrideKind;
 use pointsman_sign::SharedKeys;
 use pointsman_workflow::{ExecutionId, ObligationId, Subject, Word};
@@ -213,7 +213,7 @@ impl OrderKind {
     }
 
     /// Whether the order overrides a guard.
-    pub fn overrides(&self, guard: Guard) -> bool {
+    pub(crate) fn overrides(&self, guard: Guard) -> bool {
         self.clone().flag(guard).is_some_and(|flag| *flag)
     }
 
@@ -245,7 +245,15 @@ impl OrderKind {
 
 /// The longest time for which an operator can drain, force or hold a region, or switch automation off: an order that
 /// has been forgotten must not bind for ever (AWS ARC's zonal shifts end after three days).
-pub const OVERRIDE_SPAN_MAX: std::time::Duration = std::time::Duration::from_secs(72 * 3600);
+pub(crate) const OVERRIDE_SPAN_MAX: std::time::Duration = std::time::Duration::from_secs(72 * 3600);
+
+/// An operator's order that keeps workflows from starting and going on.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Off {
+    pub(super) owner: String,
+    pub(super) reason: String,
+    pub(super) expires: Expiry,
+}
 
 #[cfg(test)]
 mod tests {

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::aliases::{Aliases, Given};
 use super::journal::Outbox;
+use super::keys::CEILING;
 use super::traffic::Moved;
 use super::updates::{Compiled, conflicts};
 use super::zones::ZoneKeeper;
@@ -22,8 +23,6 @@ use super::{Event, Setup, Traffic};
 
 /// Table generations are reserved in the store this many at a time: one write for many tables.
 const GENERATIONS_RESERVED: u64 = 1000;
-/// The key of the state value that holds the [`Ceiling`].
-pub(super) const CEILING: &str = "table/ceiling";
 
 /// The highest table generation that a process has reserved in the store. A later process assumes that each process
 /// between them has reserved as many again, because that one may have been killed before the store had it.

@@ -7,7 +7,8 @@ use pointsman_base::Now;
 use pointsman_config::WorkflowUse;
 use pointsman_workflow::{DatabaseRole, Finding, Plan, Readiness, Wish, Workflow};
 
-use super::admit::{Initiator, Obstacle};
+use super::admit::Initiator;
+use super::objection::Obstacle;
 use super::{Daemon, Guard};
 
 /// What a workflow would do if it started now.

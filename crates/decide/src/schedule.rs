@@ -7,8 +7,7 @@ use pointsman_base::Timestamp;
 use pointsman_config::{Mode, Scheduled, WorkflowUse};
 
 use super::daemon::Daemon;
-use super::show::moment;
-use super::switchover::PATRONI;
+use super::text::moment;
 use super::{EvenIf, Order, OrderKind};
 
 /// How late something may still begin, for example because the machine was suspended.
@@ -105,6 +104,9 @@ pub(super) fn is_due(first: Timestamp, every: Duration, after: Timestamp, now: T
     };
     passed(now).is_some() && passed(now) != passed(after)
 }
+
+/// The owner of the orders that send clients to a writer which Patroni has moved.
+pub(super) const PATRONI: &str = "patroni";
 
 #[cfg(test)]
 mod tests {

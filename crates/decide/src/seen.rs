@@ -1,18 +1,15 @@
 //! Collects the facts that workflow executions wait for: health of regions, roles of database nodes, and answers of
 //! services.
 
+mod daemon;
+
 use std::collections::BTreeMap;
 
 use pointsman_base::{Now, RegionId};
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView, Round};
 use pointsman_config::{Config, SystemFamily};
-use pointsman_region::UNKNOWN;
-use pointsman_workflow::{
-    ExecutionView, Moved, NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService, headline,
-};
+use pointsman_workflow::{NodeRole, SeenDatabase, SeenNode};
 use serde_json::Value;
-
-use super::Daemon;
 
 /// Prefix of the state keys that hold the roles of database nodes; the cluster's name follows.
 const KEY: &str = "nodes/";
@@ -109,58 +106,5 @@ pub(super) fn role(view: &NodeView) -> NodeRole {
         },
         NodeView::Refused(_) => NodeRole::Refuses,
         _ => NodeRole::Silent,
-    }
-}
-
-impl Daemon {
-    /// Hands the engine the facts that its executions wait for.
-    pub(super) fn show_engine(&mut self, now: Now) {
-        self.note_who_serves();
-        if self.engine.wants_to_see() {
-            let services: Vec<String> = self.engine.dials().map(str::to_owned).collect();
-            let seen = self.seen(services.iter().map(String::as_str));
-            self.engine.look(seen, now.mono);
-        }
-    }
-
-    /// Adds a headline to each execution that says how things are right now.
-    pub(super) fn show_what_is_so(&self, views: &mut [ExecutionView]) {
-        let moves = views.iter().flat_map(|view| &view.moves);
-        let services = moves.filter_map(|each| match &each.what {
-            Moved::Service(name) => Some(name.as_str()),
-            Moved::Database(_) => None,
-        });
-        let seen = self.seen(services);
-        for view in views.iter_mut() {
-            view.headline = headline(view, &seen);
-        }
-        self.show_losses(views);
-    }
-
-    /// The present facts about every region, every database, and these services.
-    pub(super) fn seen<'a>(&self, services: impl IntoIterator<Item = &'a str>) -> Seen {
-        let config = &self.setup.config;
-        let regions = config.regions.ids().filter_map(|id| {
-            let state = &self.senses.regions[id];
-            let known = state.known().filter(|_| state.measured() && state.unknown_since().is_none())?;
-            let wavers = self.senses.mends(config, id) || self.senses.may_be_deaf(id);
-            let (health, since, episode) = (known.health, known.since, known.episode);
-            Some((config.regions.name(id).to_string(), SeenRegion { health, since, episode, wavers }))
-        });
-        let seen = |node: &SeenNode| node.seen != Default::default();
-        let databases = self.nodes.databases.iter().filter(|(_, database)| database.nodes.values().all(seen));
-        let services = services.into_iter().filter_map(|name| {
-            let id = config.services.id(name)?;
-            let outcome = self.traffic.choice(id)?.outcome(UNKNOWN)?;
-            let regions = outcome.pick.regions();
-            let regions = regions.into_iter().map(|region| config.regions.name(region).to_string());
-            let dialled_by = self.traffic.dial(id).map(|dial| dial.by.clone());
-            Some((name.to_owned(), SeenService { regions: regions.collect(), dialled_by }))
-        });
-        Seen {
-            regions: regions.collect(),
-            databases: databases.map(|(name, database)| (name.clone(), database.clone())).collect(),
-            services: services.collect(),
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! Turns samples and rounds into verdicts of checks, standings of groups, and flips of regions.
 
 mod early_probes;
+mod probe_queue;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use pointsman_region::{
     breaks_in, mends_in,
 };
 
-use self::early_probes::EarlyProbes;
+use self::probe_queue::EarlyProbes;
 
 /// What this site has measured, and what follows from it for checks, groups and regions.
 #[derive(Clone, Debug)]
@@ -203,7 +204,7 @@ impl HealthTracker {
 
     /// Goes on under a new configuration; what has the same name keeps its state. `known` and `placed`: the stored
     /// health of regions and places that the old configuration did not have.
-    pub fn reconfigured(
+    pub(crate) fn reconfigured(
         &self,
         old: &Config,
         new: &Config,
@@ -347,7 +348,7 @@ impl HealthTracker {
 
     /// Whether this site itself may be cut off: a target was silent twice in a row, and nothing shows yet whether that
     /// counts. A check outside this region that has failed before says nothing: it may be silent for ever.
-    pub fn may_be_deaf(&self, region: RegionId) -> bool {
+    pub(crate) fn may_be_deaf(&self, region: RegionId) -> bool {
         self.self_check.pending().any(|(check, pending)| {
             let counts = self.owners[check] == Some(region) || self.checks[check].verdict() != Verdict::Fail;
             counts && pending > 1
@@ -470,7 +471,7 @@ impl HealthTracker {
     }
 
     /// Whether a region may be recovering: the newest results of one of its failed checks contradict the failure.
-    pub fn mends(&self, config: &Config, region: RegionId) -> bool {
+    pub(crate) fn mends(&self, config: &Config, region: RegionId) -> bool {
         let mut checks = config.regions[region].layers.values().flat_map(LayerChecks::deciding);
         checks.any(|check| {
             let check = &self.checks[check];
@@ -504,12 +505,12 @@ impl HealthTracker {
     }
 
     /// The shortest time in which a region's health could change, if every coming result contradicted it.
-    pub fn could_change_in(&self, region: RegionId) -> Duration {
+    pub(crate) fn could_change_in(&self, region: RegionId) -> Duration {
         self.spans[region]
     }
 
     /// The same for a service's own layers in a region; `None` if it has none there.
-    pub fn place_could_change_in(
+    pub(crate) fn place_could_change_in(
         &self,
         config: &Config,
         service: ServiceId,
@@ -568,6 +569,6 @@ fn places(
 }
 
 /// The name under which a service's place in a region is stored.
-pub fn place_name(config: &Config, service: ServiceId, region: RegionId) -> String {
+pub(crate) fn place_name(config: &Config, service: ServiceId, region: RegionId) -> String {
     format!("{}/{}", config.services.name(service), config.regions.name(region))
 }

@@ -4,18 +4,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::pointsman_transfer as transfer;
 use pointsman_base::{Diagnostics, Index as _, SecretRef, ServiceId, show_span};
 use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
 use pointsman_geo::World;
 use pointsman_region::{Audience, Guarantee, Waits, guarantee};
 use pointsman_sign::ZoneKeys;
 use pointsman_table::{Change, DnsRuntime, Image, Viewers};
-use pointsman_transfer::{self as transfer, TsigKeys};
+use pointsman_transfer::{TsigKeys, digest as sum};
 use pointsman_update::Evaluate;
 use pointsman_wire::Name;
 use pointsman_workflow::Workflow;
-
-use super::zones::digest;
 
 /// A configuration with its zones and workflows. Immutable; a reload makes another.
 #[derive(Clone, Debug)]
@@ -295,4 +294,16 @@ impl Setup {
         }
         diagnostics
     }
+}
+
+/// The digest of the records of a zone's file without its SOA record: the sum of their hashes, so that their order
+/// does not matter.
+pub(super) fn digest(image: &Image, number: u16) -> u64 {
+    let (mut walk, mut records, mut digest) = (image.contents(number), Vec::new(), 0u64);
+    while let Some(node) = walk.next(image) {
+        records.clear();
+        node.push_records(&mut records);
+        digest = digest.wrapping_add(sum(&records));
+    }
+    digest
 }

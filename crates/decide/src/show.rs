@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{
-    Diagnostics, Generation, Health, Mono, Now, Prefix, ServiceId, Timestamp, listed, show_span,
-};
+use pointsman_base::{Diagnostics, Generation, Health, Mono, Now, Prefix, ServiceId, listed, show_span};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::Duty;
 use pointsman_table::{Answers, Found, Image, Node, Table};
@@ -16,6 +14,7 @@ use pointsman_workflow::{Call, ExecutionView, ObligationView};
 use serde_json::Value;
 
 use super::daemon::Daemon;
+use super::text::moment;
 use super::trigger::TriggerState;
 use super::watch::Watch;
 use super::{AliasView, HealthTracker, Setup, Traffic, view};
@@ -418,11 +417,6 @@ fn without_regions(name: &Name, rule: String, ttl: u32) -> view::ServiceView {
         blind: None,
         decided_by: None,
     }
-}
-
-/// A time as shown to operators.
-pub(super) fn moment(at: Timestamp) -> String {
-    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
 fn round_up(span: Duration) -> Duration {

@@ -8,13 +8,14 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
 use pointsman_config::{Mode, SwitchedBy};
 use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
-use serde::{Deserialize, Serialize};
 
-use super::admit::{Initiator, Obstacle, overriding_all};
+use super::admit::Initiator;
 use super::event::SitesEvent;
+use super::objection::{Obstacle, overriding_all};
 use super::sites::trigger_name;
 use super::trigger::TriggerState;
-use super::watch::{TOLD_AFTER, Watch};
+use super::view::StallView;
+use super::watch::{Outage, TOLD_AFTER, Watch};
 use super::{Daemon, EvenIf, Event, OrderKind, command};
 
 /// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within 10 s.
@@ -22,32 +23,6 @@ const STALLED_AFTER: Duration = Duration::from_secs(8);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a stall lasts before the channels are notified. A change of leader takes less.
 const NOTIFY_AFTER: Duration = Duration::from_secs(15);
-
-/// The loss of a trigger's region, as this site sees it.
-#[derive(Clone, Debug)]
-pub(super) struct Outage {
-    /// When it is next checked for a stall.
-    due: Mono,
-    stalled: Option<Now>,
-    /// The epoch of a leader that has been reporting the cause itself ever since the stall began.
-    reporter: Option<u64>,
-    notified: bool,
-}
-
-/// A failover that should have started and has not.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct StallView {
-    /// The workflow.
-    pub workflow: String,
-    /// The region that this site sees lost.
-    pub region: String,
-    /// Since when it counts as stalled.
-    pub since: Timestamp,
-    /// Why it has not started.
-    pub why: String,
-    /// The command that overrides the cause.
-    pub command: String,
-}
 
 impl Daemon {
     /// Updates the outages of all triggers, and reports those that begin or cease to stall.

@@ -8,7 +8,8 @@ use pointsman_config::Mode;
 use pointsman_region::RegionState;
 use pointsman_workflow::{By, Engine, Gate};
 
-use super::daemon::{Daemon, Off};
+use super::daemon::Daemon;
+use super::order::Off;
 use super::sites::Sites;
 use super::writer::Writers;
 use super::{HealthTracker, Setup, Traffic};

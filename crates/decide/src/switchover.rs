@@ -10,12 +10,10 @@ use pointsman_config::{ClusterKind, Trigger};
 use pointsman_workflow::Workflow;
 
 use super::daemon::Daemon;
-use super::schedule::is_due;
-use super::show::moment;
+use super::schedule::{PATRONI, is_due};
+use super::text::moment;
 use super::{EvenIf, Order, OrderKind};
 
-/// The owner of these orders.
-pub(super) const PATRONI: &str = "patroni";
 /// How often a start that was refused is tried again.
 const AGAIN_EVERY: Duration = Duration::from_secs(10);
 

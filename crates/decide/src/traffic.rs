@@ -126,7 +126,7 @@ impl Traffic {
 
     /// Goes on under a new configuration: dials, places and overrides are kept by name. `words` and `memory`: the
     /// stored overrides of regions, and the stored state of services, that the old configuration did not have.
-    pub fn reconfigured(
+    pub(crate) fn reconfigured(
         &self,
         old: &Config,
         new: &Config,
@@ -171,7 +171,7 @@ impl Traffic {
     }
 
     /// Takes in that clients are sorted into other classes now.
-    pub fn relocated(&mut self, config: &Config) {
+    pub(crate) fn relocated(&mut self, config: &Config) {
         for (id, state) in self.services.iter_mut() {
             if config.services[id].policy.asks_where()
                 && let Some(choice) = state.chosen.take()
@@ -256,7 +256,7 @@ impl Traffic {
     }
 
     /// What decides whether a region may serve; `None` before the first step.
-    pub fn eligibility_of(&self, region: RegionId) -> Option<&Eligibility> {
+    pub(crate) fn eligibility_of(&self, region: RegionId) -> Option<&Eligibility> {
         (region.0 as usize).lt(&self.eligibility.len()).then(|| &self.eligibility[region])
     }
 
@@ -277,7 +277,7 @@ impl Traffic {
     }
 
     /// The regions that secondary servers get for a service while it answers none, because no region is fit.
-    pub fn last_resort(&self, service: ServiceId) -> &[RegionId] {
+    pub(crate) fn last_resort(&self, service: ServiceId) -> &[RegionId] {
         &self.services[service].last_resort
     }
 
@@ -292,7 +292,7 @@ impl Traffic {
     }
 
     /// The present dial of a service, if its token is higher than this one.
-    pub fn newer_dial(&self, service: ServiceId, token: Token) -> Option<&Dial> {
+    pub(crate) fn newer_dial(&self, service: ServiceId, token: Token) -> Option<&Dial> {
         self.services[service].dial.as_ref().filter(|before| before.token > token)
     }
 
@@ -300,7 +300,7 @@ impl Traffic {
     ///
     /// # Errors
     /// The present dial, if its token is higher than that of the new one.
-    pub fn set_dial(
+    pub(crate) fn set_dial(
         &mut self,
         config: &Config,
         service: ServiceId,
@@ -332,7 +332,7 @@ impl Traffic {
     }
 
     /// The regions that have lost their place in a service.
-    pub fn out_of(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
+    pub(crate) fn out_of(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
         let out = self.services[service].members.iter().filter(|(_, member)| member.had_place_and_lost_it());
         out.map(|(region, _)| *region)
     }
@@ -379,23 +379,23 @@ impl Traffic {
     }
 
     /// What was ordered for a service: its dial, and the regions that it was dialled away from.
-    pub fn ordered(&self, service: ServiceId) -> (Option<&Dial>, &BTreeMap<String, Timestamp>) {
+    pub(crate) fn ordered(&self, service: ServiceId) -> (Option<&Dial>, &BTreeMap<String, Timestamp>) {
         let state = &self.services[service];
         (state.dial.as_ref(), &state.left)
     }
 
     /// Has [`Self::take_ordered`] report that everything may have changed.
-    pub fn order_anew(&mut self) {
+    pub(crate) fn order_anew(&mut self) {
         self.ordered = true;
     }
 
     /// Whether dials or operators' orders may have changed since the last call.
-    pub fn take_ordered(&mut self) -> bool {
+    pub(crate) fn take_ordered(&mut self) -> bool {
         std::mem::take(&mut self.ordered)
     }
 
     /// Whether a service sends clients to a region, as far as its dial decides that.
-    pub fn is_dialled_to(&self, config: &Config, service: ServiceId, region: RegionId) -> bool {
+    pub(crate) fn is_dialled_to(&self, config: &Config, service: ServiceId, region: RegionId) -> bool {
         let state = &self.services[service];
         match (config.services[service].switched_by, state.dial()) {
             (SwitchedBy::Workflow, _) => state.chosen.as_ref().is_none_or(|choice| choice.has(region)),
@@ -410,7 +410,7 @@ impl Traffic {
     }
 
     /// Forgets that services were dialled away from a region. Returns which services, and when that was.
-    pub fn forget_leaving(&mut self, region: &str) -> Vec<(ServiceId, Timestamp)> {
+    pub(crate) fn forget_leaving(&mut self, region: &str) -> Vec<(ServiceId, Timestamp)> {
         self.ordered = true;
         self.services.iter_mut().filter_map(|(id, state)| Some((id, state.left.remove(region)?))).collect()
     }
@@ -421,13 +421,13 @@ impl Traffic {
     }
 
     /// Sets the operator's order for a region, in place of an older one.
-    pub fn set_override(&mut self, region: RegionId, word: Override) {
+    pub(crate) fn set_override(&mut self, region: RegionId, word: Override) {
         self.overrides.insert(region, word);
         (self.touched, self.ordered) = (true, true);
     }
 
     /// Removes the operator's order for a region. Services that wait for failback go on waiting.
-    pub fn end_override(&mut self, region: RegionId) -> Option<Override> {
+    pub(crate) fn end_override(&mut self, region: RegionId) -> Option<Override> {
         (self.touched, self.ordered) = (true, true);
         self.overrides.remove(&region)
     }
@@ -440,7 +440,7 @@ impl Traffic {
     }
 
     /// Lets a region return to services without waiting for failback.
-    pub fn release_places(&mut self, region: RegionId) {
+    pub(crate) fn release_places(&mut self, region: RegionId) {
         for (_, state) in self.services.iter_mut() {
             if let Some(member) = state.members.get_mut(&region) {
                 member.release();
@@ -460,7 +460,7 @@ impl Traffic {
     }
 
     /// Releases the dials that have expired, and returns them.
-    pub fn end_dials(&mut self, now: impl Fn(ServiceId) -> Now) -> Vec<(ServiceId, Dial)> {
+    pub(crate) fn end_dials(&mut self, now: impl Fn(ServiceId) -> Now) -> Vec<(ServiceId, Dial)> {
         if !self.dials_end {
             return Vec::new();
         }
@@ -502,7 +502,7 @@ impl Traffic {
     }
 
     /// Services in which a region is healthy again and waits for failback.
-    pub fn held_services(&self, region: RegionId) -> impl Iterator<Item = ServiceId> + '_ {
+    pub(crate) fn held_services(&self, region: RegionId) -> impl Iterator<Item = ServiceId> + '_ {
         self.services
             .iter()
             .filter(move |(_, state)| state.members.get(&region).is_some_and(Membership::is_held))
@@ -511,7 +511,7 @@ impl Traffic {
 
     /// Services that follow health and would have no fit region left without this one, even if only for some of their
     /// clients.
-    pub fn would_empty(
+    pub(crate) fn would_empty(
         &self,
         config: &Config,
         audiences: &[Arc<Audience>],

@@ -75,7 +75,7 @@ impl TriggerState {
     }
 
     /// Whether it waits for a region that was bad when it was first measured.
-    pub fn is_of_turn_0(&self) -> bool {
+    pub(crate) fn is_of_turn_0(&self) -> bool {
         matches!(self, Self::Holding { occasion: 0, .. } | Self::Blocked { occasion: 0, .. })
     }
 
@@ -110,7 +110,7 @@ impl TriggerState {
     }
 
     /// Blocks the start, for this reason.
-    pub fn block(&mut self, why: String) {
+    pub(crate) fn block(&mut self, why: String) {
         if let Self::Holding { occasion, since } | Self::Blocked { occasion, since, .. } = *self {
             *self = Self::Blocked { occasion, since, why };
         }
@@ -154,7 +154,7 @@ impl TriggerState {
     }
 
     /// The time from now until the hold-down is over; `None` if the trigger is not holding.
-    pub fn due_in(&self, trigger: &Trigger, now: Mono) -> Option<Duration> {
+    pub(crate) fn due_in(&self, trigger: &Trigger, now: Mono) -> Option<Duration> {
         match self {
             Self::Holding { since, .. } => Some(trigger.hold.saturating_sub(now.since(*since))),
             _ => None,
@@ -183,7 +183,7 @@ fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
 }
 
 /// Why a workflow must not start for this region, as far as the region itself is the reason.
-pub fn objection(config: &Config, trigger: &Trigger, region: &RegionState) -> Option<String> {
+pub(crate) fn objection(config: &Config, trigger: &Trigger, region: &RegionState) -> Option<String> {
     let known = region.known()?;
     let flipped = config.regions.name(trigger.region);
     if !known.armed {
@@ -200,7 +200,11 @@ pub fn objection(config: &Config, trigger: &Trigger, region: &RegionState) -> Op
 
 /// Why nothing may be moved to a region; `None` if it may. The region must be known to serve at present. A degraded
 /// one will do if no healthy one is left.
-pub fn target_objection(config: &Config, target: RegionId, eligibility: &Eligibility) -> Option<String> {
+pub(crate) fn target_objection(
+    config: &Config,
+    target: RegionId,
+    eligibility: &Eligibility,
+) -> Option<String> {
     if !eligibility.held
         && (eligibility.fully_fit()
             || (eligibility.fit() && !eligibility.unmeasured && eligibility.known.is_some()))

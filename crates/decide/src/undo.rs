@@ -9,9 +9,9 @@ use pointsman_region::Dial;
 use pointsman_workflow::{Act, Call, DialOp, Dialled, Op, Outcome, Plan, Retry, UndoneDial};
 
 use super::Event;
-use super::conclude::shares_words;
 use super::daemon::Daemon;
 use super::dials::applied;
+use super::text::shares_words;
 use super::trigger::target_objection;
 
 impl Daemon {

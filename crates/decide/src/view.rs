@@ -15,7 +15,7 @@ use pointsman_workflow::Readiness;
 use serde::{Deserialize, Serialize};
 
 use super::oversight::AlertView;
-use super::{AliasView, HealthTracker, Setup, StallView, StoreUsage, Traffic};
+use super::{AliasView, HealthTracker, Setup, StoreUsage, Traffic};
 
 /// The daemon's whole state at one moment.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -575,4 +575,19 @@ fn shares(config: &Config, pick: &Pick) -> Vec<(String, Option<u32>)> {
         Pick::One(shares) => shares.iter().map(|(region, share)| (name(*region), Some(*share))).collect(),
         pick => pick.regions().into_iter().map(|region| (name(region), share(pick, region))).collect(),
     }
+}
+
+/// A failover that should have started and has not.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StallView {
+    /// The workflow.
+    pub workflow: String,
+    /// The region that this site sees lost.
+    pub region: String,
+    /// Since when it counts as stalled.
+    pub since: Timestamp,
+    /// Why it has not started.
+    pub why: String,
+    /// The command that overrides the cause.
+    pub command: String,
 }

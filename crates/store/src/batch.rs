@@ -1,7 +1,8 @@
 //! Types for writing to the store and reading from it.
 
+use ::pointsman_workflow as workflow;
 use pointsman_base::Timestamp;
-use pointsman_workflow::{self as workflow, Mark, Stamp, Thread, Token};
+use pointsman_workflow::{Mark, Stamp, Thread, Token};
 
 /// Records and changes of state that are stored together or not at all.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,7 +27,7 @@ impl Batch {
     }
 
     /// Sets a key of the state.
-    pub fn put(&mut self, key: impl Into<String>, value: &impl serde::Serialize) -> &mut Self {
+    pub(crate) fn put(&mut self, key: impl Into<String>, value: &impl serde::Serialize) -> &mut Self {
         let value = serde_json::to_string(value).expect("what is kept has texts for keys");
         self.puts.push((key.into(), Some(value)));
         self
@@ -107,4 +108,18 @@ pub fn workflow_records(replayed: &[Replayed]) -> Result<Vec<workflow::Replayed>
 /// The workflow engine's marks in the state, for [`workflow::Engine::restore`].
 pub fn marks<'a>(state: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<Mark> {
     state.into_iter().filter_map(|(key, value)| Mark::read(key, value.parse().ok()?)).collect()
+}
+
+/// The records of another journal that a restart needs.
+///
+/// They keep their indices and epochs, because execution IDs and fencing tokens consist of those. The store's own records
+/// may have the same indices, so they are renumbered to follow the imported ones, and remain as history only.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ImportedJournal {
+    /// The records with their threads, ordered by index.
+    pub records: Vec<(Record, Vec<Thread>)>,
+    /// The lowest index that the other journal has not used.
+    pub next: u64,
+    /// The store's epoch is raised to this value, which must be above the epochs of all records.
+    pub epoch: u64,
 }

@@ -1,9 +1,8 @@
 //! A change that is applied in one transaction while the store is opened, before its owner reads anything.
 
-use pointsman_workflow::Thread;
 use redb::{Database, Durability};
 
-use super::batch::{Batch, Record, Replayed};
+use super::batch::{Batch, ImportedJournal, Replayed};
 use super::tables::{Fault, Limits, Tables};
 
 /// What a store holds, for deciding whether it needs an [`Import`].
@@ -24,20 +23,6 @@ pub struct Import {
     pub puts: Vec<(String, Option<String>)>,
     /// Replaces the records that a restart reads back.
     pub journal: Option<ImportedJournal>,
-}
-
-/// The records of another journal that a restart needs.
-///
-/// They keep their indices and epochs, because execution IDs and fencing tokens consist of those. The store's own records
-/// may have the same indices, so they are renumbered to follow the imported ones, and remain as history only.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ImportedJournal {
-    /// The records with their threads, ordered by index.
-    pub records: Vec<(Record, Vec<Thread>)>,
-    /// The lowest index that the other journal has not used.
-    pub next: u64,
-    /// The store's epoch is raised to this value, which must be above the epochs of all records.
-    pub epoch: u64,
 }
 
 /// Applies an import completely or not at all.

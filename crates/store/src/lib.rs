@@ -1,5 +1,5 @@
-//! Everything that outlives the process: the journal, and the owner's state beside it, in one file. What several sites
-//! share is in etcd (`etcd`).
+//! Persistence. The embedded store keeps the journal and the daemon's state in one file. The shared store (`etcd`) holds
+//! what several sites share.
 //!
 //! ```text
 //!   owner ── append(batch) ──► queue ──► writer thread ──► one transaction, one sync ──► file
@@ -10,15 +10,17 @@
 //! the store for writing takes a new epoch first. Records are chained by their hashes, so that
 //! later changes and losses are found, with the index of the first wrong record.
 //!
-//! redb commits atomically and checks its pages. This module adds what happens after a write or a
+//! redb commits atomically and checks its pages. This crate adds what happens after a write or a
 //! sync has failed (`careful`), reading a store whose process was killed (`overlay`), and how much
 //! is kept (`tables`).
 
 mod batch;
 mod careful;
 mod chain;
+mod database;
 mod error;
 mod etcd;
+mod event;
 mod file;
 mod import;
 mod open;
@@ -30,10 +32,11 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use batch::{Batch, Entry, Record, Replayed, marks, workflow_records};
+pub use batch::{Batch, Entry, ImportedJournal, Record, Replayed, marks, workflow_records};
 pub use error::StoreError;
 pub use etcd::{Identity, SharedStore, read_shared};
-pub use import::{Contents, Import, ImportedJournal};
-pub use open::{Event, Opened, Store, Ticket};
+pub use event::{Event, Ticket};
+pub use import::{Contents, Import};
+pub use open::{Opened, Store};
 pub use reader::{Head, Reader, Verified};
-pub use tables::{RECORD_BYTES_MAX, RECORDS_MAX};
+pub use tables::RECORDS_MAX;

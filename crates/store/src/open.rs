@@ -1,62 +1,28 @@
 //! Opens the store, and provides the handle that its owner keeps.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::sync::mpsc::{SyncSender, TrySendError};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 
 use redb::{Database, StorageBackend};
 
-use super::StoreError;
 use super::batch::{Batch, Replayed};
 use super::careful::Careful;
-use super::file::{self, Disk, Lock};
+use super::database::database;
+use super::event::{Event, Ticket};
+use super::file::{Disk, Lock};
 use super::import::{Contents, Import};
 use super::reader::Reader;
 use super::tables::{Fault, Limits, RECORDS_MAX, Tables};
 use super::writer::{Job, Writer};
+use super::{StoreError, file};
 
 /// Most batches that may wait to be written.
 const QUEUE_MAX: usize = 4096;
 /// How often the file is tried when the store is opened, without a pause.
 const OPEN_TRIES: u32 = 3;
-/// Memory for the page cache, in bytes. The journal is written at its end and hardly ever read.
-const CACHE_BYTES: usize = 32 << 20;
-
-/// Identifies a batch that was handed in.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Ticket(pub u64);
-
-/// What the writer reports to the owner, from its own thread.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Event {
-    /// A batch is durable.
-    Stored {
-        /// Ticket of the batch.
-        ticket: Ticket,
-        /// The index of its first record; the others follow without gaps.
-        first: u64,
-    },
-    /// Nothing of a batch is durable, nor will be. All further batches fail too, until
-    /// [`Store::resume`] is called, so that no batch gets ahead of an earlier one. If the file's
-    /// pages are damaged, everything fails until another process opens the store.
-    Failed {
-        /// Ticket of the batch.
-        ticket: Ticket,
-        /// Reason shown to operators.
-        why: String,
-    },
-    /// The file cannot be opened again to find out whether a batch was stored. The writer keeps
-    /// trying; until it succeeds there is no answer.
-    Trouble {
-        /// Reason shown to operators.
-        why: String,
-    },
-    /// The file could be opened again.
-    Recovered,
-}
 
 /// A store that was opened for writing, with what it has kept.
 #[derive(Debug)]
@@ -225,56 +191,4 @@ pub(super) fn make(medium: impl StorageBackend, path: &Path) -> Result<(), Store
 fn unwritten(medium: &Careful, path: &Path) -> Option<StoreError> {
     let why = medium.take_refusal()?;
     Some(StoreError::Io { doing: "write to", file: path.to_owned(), why })
-}
-
-/// A database whose panics are caught.
-///
-/// Damaged pages on disk can make redb panic when it reads them. The daemon must answer DNS all the
-/// same, so panics end here. After a panic the database is not even closed: closing reads pages as
-/// well, and may wait for a lock that the panic has left behind.
-pub(super) struct Base {
-    database: Option<Database>,
-    panicked: AtomicBool,
-}
-
-impl Base {
-    /// Runs `work` on the database. Fails if it panics, or if an earlier call has panicked.
-    pub fn with<T>(&self, work: impl FnOnce(&Database) -> T) -> Result<T, String> {
-        let database = self.database.as_ref().filter(|_| !self.panicked());
-        let Some(database) = database else { return Err(DAMAGED.to_owned()) };
-        guarded(|| work(database)).inspect_err(|_| self.panicked.store(true, Ordering::Release))
-    }
-
-    /// Whether the database has panicked, and can no longer be used.
-    pub fn panicked(&self) -> bool {
-        self.panicked.load(Ordering::Acquire)
-    }
-}
-
-impl Drop for Base {
-    fn drop(&mut self) {
-        let database = self.database.take();
-        if self.panicked() {
-            std::mem::forget(database);
-        } else {
-            let _ = guarded(|| drop(database));
-        }
-    }
-}
-
-/// Opens the database on a file.
-pub(super) fn database(backend: impl StorageBackend) -> Result<Base, String> {
-    let opened = guarded(|| {
-        let mut builder = Database::builder();
-        builder.set_cache_size(CACHE_BYTES);
-        builder.create_with_backend(backend)
-    })?;
-    let database = opened.map_err(|why| why.to_string())?;
-    Ok(Base { database: Some(database), panicked: AtomicBool::new(false) })
-}
-
-const DAMAGED: &str = "its pages are damaged";
-
-fn guarded<T>(act: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(act)).map_err(|_| DAMAGED.to_owned())
 }

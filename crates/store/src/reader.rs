@@ -5,13 +5,13 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use redb::{Database, ReadableDatabase};
 
-use super::StoreError;
 use super::batch::{Record, Replayed};
-use super::file::{self, Disk, Lock};
-use super::import::{self, Import};
-use super::open::{self, Base};
+use super::database::Base;
+use super::file::{Disk, Lock};
+use super::import::Import;
 use super::overlay::Overlay;
 use super::tables::{Fault, Limits, RECORDS_MAX, View};
+use super::{StoreError, database, file, import};
 
 /// The database that readers use. `None` while the writer opens it again after a failure.
 pub(super) type Shared = Arc<RwLock<Option<Base>>>;
@@ -60,7 +60,7 @@ impl Reader {
         if redb::StorageBackend::len(&overlay).unwrap_or_default() == 0 {
             return Err(unreadable("it is empty".to_owned()));
         }
-        let database = open::database(overlay).map_err(&unreadable)?;
+        let database = database::database(overlay).map_err(&unreadable)?;
         Ok(Self { shared: Arc::new(RwLock::new(Some(database))), path, _lock: lock.map(Arc::new) })
     }
 

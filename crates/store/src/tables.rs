@@ -15,16 +15,15 @@ use pointsman_base::Timestamp;
 use pointsman_workflow::{SETTLED_MAX, Thread};
 use redb::{ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction};
 
-use super::batch::{Batch, Entry, Record, Replayed};
+use super::batch::{Batch, Entry, ImportedJournal, Record, Replayed};
 use super::chain::{Hash, Link, ROOT, plain_hash, state_hash};
-use super::import::ImportedJournal;
 
 /// Most records that are kept, apart from those that a restart needs.
 pub const RECORDS_MAX: u64 = 200_000;
 /// Most bytes that these records may take. The file itself is about twice as large.
 const OCTETS_MAX: u64 = 256 << 20;
 /// Most bytes of one record's JSON, and of one value of the state.
-pub const RECORD_BYTES_MAX: usize = 4 << 20;
+pub(super) const RECORD_BYTES_MAX: usize = 4 << 20;
 /// How many more records one transaction may prune than it adds: so a lowered limit is reached in time, and no single
 /// transaction takes long.
 const PRUNE_EXTRA: u64 = 64;

@@ -24,7 +24,8 @@ use redb::{Database, Durability, ReadableDatabase};
 
 use super::batch::Batch;
 use super::careful::Careful;
-use super::open::{self, Event, Ticket};
+use super::database;
+use super::event::{Event, Ticket};
 use super::reader::Shared;
 use super::tables::{Fault, Limits, RECORD_BYTES_MAX, Tables, View};
 
@@ -208,7 +209,7 @@ impl Writer {
 
     fn panicked(&self) -> bool {
         let guard = self.shared.read().unwrap_or_else(PoisonError::into_inner);
-        guard.as_ref().is_some_and(open::Base::panicked)
+        guard.as_ref().is_some_and(database::Base::panicked)
     }
 
     /// Opens the file again, and returns how many transactions it holds. Keeps trying until that
@@ -243,7 +244,7 @@ impl Writer {
         let mut guard = self.shared.write().unwrap_or_else(PoisonError::into_inner);
         *guard = None;
         self.careful.heal().map_err(|why| why.to_string())?;
-        let base = open::database(self.careful.clone())?;
+        let base = database::database(self.careful.clone())?;
         let commits = base.with(|database| Ok(View::new(database.begin_read()?)?.meta.commits))?;
         let commits = commits.map_err(|fault: Fault| fault.to_string())?;
         *guard = Some(base);

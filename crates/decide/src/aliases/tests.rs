@@ -5,16 +5,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::pointsman_config as config;
 use fastrand::Rng;
 use pointsman_base::{Mono, Now, SourceText, Timestamp};
-use pointsman_config::{self as config, Environment};
+use pointsman_config::Environment;
 use pointsman_region::Note;
 use pointsman_table::{Client, Drawn, Image, address};
 use pointsman_wire::Name;
 use pointsman_workflow::Engine;
 use serde_json::Value;
 
-use super::{AliasState, Lookup, Resolved};
+use super::{Lookup, Resolved};
+use crate::alias_state::AliasState;
 use crate::{Daemon, Event, Restored, Setup};
 
 const ZONE: &str =

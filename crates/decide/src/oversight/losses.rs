@@ -3,18 +3,17 @@
 //! A count often comes from an obligation, long after its execution has ended. The journal does not read settled
 //! obligations back, so the counts have state keys of their own.
 
+mod daemon;
+
 use std::collections::BTreeMap;
 
-use pointsman_base::{Now, Timestamp};
+use pointsman_base::Timestamp;
 use pointsman_workflow::{
-    Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_AT_LEAST,
-    LOST_TRANSACTIONS, Outcome,
+    Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_AT_LEAST, LOST_TRANSACTIONS,
 };
 use serde_json::Value;
 
-use super::DatabaseEvent;
 use super::stored::{StateChange, Stored};
-use crate::{Daemon, Event};
 
 /// Prefix of the state keys; the execution's id follows.
 pub(crate) const KEY: &str = "loss/";
@@ -137,33 +136,4 @@ impl Losses {
 /// Adds the counted losses in a stored state to the executions that they belong to.
 pub fn add_stored_losses(state: &BTreeMap<String, Value>, views: &mut [ExecutionView]) {
     Losses::read(state).add_to(views);
-}
-
-impl Daemon {
-    /// Takes in how a call has ended, if it went to a database.
-    pub(crate) fn oversee_outcome(&mut self, call: &Call, outcome: &Outcome) {
-        let Some(op) = call.op.database() else { return };
-        let Outcome::Applied { detail, outputs, .. } = outcome else { return };
-        self.oversight.called.insert(op.cluster.clone());
-        if self.decides() {
-            let (detail, outputs) = (detail.chars().take(DETAIL_MAX).collect(), outputs.clone());
-            self.oversight.losses.heard.push(Heard { call: call.clone(), detail, outputs });
-        }
-    }
-
-    pub(super) fn report_losses(&mut self, now: Now) {
-        for heard in std::mem::take(&mut self.oversight.losses.heard) {
-            let Some(op) = heard.call.op.database() else { continue };
-            for Notice { incident, message, harmless } in self.oversight.losses.take(&heard, op, now.wall) {
-                self.announce(&incident, "loss", &message, harmless);
-                let (cluster, what) = (op.cluster.clone(), DatabaseEvent::Loss);
-                self.events.push(Event::Database { cluster, what, words: message });
-            }
-        }
-    }
-
-    /// Adds the counted losses to the executions that they belong to.
-    pub(crate) fn show_losses(&self, views: &mut [ExecutionView]) {
-        self.oversight.losses.add_to(views);
-    }
 }

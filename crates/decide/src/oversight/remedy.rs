@@ -9,7 +9,8 @@ use pointsman_workflow::{DatabaseRole, ExecutionId, Gate, Moved, NodeRole, Plan,
 
 use super::database::Database;
 use super::{AlertKind, AlertView, Problem, Route, describe};
-use crate::admit::{Initiator, Obstacle, overriding_all};
+use crate::admit::Initiator;
+use crate::objection::{Obstacle, overriding_all};
 use crate::{Daemon, EvenIf, Guard, OrderKind, command};
 
 /// Most workflows that are tried for one move.

@@ -1,37 +1,13 @@
 //! Which targets are probed before their next turn: those whose newest results contradict their known state, and
 //! those whose answers decide whether a silence is the target's own.
 
-use std::collections::BTreeMap;
-
 use pointsman_base::{CheckId, Mono};
 use pointsman_cluster::{Judgement, Round, Standing};
 use pointsman_config::{CheckKind, Config, Schedule};
 use pointsman_health::{EarlyProbe, Target};
-use pointsman_region::{Doubt, Source};
+use pointsman_region::Doubt;
 
 use super::HealthTracker;
-
-/// Targets to probe early, and when. Emptied by [`HealthTracker::looks`].
-#[derive(Clone, Default, Debug)]
-pub(super) struct EarlyProbes(BTreeMap<Target, Mono>);
-
-impl EarlyProbes {
-    /// Has a target probed at this time or sooner.
-    pub(super) fn want(&mut self, target: Target, at: Mono) {
-        self.0.entry(target).and_modify(|known| *known = at.min(*known)).or_insert(at);
-    }
-
-    /// Has these targets probed now: their answers decide what a doubtful result of another one means.
-    pub(super) fn ask(&mut self, sources: Vec<Source>, now: Mono) {
-        for source in sources {
-            let target = match source {
-                Source::Check(check) => Target::Check(check),
-                Source::Voters(group, _) => Target::Group(group),
-            };
-            self.want(target, now);
-        }
-    }
-}
 
 impl HealthTracker {
     /// The early probes that were asked for since the last call. Targets whose schedule is not eager are left to

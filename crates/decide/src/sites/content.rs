@@ -8,9 +8,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::Changes;
 use super::journal::{Journal, is_journal, replay};
 use super::lineage::Version;
-use super::{Changes, Head, STATE};
+use super::protocol::{Head, STATE};
 use crate::arming::Ahead;
 use crate::keys::StateKey;
 use crate::oversight::{LOSS_KEY, PROMOTION_KEY};

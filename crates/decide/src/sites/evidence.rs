@@ -2,25 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Health, RegionId, Timestamp, listed};
+use pointsman_base::{Health, RegionId, listed};
 use pointsman_config::Config;
 use pointsman_region::{Assessment, Why};
-use serde::{Deserialize, Serialize};
 
-use super::SiteReport;
-
-/// How one site sees a region.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Sighting {
-    /// The region's last known health.
-    pub health: Health,
-    /// Since when it is so.
-    pub since: Timestamp,
-    /// Reason for it.
-    pub why: Why,
-    /// The site measures it at present, and its newest results do not contradict it.
-    pub sure: bool,
-}
+use super::site_report::{Sighting, SiteReport};
 
 /// How many sites have a say on a region, and how many of them must agree.
 pub(super) fn needed(config: &Config, region: RegionId) -> (usize, usize) {

@@ -19,7 +19,8 @@ use serde_json::json;
 
 use super::content::Key;
 use super::journal::replay;
-use super::{CLOCKS, COPY, Head, OWED, STATE};
+use super::protocol::{Head, STATE};
+use super::{CLOCKS, COPY, OWED};
 use crate::ServiceMemory;
 use crate::dial_book::StoredDial;
 use crate::keys::StateKey;

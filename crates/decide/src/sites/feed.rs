@@ -4,8 +4,9 @@
 //! The watch is the only source of truth. A lead begins and a write is complete when the watch reports it, so a site
 //! never acts on a write that its own copy lacks.
 
+use super::Changes;
 use super::content::Key;
-use super::{Changes, Head, Leader, LeaderWrite, SharedEvent};
+use super::protocol::{Head, Leader, LeaderWrite, SharedEvent};
 
 /// A key as the store reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]

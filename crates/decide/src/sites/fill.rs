@@ -3,77 +3,29 @@
 //! A copy does not fit into one transaction. The first write therefore sets [`StateKey::Filling`] and the last one
 //! removes it. No site applies the store's content in between, so a fill that is interrupted can begin again.
 
-use std::collections::{BTreeMap, VecDeque};
+mod sites;
+
+use std::collections::VecDeque;
 
 use pointsman_base::Now;
-use pointsman_config::Config;
 use pointsman_region::Override;
-use pointsman_transfer::Serial;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
+use super::Changes;
 use super::content::{Content, Key, head_change, read, text};
+use super::copy_report::{Choice, CopyReport, Counters};
 use super::lineage::Version;
-use super::recovery::{Choice, CopyReport};
-use super::{Changes, Head, LeaderWrite, Sites};
+use super::protocol::Head;
 use crate::arming::Ahead;
-use crate::conclude::shares_words;
 use crate::dial_book::StoredDial;
 use crate::journal::Limit;
 use crate::keys::StateKey;
-use crate::show::moment;
+use crate::text::{moment, shares_words};
 use crate::updates::ZoneHead;
 
 /// Etcd takes 128 operations and 1.5 MiB in one request.
 const BATCH_MAX: Limit = Limit { values: 100, octets: 512 << 10 };
 /// Most facts in the summary of a copy.
 const FACTS_MAX: usize = 12;
-
-/// The numbers in a copy that must never decrease, by their state key.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Counters(BTreeMap<String, u64>);
-
-impl Counters {
-    /// The field of a value that is such a number.
-    fn field(key: StateKey<'_>) -> Option<&'static str> {
-        match key {
-            StateKey::Zone(_) | StateKey::Update(_) => Some("serial"),
-            StateKey::Health(_) => Some("generation"),
-            _ => None,
-        }
-    }
-
-    pub(super) fn of(content: &Content) -> Self {
-        let numbers = content.states().filter_map(|(key, text)| {
-            let field = Self::field(key)?;
-            Some((key.to_string(), read::<Value>(text)?[field].as_u64()?))
-        });
-        Self(numbers.collect())
-    }
-
-    /// Raises the numbers in `content` to these. A serial goes above them, because its content may differ.
-    fn raise(&self, content: &mut Content) {
-        for (key, floor) in &self.0 {
-            let key = StateKey::parse(key);
-            let empty = || match key {
-                StateKey::Update(_) => Some(json!(ZoneHead::default())),
-                StateKey::Zone(_) => Some(json!({"digest": 0})),
-                _ => None,
-            };
-            let Some((field, mut value)) = Self::field(key).zip(content.get::<Value>(key).or_else(empty))
-            else {
-                continue;
-            };
-            let own = value[field].as_u64().unwrap_or(*floor);
-            let serial = |number: u64| Serial(u32::try_from(number).unwrap_or_default());
-            value[field] = match key {
-                StateKey::Health(_) => own.max(*floor).into(),
-                _ => serial(own).at_least_after(serial(*floor)).0.into(),
-            };
-            content.set(key, &value);
-        }
-    }
-}
 
 /// A fill that is under way.
 #[derive(Debug)]
@@ -165,34 +117,6 @@ fn batches(store: &Content, target: &Content, is_restore: bool) -> VecDeque<Chan
     batches.into()
 }
 
-impl Sites {
-    /// The next write of this site's copy, if it is this site's turn and it holds the key `leader`.
-    pub(super) fn continue_fill(
-        &mut self,
-        config: &Config,
-        rng: &mut fastrand::Rng,
-        now: Now,
-    ) -> Option<LeaderWrite> {
-        let (term, recovery) = self.term.zip(self.recovery.as_ref())?;
-        let new = (recovery.fill.is_none() && self.should_fill(config)).then(|| {
-            let others: Vec<_> =
-                self.copies(config).into_values().filter(|_| recovery.alarm().is_some()).collect();
-            Fill::new(
-                &self.copy,
-                self.head().unwrap_or(self.embedded),
-                &others,
-                &recovery.store,
-                term,
-                rng.u64(..),
-            )
-        });
-        let recovery = self.recovery.as_mut()?;
-        recovery.fill = recovery.fill.take().or(new);
-        let changes = recovery.fill.as_mut()?.next(&self.name, &recovery.store, now)?;
-        Some(LeaderWrite { term, changes })
-    }
-}
-
 /// What an operator needs to know of a copy in order to compare it with others.
 pub(super) fn summary(content: &Content, now: Now) -> String {
     let Some(head) = content.head() else { return "no shared state".to_owned() };
@@ -224,6 +148,8 @@ pub(super) fn summary(content: &Content, now: Now) -> String {
 #[cfg(test)]
 mod tests {
     use pointsman_base::{Mono, Timestamp};
+
+    use serde_json::{Value, json};
 
     use super::*;
 

@@ -8,11 +8,14 @@ use pointsman_region::Override;
 use pointsman_wire::Name;
 
 use super::content::{Content, Key, read};
-use super::{COPY, Changes, Leader, Link, SharedEvent, SiteReport, Sites, region_in};
+use super::protocol::{Leader, SharedEvent};
+use super::site_report::SiteReport;
+use super::{COPY, Changes, Link, Sites, region_in};
 use crate::Event;
-use crate::daemon::{Daemon, Off};
+use crate::daemon::Daemon;
 use crate::dial_book::{StoredDial, is_unusable, missing_regions};
 use crate::keys::StateKey;
+use crate::order::Off;
 
 impl Daemon {
     /// Takes in news from the store that the sites share.

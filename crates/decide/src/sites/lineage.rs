@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Head;
+use super::protocol::Head;
 
 /// Most terms that are recorded. A copy that is older than all of them counts as included.
 const TERMS_MAX: usize = 32;

@@ -27,6 +27,7 @@
 
 mod clocks;
 mod content;
+mod copy_report;
 mod election;
 mod evidence;
 mod feed;
@@ -38,21 +39,27 @@ mod late;
 mod lead;
 mod lineage;
 mod orders;
+mod protocol;
 mod recovery;
 mod report;
 mod show;
+mod site_report;
 mod updates;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use serde::{Deserialize, Serialize};
+use pointsman_base::{Mono, Named, RegionId, Timestamp, stable_hash};
+use pointsman_region::RegionState;
+use pointsman_sign::SharedKeys;
+use pointsman_wire::Name;
+use pointsman_workflow::Replayed;
 use serde_json::Value;
 
 use self::clocks::Clocks;
 use self::content::{Content, read};
 use self::election::Offers;
 pub(super) use self::election::trigger_name;
-pub use self::evidence::{Sighting, spare_sites};
+pub use self::evidence::spare_sites;
 pub use self::export::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
 pub use self::feed::{Attempt, Campaign, Feed, Interruption, KeyChange};
 pub use self::journal::Changes;
@@ -61,18 +68,15 @@ pub(super) use self::late::Stamp;
 pub(super) use self::lineage::Lineage;
 use self::orders::Orders;
 pub use self::orders::Ticket;
-use self::recovery::{CopyReport, Recovery};
+use self::protocol::STATE;
+pub use self::protocol::{Head, Leader, LeaderWrite, SharedEvent, SharedWork, StoreUsage};
+use self::recovery::Recovery;
+use self::site_report::SiteReport;
 use super::Setup;
 use super::dial_book::DialBook;
 use super::journal::Outbox;
 use super::keys::StateKey;
 use super::zones::SharedVersion;
-use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
-use pointsman_config::Mode;
-use pointsman_region::RegionState;
-use pointsman_sign::SharedKeys;
-use pointsman_wire::Name;
-use pointsman_workflow::Replayed;
 
 /// Prefix of the local state keys that hold a copy of the store's content.
 const COPY: &str = "shared/";
@@ -80,141 +84,8 @@ const COPY: &str = "shared/";
 const OWED: &str = "shared-owed";
 /// Local state key of the offsets of the other sites' clocks.
 const CLOCKS: &str = "shared-clocks";
-const STATE: &str = "state/";
 /// Why a site is alone until its first attempt to reach the store has ended.
 const NOT_YET: &str = "it was not reached yet";
-
-/// Something that the connection to the store reports.
-#[derive(Clone, PartialEq, Debug)]
-pub enum SharedEvent {
-    /// The store was reached. This is its whole content.
-    Joined(BTreeMap<String, String>),
-    /// Keys have changed since.
-    Changed(Changes),
-    /// This site leads from now on. Every change before that was reported.
-    Elected {
-        /// Higher than that of any leader before.
-        epoch: u64,
-        /// The leader before was an earlier process of this site, which is surely gone.
-        resumed: bool,
-    },
-    /// This site leads no more, and the store takes nothing from it that only a leader may write.
-    Deposed(String),
-    /// Why the last write takes long; `None`: the trouble is over.
-    Trouble(Option<String>),
-    /// The store cannot be reached.
-    Away(String),
-    /// How much space the store uses.
-    Usage(StoreUsage),
-}
-
-/// How much space etcd uses, for all of its clients.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct StoreUsage {
-    /// Size of its database.
-    pub bytes: u64,
-    /// The size at which it refuses writes. Releases before 3.6 do not report it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub quota: Option<u64>,
-    /// Whether its history has ever been compacted.
-    pub compacted: bool,
-}
-
-impl StoreUsage {
-    /// The quota, or etcd's default of 2 GiB if it is not known.
-    pub fn quota_or_default(&self) -> u64 {
-        self.quota.unwrap_or(2 << 30)
-    }
-}
-
-/// A write that only the leader may make. It is applied as a whole or not at all.
-#[derive(Clone, PartialEq, Debug)]
-pub struct LeaderWrite {
-    /// The epoch of [`SharedEvent::Elected`].
-    pub term: u64,
-    /// The changes, among them one of `head`.
-    pub changes: Changes,
-}
-
-/// What the connection to the store must do.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub struct SharedWork {
-    /// The leader's next write. It ends with [`SharedEvent::Deposed`], or with [`SharedEvent::Changed`] for its head.
-    pub write: Option<LeaderWrite>,
-    /// Keys of this site's own.
-    pub own: Changes,
-    /// Whether this site wants to lead.
-    pub stands: bool,
-    /// Results of orders that were answered with [`OrderResult::Asked`](super::OrderResult::Asked).
-    pub answers: Vec<(String, Result<String, String>)>,
-}
-
-/// The site that leads.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Leader {
-    /// Its name.
-    pub site: String,
-    /// Identifies its state directory, which only one process uses at a time.
-    pub instance: String,
-}
-
-/// How far the leader has written.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub struct Head {
-    /// Epoch of the leader.
-    pub epoch: u64,
-    /// Number of the leader's write.
-    pub write: u64,
-    /// The index of the journal's next record.
-    pub next: u64,
-}
-
-/// What a site says about itself to all others.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct SiteReport {
-    /// The program's version.
-    pub version: String,
-    /// Digest of its configuration, workflows included.
-    pub config: String,
-    /// How much it may do.
-    pub mode: Mode,
-    /// The number of its table.
-    pub table: Generation,
-    /// Whether it serves DNS.
-    pub serving: bool,
-    /// Why it is blind; `None` if it is not.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub blind: Option<String>,
-    /// How it sees each region.
-    pub regions: BTreeMap<String, Sighting>,
-    /// The regions that it answers for its services, as text.
-    #[serde(default)]
-    pub answers: BTreeMap<String, String>,
-    /// The state of its workflows' triggers, as a word and a text; only the leader says so.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub triggers: BTreeMap<String, (String, String)>,
-    /// Why workflows are held; only the leader says so.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub held: Vec<String>,
-    /// Whether its release reads updated record sets from keys of their own.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    reads_set_keys: bool,
-    /// Whether it is fit to lead.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    eligible: bool,
-    /// Its triggers that wait to start and that another site lacks.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    due: Vec<String>,
-    /// Its triggers whose failover has stalled.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    stalled: Vec<String>,
-    /// Services whose dial it cannot follow, each with the regions that its configuration lacks.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    unable: BTreeMap<String, Vec<String>>,
-    /// Its copy of the shared state, while the store is behind some site.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    copy: Option<CopyReport>,
-}
 
 /// The connection of this site to the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -259,7 +130,7 @@ pub(super) struct Sites {
     writing: Option<Head>,
     orders: Orders,
     /// At the leader: the writes with updates that a connected site does not serve yet.
-    spread: VecDeque<updates::Spreading>,
+    spread: VecDeque<Spreading>,
     /// The number of commits that all connected sites have served.
     spread_done: u64,
     clocks: Clocks,
@@ -463,4 +334,13 @@ impl Sites {
 /// What the shared state says of a region's health.
 fn region_in(state: &Content, region: &str) -> RegionState {
     state.get(StateKey::Health(region)).map_or_else(RegionState::default, RegionState::restored)
+}
+
+/// A write of the leader that has stored updates.
+#[derive(Clone, Copy, Debug)]
+struct Spreading {
+    /// The number of commits that are stored with it.
+    commits: u64,
+    head: Head,
+    at: Mono,
 }

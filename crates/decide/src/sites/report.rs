@@ -10,8 +10,9 @@ use pointsman_workflow::State;
 
 use super::content::{read, text};
 use super::election::Candidate;
-use super::evidence::Sighting;
-use super::{CLOCKS, Changes, Head, SiteReport, Sites};
+use super::protocol::Head;
+use super::site_report::{Sighting, SiteReport};
+use super::{CLOCKS, Changes, Sites};
 use crate::event::SitesEvent;
 use crate::trigger::TriggerState;
 use crate::{Daemon, Event, view};

@@ -3,10 +3,12 @@
 use pointsman_base::{Now, RegionId, listed, show_span};
 use pointsman_config::{Config, Mode};
 
+use super::Sites;
 use super::election::trigger_name;
-use super::evidence::{Sighting, assess, spare_sites};
+use super::evidence::{assess, spare_sites};
 use super::fill::summary;
-use super::{Head, SiteReport, Sites, StoreUsage};
+use super::protocol::{Head, StoreUsage};
+use super::site_report::{Sighting, SiteReport};
 use crate::view::SiteView;
 use crate::watch::Watch;
 use crate::{Daemon, Setup};

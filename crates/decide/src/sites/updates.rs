@@ -8,7 +8,8 @@ use pointsman_transfer::Serial;
 use pointsman_wire::Name;
 
 use super::content::Key;
-use super::{Changes, Head, STATE, Sites, Ticket};
+use super::protocol::{Head, STATE};
+use super::{Changes, Sites, Spreading, Ticket};
 use crate::keys::StateKey;
 use crate::updates::Ledger;
 use crate::zones::SharedVersion;
@@ -18,15 +19,6 @@ use crate::{Daemon, OrderResult};
 const LEASE_MARGIN: Duration = Duration::from_secs(2);
 /// Most writes that are remembered for a site that lags.
 const SPREADING_MAX: usize = 4096;
-
-/// A write of the leader that has stored updates.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Spreading {
-    /// The number of commits that are stored with it.
-    commits: u64,
-    head: Head,
-    at: Mono,
-}
 
 impl Daemon {
     /// The result of an order that is answered once all updates accepted so far are stored and served.

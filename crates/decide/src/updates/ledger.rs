@@ -14,10 +14,10 @@ use pointsman_update::{Format, UpdatedSet, Updates, ZoneUpdates};
 use pointsman_wire::{Name, RecordType};
 use serde_json::Value;
 
-use super::Progress;
 use super::stored::{SetKey, ZoneHead, read_set, set_entry, set_key};
 use crate::journal::Limit;
-use crate::keys::StateKey;
+use crate::keys::{SETS, StateKey};
+use crate::sites::Head;
 
 /// With a limit on transactions, a commit that exceeds this is listed in its zone's head. It leaves room in every
 /// transaction for what else the leader writes.
@@ -145,7 +145,7 @@ impl Ledger {
             let before = self.listed.insert(apex.clone(), Listed { keys, moved: 0 }).unwrap_or_default();
             for key in before.keys.iter().filter(|key| !listed.contains_key(key)) {
                 let own = set_key(&apex, key);
-                let own = read_set(&own[super::SETS.len()..], lookup(&own));
+                let own = read_set(&own[SETS.len()..], lookup(&own));
                 zone.set(&key.0, key.1, own.ok().and_then(|(_, _, updated)| updated));
             }
             listed.into_iter().for_each(|((name, rtype), updated)| zone.set(&name, rtype, updated));
@@ -284,4 +284,13 @@ fn read_head(zone: &str, text: Option<&str>) -> Result<(Vec<u8>, Option<ZoneHead
     let apex = Name::parse(zone).map_err(|why| why.to_string())?;
     let head = text.map(serde_json::from_str).transpose().map_err(|why| why.to_string())?;
     Ok((apex.as_wire().to_vec(), head))
+}
+
+/// How much of the stored state the served zones have.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    /// Number of this process's commits.
+    pub commits: u64,
+    /// The newest write of a leader.
+    pub head: Option<Head>,
 }

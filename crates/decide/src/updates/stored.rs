@@ -19,10 +19,7 @@ use pointsman_zone::parse_rdata;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::keys::StateKey;
-
-/// Prefix of the state keys of sets.
-pub(crate) const SETS: &str = "records/";
+use crate::keys::{SETS, StateKey};
 
 /// Identifies a set within its zone: the name in wire form, and the type.
 pub(super) type SetKey = (Vec<u8>, RecordType);

@@ -28,6 +28,7 @@ mod attempt;
 mod cluster;
 mod daemon;
 mod events;
+mod faults;
 mod liveness;
 mod log;
 mod observe;
@@ -78,7 +79,7 @@ struct World {
     truth: Truth,
     rng: fastrand::Rng,
     /// The faults that this seed uses. A few kinds at a time combine more often than all would.
-    faults: Vec<events::Fault>,
+    faults: Vec<faults::Fault>,
     /// The chance of a fault between two steps of an attempt, in percent.
     interference: u32,
     violation: Option<String>,
@@ -93,7 +94,7 @@ impl World {
         let mut world = Self {
             daemon: Daemon::new(&cluster, &mut rng),
             truth: Truth::default(),
-            faults: events::choose_faults(&mut rng),
+            faults: faults::choose_faults(&mut rng),
             interference: [0, 4, 12][rng.usize(..3)],
             cluster,
             rng,

@@ -21,28 +21,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
-
-pub use self::identity::Identity;
-use self::session::Session;
 use pointsman_config::EtcdStore;
 use pointsman_decide::{Changes, LeaderWrite, SharedEvent};
 use pointsman_io::Clock;
 use pointsman_io::etcd::Client;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
-/// What the task is asked to do.
-#[derive(Debug)]
-enum Request {
-    /// The leader's next write.
-    Write(LeaderWrite),
-    /// Keys of this site's own.
-    Own(Changes),
-    /// Whether this site is fit to lead.
-    Stands(bool),
-    /// Ends the task. `true`: this site goes away, and others take over at once.
-    End(bool),
-}
+pub use self::identity::Identity;
+use self::session::{Request, Session};
 
 /// Reads the values of all keys below a prefix, once.
 ///

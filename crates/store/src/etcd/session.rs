@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_config::EtcdStore;
-use pointsman_decide::{Attempt, Campaign, Feed, Interruption, KeyChange, Leader, SharedEvent, StoreUsage};
+use pointsman_decide::{
+    Attempt, Campaign, Changes, Feed, Interruption, KeyChange, Leader, LeaderWrite, SharedEvent, StoreUsage,
+};
 use pointsman_io::Clock;
 use pointsman_io::etcd::messages::{
     Compare, Done, Expected, Granted, Keep, Operation, Put, Range, Transaction, Watch, Watched,
@@ -18,8 +20,8 @@ use tokio::task::JoinSet;
 use tonic::codec::Streaming;
 
 use super::own::{OwnKeys, found, operation};
-use super::upkeep::{self, History};
-use super::{Identity, Request, read};
+use super::upkeep::History;
+use super::{Identity, read, upkeep};
 
 /// Time between two attempts.
 const RETRY_EVERY: Duration = Duration::from_millis(200);
@@ -516,4 +518,17 @@ fn name_taken(site: &str) -> String {
     format!(
         "another daemon calls itself `{site}`: each site needs a name of its own, and a cloned machine an empty state directory"
     )
+}
+
+/// What the task is asked to do.
+#[derive(Debug)]
+pub(super) enum Request {
+    /// The leader's next write.
+    Write(LeaderWrite),
+    /// Keys of this site's own.
+    Own(Changes),
+    /// Whether this site is fit to lead.
+    Stands(bool),
+    /// Ends the task. `true`: this site goes away, and others take over at once.
+    End(bool),
 }

@@ -44,12 +44,7 @@ fn every_acknowledged_record_survives_kill_9() {
     let mut epochs = 0;
     for round in 0..pointsman_test_support::times(ROUNDS) {
         let child = Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--exact",
-                "store::tests::killed::appends_until_it_is_killed",
-                "--nocapture",
-                "--test-threads=1",
-            ])
+            .args(["--exact", "tests::killed::appends_until_it_is_killed", "--nocapture", "--test-threads=1"])
             .env(DIRECTORY, &*scratch)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

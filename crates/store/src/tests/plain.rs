@@ -1,7 +1,8 @@
 //! Tests on a real file, without faults.
 
 use super::*;
-use crate::{RECORD_BYTES_MAX, Reader, file, open, tables};
+use crate::tables::RECORD_BYTES_MAX;
+use crate::{Reader, file, open, tables};
 
 #[test]
 fn what_was_stored_is_there_and_the_epoch_grows() {

@@ -1,0 +1,33 @@
+//! The state of an alias target.
+
+use serde::{Deserialize, Serialize};
+
+/// How an alias target stands.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AliasState {
+    /// No address was found yet.
+    #[default]
+    Unresolved,
+    /// Its addresses are answered.
+    Current,
+    /// Nobody says what its addresses are, and those that were known are older than their TTL. They are answered.
+    Stale,
+    /// It has no address any more.
+    Gone,
+}
+
+impl AliasState {
+    /// All values.
+    pub const ALL: [AliasState; 4] = [Self::Unresolved, Self::Current, Self::Stale, Self::Gone];
+
+    /// The word for it in metrics, logs and output.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Unresolved => "unresolved",
+            Self::Current => "current",
+            Self::Stale => "stale",
+            Self::Gone => "gone",
+        }
+    }
+}

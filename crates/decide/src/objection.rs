@@ -1,0 +1,51 @@
+//! Reasons to refuse an order or the start of a workflow.
+
+use pointsman_base::Timestamp;
+use pointsman_workflow::ObligationId;
+
+use super::{Guard, OrderKind};
+
+/// A reason to refuse an order or a start.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Objection {
+    pub(super) why: String,
+    pub(super) kind: Obstacle,
+}
+
+/// What kind of objection it is, and so what overcomes it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Obstacle {
+    /// No workflow can start at present, for example because automation is off or the store is lost.
+    Closed,
+    /// Another execution holds the workflow or one of its databases.
+    Busy,
+    /// A flag overrides this guard.
+    Guard(Guard),
+    /// The obligation must be fulfilled first. The daemon does that by fencing the region's database as soon as it
+    /// can.
+    Owed(ObligationId),
+    /// A trigger must not start the workflow in this state. An operator may.
+    Unattended,
+    /// The same, in a state that only an operator can resolve, so the request for one is not delayed.
+    NeedsOperator,
+    /// The target region was left recently, and a trigger may move back to it at this time.
+    Cooldown(Timestamp),
+}
+
+impl Objection {
+    pub(super) fn new(kind: Obstacle, why: String) -> Self {
+        Self { why, kind }
+    }
+}
+
+/// The order with the flags that override these objections.
+///
+/// # Errors
+/// An obligation that must be settled first, because no flag overrides it.
+pub(super) fn overriding_all(what: OrderKind, objections: Vec<Objection>) -> Result<OrderKind, ObligationId> {
+    objections.into_iter().try_fold(what, |what, objection| match objection.kind {
+        Obstacle::Guard(guard) => Ok(what.overriding(guard)),
+        Obstacle::Owed(obligation) => Err(obligation),
+        _ => Ok(what),
+    })
+}

@@ -1,0 +1,36 @@
+//! Starts and continues the fill when it is this site's turn.
+
+use pointsman_base::Now;
+use pointsman_config::Config;
+
+use super::Fill;
+use crate::sites::Sites;
+use crate::sites::protocol::LeaderWrite;
+
+impl Sites {
+    /// The next write of this site's copy, if it is this site's turn and it holds the key `leader`.
+    pub(in crate::sites) fn continue_fill(
+        &mut self,
+        config: &Config,
+        rng: &mut fastrand::Rng,
+        now: Now,
+    ) -> Option<LeaderWrite> {
+        let (term, recovery) = self.term.zip(self.recovery.as_ref())?;
+        let new = (recovery.fill.is_none() && self.should_fill(config)).then(|| {
+            let others: Vec<_> =
+                self.copies(config).into_values().filter(|_| recovery.alarm().is_some()).collect();
+            Fill::new(
+                &self.copy,
+                self.head().unwrap_or(self.embedded),
+                &others,
+                &recovery.store,
+                term,
+                rng.u64(..),
+            )
+        });
+        let recovery = self.recovery.as_mut()?;
+        recovery.fill = recovery.fill.take().or(new);
+        let changes = recovery.fill.as_mut()?.next(&self.name, &recovery.store, now)?;
+        Some(LeaderWrite { term, changes })
+    }
+}

@@ -1,0 +1,270 @@
+//! Begins, reports and ends a recovery.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now, listed};
+use pointsman_config::Config;
+
+use super::{Alarm, Recovery, Verdict, verdict};
+use crate::event::SitesEvent;
+use crate::keys::StateKey;
+use crate::sites::content::Content;
+use crate::sites::copy_report::{Choice, CopyReport, Counters};
+use crate::sites::fill::summary;
+use crate::sites::lineage::Version;
+use crate::sites::{COPY, Sites};
+use crate::{Daemon, Event, Order, OrderResult};
+
+/// How long recovery may last before the channels are asked for a decision. Sites reconnect within seconds.
+const NOTIFY_AFTER: Duration = Duration::from_secs(10);
+
+/// How long an operator's choice waits for the chosen site to begin.
+const CHOICE_LASTS: Duration = Duration::from_secs(20);
+
+/// The subject of the notifications.
+const INCIDENT: &str = "shared-store";
+
+/// The key under which the answer to `store adopt --from` is returned.
+const ANSWER: &str = "adopt";
+
+impl Sites {
+    /// Sets the store's content aside until [`Daemon::review_store`] has compared it with the copy.
+    pub(in crate::sites) fn compare_with(&mut self, store: Content, now: Mono) {
+        match &mut self.recovery {
+            Some(recovery) => recovery.store = store,
+            None => self.recovery = Some(Recovery { store, fill: None, since: now, alarm: None }),
+        }
+    }
+
+    /// The copies that the configured sites have reported, this site's included.
+    pub(in crate::sites) fn copies<'a>(&'a self, config: &'a Config) -> BTreeMap<&'a str, &'a CopyReport> {
+        let copy = |site: &String| match *site == self.name {
+            true => self.recovery.as_ref()?.report(),
+            false => self.peers.reports.get(site)?.copy.as_ref(),
+        };
+        config.sites.iter().filter_map(|site| Some((site.as_str(), copy(site)?))).collect()
+    }
+
+    /// Whether another site is recovering, and a store of this version would not end that.
+    fn is_disputed(&self, config: &Config, store: impl Fn() -> Option<Version>) -> bool {
+        let others =
+            self.peers.reports.iter().filter(|(site, _)| **site != self.name && config.sites.contains(site));
+        let mut copies = others.filter_map(|(_, report)| report.copy.as_ref()?.version.as_ref());
+        copies.any(|copy| !store().is_some_and(|store| store.supersedes(copy)))
+    }
+
+    /// The other site that has begun to write its copy.
+    fn filled_by_other(&self) -> Option<String> {
+        self.recovery.as_ref()?.store.get(StateKey::Filling).filter(|site: &String| *site != self.name)
+    }
+
+    /// Whether this site has no copy yet, and the store has none that it could take.
+    pub(in crate::sites) fn awaits_first_copy(&self) -> bool {
+        let is_alarmed = self.recovery.as_ref().is_some_and(|recovery| recovery.alarm.is_some());
+        (is_alarmed || self.filled_by_other().is_some()) && self.head().is_none()
+    }
+
+    /// Whether this site is the one that must write its copy to the store.
+    pub(in crate::sites) fn should_fill(&self, config: &Config) -> bool {
+        self.recovery.as_ref().is_some_and(|recovery| match recovery.alarm {
+            Some(_) => {
+                verdict(&config.sites, &self.copies(config), recovery.store.version().as_ref())
+                    == Verdict::From(&self.name)
+            }
+            None => self.filled_by_other().is_none(),
+        })
+    }
+
+    /// A site's copy for `status`: what it has, and whose changes it lacks. A higher epoch alone does not mean newer.
+    pub(in crate::sites) fn describe_copy(&self, config: &Config, site: &str) -> Option<String> {
+        let copies = self.copies(config);
+        let copy = copies.get(site)?;
+        let includes = |other: &Version| copy.version.as_ref().is_some_and(|own| own.includes(other));
+        let newer = copies.iter().filter(|(_, other)| other.version.as_ref().is_some_and(|it| !includes(it)));
+        Some(match newer.map(|(site, _)| *site).collect::<Vec<_>>() {
+            newer if newer.is_empty() => format!("includes all reported copies; {}", copy.summary),
+            newer => format!("lacks changes of {}; {}", listed(&newer), copy.summary),
+        })
+    }
+
+    fn describe_recovery(&self, config: &Config) -> String {
+        let (copies, store) = (self.copies(config), self.recovery.as_ref().and_then(|it| it.store.version()));
+        let choose = "compare the copies in `pointsman status`, then run `pointsman store adopt --from SITE --reason \"…\"`";
+        let state = match verdict(&config.sites, &copies, store.as_ref()) {
+            Verdict::From(site) => format!("{site} is writing its copy back"),
+            Verdict::Missing(sites) => format!(
+                "the newest copy is written back once all sites have reported theirs (missing: {}); to continue without them, {choose}",
+                listed(&sites)
+            ),
+            Verdict::Diverged => format!("the copies have diverged; {choose}"),
+        };
+        format!(
+            "etcd has lost shared state (it was restored, wiped or replaced), so each site answers from its own copy; {state}"
+        )
+    }
+}
+
+impl Daemon {
+    /// Compares the store with this site's copy and with those of other sites, and begins or ends recovery.
+    /// `is_new`: the store's whole content has just been read.
+    pub(in crate::sites) fn review_store(&mut self, is_new: bool, now: Now) {
+        let (config, Some(sites)) = (&self.setup.config, &mut self.sites) else { return };
+        if sites.recovery.is_none() && sites.is_disputed(config, || sites.copy.version()) {
+            sites.compare_with(sites.copy.clone(), now.mono);
+        }
+        let Some(recovery) = &sites.recovery else { return };
+        let (store, own) = (recovery.store.version(), sites.copy.version());
+        let is_disputed = sites.is_disputed(config, || store.clone());
+        let is_abandoned =
+            sites.filled_by_other().is_some_and(|site| !sites.peers.reports.contains_key(&site));
+        let is_alarming = own.is_some() || is_disputed || is_abandoned;
+        let (is_taken, is_over) = match (&store, &own) {
+            (None, _) => (false, false),
+            (Some(_), None) => (!is_disputed, !is_disputed),
+            (Some(store), Some(own)) if store.supersedes(own) => (true, !is_disputed),
+            (Some(store), Some(own)) => {
+                (store.includes(own) && (is_new || store != own), is_new && !is_disputed)
+            }
+        };
+        if is_taken {
+            self.take_store(now);
+        }
+        if is_taken && is_over {
+            self.end_recovery(now);
+        } else if is_alarming {
+            self.raise_alarm(is_taken, now);
+        }
+    }
+
+    /// Replaces this site's copy by the store's content.
+    fn take_store(&mut self, now: Now) {
+        self.cease_to_lead("the store has lost shared state", now);
+        let Some(sites) = &mut self.sites else { return };
+        let Some(Recovery { store, .. }) = &sites.recovery else { return };
+        match sites.copy.version().zip(store.version()) {
+            Some((own, store)) if !store.includes(&own) => {
+                let words = format!(
+                    "Site {} has discarded its copy of the shared state, because an operator chose another one. Repeat \
+                     any order or update that is now missing. The copy had: {}",
+                    sites.name,
+                    summary(&sites.copy, now)
+                );
+                self.notices.tell(&format!("{INCIDENT}-{}", sites.name), "discarded", &words, false);
+                self.events.push(Event::Sites { what: SitesEvent::CopyDiscarded, words });
+            }
+            Some(_) => {}
+            // What came from the embedded store is not on disk as a copy.
+            None => store.iter().for_each(|(key, text)| self.outbox.put(format!("{COPY}{key}"), text)),
+        }
+        let changes = sites.copy.changes_to(store);
+        self.apply_shared(&changes, now);
+        self.resync(now);
+        self.follow_engine(now);
+    }
+
+    fn raise_alarm(&mut self, has_new_copy: bool, now: Now) {
+        let Some(sites) = &mut self.sites else { return };
+        let Some(recovery) = &mut sites.recovery else { return };
+        let is_first = recovery.alarm.is_none();
+        if is_first || has_new_copy {
+            let choice = recovery.alarm.as_mut().and_then(|alarm| alarm.report.choice.take());
+            let (version, counters) = (sites.copy.version(), Counters::of(&sites.copy));
+            let report = CopyReport { version, summary: summary(&sites.copy, now), counters, choice };
+            let notified = recovery.alarm.as_ref().is_some_and(|alarm| alarm.notified);
+            recovery.alarm = Some(Alarm { report, text: String::new(), chosen_at: now.mono, notified });
+        }
+        self.update_alarm();
+        if is_first {
+            self.cease_to_lead("the store has lost shared state", now);
+            self.withdraw_orders(|_, _| true, now);
+        }
+    }
+
+    fn update_alarm(&mut self) {
+        let Some(sites) = &mut self.sites else { return };
+        let text = sites.describe_recovery(&self.setup.config);
+        if let Some(alarm) = sites.recovery.as_mut().and_then(|recovery| recovery.alarm.as_mut()) {
+            alarm.text = text;
+        }
+    }
+
+    fn end_recovery(&mut self, now: Now) {
+        let Some(sites) = &mut self.sites else { return };
+        let Some(Recovery { fill, alarm, .. }) = sites.recovery.take() else { return };
+        let writer = sites.leader.as_deref().unwrap_or("another site");
+        let words =
+            format!("The shared state is restored from the copy of {writer}, and workflows can run again.");
+        if let Some(choice) = alarm.as_ref().and_then(|alarm| alarm.report.choice.as_ref()) {
+            let answer = match choice.site == writer || sites.leader.is_none() {
+                true => Ok(words.clone()),
+                false => Err(format!("the copy of {writer} was written back instead")),
+            };
+            sites.orders.answer(ANSWER.to_owned(), answer);
+        }
+        if alarm.is_some_and(|alarm| alarm.notified || fill.is_some()) {
+            self.notices.tell(INCIDENT, "restored", &words, true);
+            self.events.push(match fill.and_then(|fill| fill.choice) {
+                Some(Choice { owner, reason, .. }) => {
+                    Event::Adopted { epoch: self.epoch, owner, reason, words }
+                }
+                None => Event::Sites { what: SitesEvent::Restored, words },
+            });
+        }
+        self.ask_for_owed(now);
+    }
+
+    /// Notifies the channels of a recovery that waits for an operator, and ends a choice that has had no effect.
+    pub(in crate::sites) fn tend_recovery(&mut self, now: Now) {
+        let Some(sites) = self.sites.as_mut().filter(|sites| sites.recovery.is_some()) else { return };
+        let is_first = sites.copies(&self.setup.config).keys().next() == Some(&sites.name.as_str());
+        let Some(Recovery { alarm: Some(alarm), since, store, .. }) = &mut sites.recovery else { return };
+        if is_first && !alarm.notified && now.mono.since(*since) >= NOTIFY_AFTER {
+            alarm.notified = true;
+            self.notices.tell(INCIDENT, "behind", &format!("No failover can start: {}.", alarm.text), false);
+        }
+        if store.get::<String>(StateKey::Filling).is_some_and(|site| sites.leader == Some(site)) {
+            alarm.chosen_at = now.mono;
+        }
+        let is_late = now.mono.since(alarm.chosen_at) >= CHOICE_LASTS;
+        if let Some(Choice { site, .. }) = alarm.report.choice.take_if(|_| is_late) {
+            let obstacle = match &sites.leader {
+                Some(leader) if *leader != site => {
+                    format!("{leader} does not give up the lead: stop or upgrade it")
+                }
+                _ => format!("its `sites` may not list {}, so give the order at {site}", sites.name),
+            };
+            sites
+                .orders
+                .answer(ANSWER.to_owned(), Err(format!("{site} has not written its copy back; {obstacle}")));
+        }
+        self.update_alarm();
+    }
+
+    /// Has a site write its copy back, by an operator's order.
+    ///
+    /// # Errors
+    /// The store is not behind, or the site cannot write its copy.
+    pub(crate) fn choose_copy(&mut self, site: &str, order: &Order, now: Now) -> Result<OrderResult, String> {
+        let sites = self.sites.as_mut().ok_or("the sites share no store, so there is no copy to choose")?;
+        if let Some(why) = sites.alone() {
+            return Err(format!("the store that the sites share cannot be reached: {why}"));
+        }
+        let copies: Vec<String> = sites.copies(&self.setup.config).into_keys().map(str::to_owned).collect();
+        let alarm = sites.recovery.as_mut().and_then(|recovery| recovery.alarm.as_mut());
+        let alarm = alarm.ok_or("the store has the newest shared state, so there is no copy to choose")?;
+        if !copies.iter().any(|known| known == site) {
+            return Err(format!(
+                "`{site}` has not reported a copy; start it, or choose one of {}",
+                listed(&copies)
+            ));
+        }
+        if let Some(choice) = &alarm.report.choice {
+            return Err(format!("{} has just chosen the copy of {}", choice.owner, choice.site));
+        }
+        let choice =
+            Choice { site: site.to_owned(), owner: order.owner.clone(), reason: order.reason.clone() };
+        (alarm.report.choice, alarm.chosen_at) = (Some(choice), now.mono);
+        Ok(OrderResult::Asked(ANSWER.to_owned()))
+    }
+}

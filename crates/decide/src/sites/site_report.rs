@@ -1,0 +1,70 @@
+//! What each site publishes about itself.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{Generation, Health, Timestamp};
+use pointsman_config::Mode;
+use pointsman_region::Why;
+use serde::{Deserialize, Serialize};
+
+use super::copy_report::CopyReport;
+
+/// What a site says about itself to all others.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct SiteReport {
+    /// The program's version.
+    pub version: String,
+    /// Digest of its configuration, workflows included.
+    pub config: String,
+    /// How much it may do.
+    pub mode: Mode,
+    /// The number of its table.
+    pub table: Generation,
+    /// Whether it serves DNS.
+    pub serving: bool,
+    /// Why it is blind; `None` if it is not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blind: Option<String>,
+    /// How it sees each region.
+    pub regions: BTreeMap<String, Sighting>,
+    /// The regions that it answers for its services, as text.
+    #[serde(default)]
+    pub answers: BTreeMap<String, String>,
+    /// The state of its workflows' triggers, as a word and a text; only the leader says so.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub triggers: BTreeMap<String, (String, String)>,
+    /// Why workflows are held; only the leader says so.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held: Vec<String>,
+    /// Whether its release reads updated record sets from keys of their own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) reads_set_keys: bool,
+    /// Whether it is fit to lead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) eligible: bool,
+    /// Its triggers that wait to start and that another site lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) due: Vec<String>,
+    /// Its triggers whose failover has stalled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) stalled: Vec<String>,
+    /// Services whose dial it cannot follow, each with the regions that its configuration lacks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) unable: BTreeMap<String, Vec<String>>,
+    /// Its copy of the shared state, while the store is behind some site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) copy: Option<CopyReport>,
+}
+
+/// How one site sees a region.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Sighting {
+    /// The region's last known health.
+    pub health: Health,
+    /// Since when it is so.
+    pub since: Timestamp,
+    /// Reason for it.
+    pub why: Why,
+    /// The site measures it at present, and its newest results do not contradict it.
+    pub sure: bool,
+}

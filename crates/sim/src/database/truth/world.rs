@@ -1,0 +1,137 @@
+//! Records the ground truth while the simulation runs.
+
+use pointsman_base::Token;
+use pointsman_promotion::execution_of;
+
+use super::{Commit, Glimpse, Promotion, Sight, Witnessed, promotion_in};
+use crate::database::World;
+use crate::database::attempt::Attempt;
+use crate::database::log::{Change, Commits};
+use crate::database::server::Privileged;
+
+impl Glimpse {
+    pub fn of(world: &World, at: usize, answers: bool) -> Self {
+        let server = &world.cluster.servers[at];
+        Self {
+            answers,
+            starts: server.starts,
+            commits: server.commits(),
+            promotion: promotion_in(server),
+            is_open: server.is_open(),
+            accepts_writes: server.accepts_writes(),
+            has_visible_writer: server.privileged == Some(Privileged::Visible),
+            is_filtered: server.is_filtered,
+            is_primary: server.is_primary(),
+
+            reachable_at: world.truth.reachable_at[at],
+            heard_at: world.truth.heard_at[at],
+        }
+    }
+}
+
+impl Sight {
+    /// `witnessed`: what the daemon knew when it made the call.
+    pub fn take(world: &World, witnessed: Witnessed, answers: impl Fn(usize) -> bool) -> Self {
+        let servers: Vec<Glimpse> =
+            world.cluster.all().map(|at| Glimpse::of(world, at, answers(at))).collect();
+
+        // Unknowable: a promotion whose outcome the daemon never got, unless a server that answers has a record of its
+        // execution.
+        let has_trace = |promotion: &&Promotion| {
+            let answering = world.cluster.servers.iter().zip(&servers).filter(|(_, seen)| seen.answers);
+            let mut records = answering.filter_map(|(server, _)| server.applied().record.as_ref());
+            records.any(|record| execution_of(&record.key) == promotion.execution)
+        };
+        let unrecorded = world.truth.promotions.last().filter(|last| {
+            let server = &world.cluster.servers[last.server];
+            !last.is_completed && server.is_primary() && promotion_in(server) == last.token
+        });
+        let writer = unrecorded.filter(has_trace).map(|last| last.server).or(witnessed.writer);
+        Self { servers, witnessed, writer, switches: world.daemon.switches }
+    }
+}
+
+impl World {
+    /// An application commits, and gets an acknowledgement.
+    pub fn commit(&mut self, at: usize) {
+        let number = self.truth.commits.len();
+        if number == Commits::BITS as usize {
+            return;
+        }
+        self.cluster.write(at, Change::Commit(number));
+        let own = &self.cluster.servers[at].log;
+        let size = own.entries().last().map_or(0, |entry| entry.size);
+        self.truth.privileged |= Commits::from(!self.cluster.servers[at].is_open()) << number;
+        self.truth.commits.push(Commit { at: self.cluster.now, size });
+    }
+
+    /// Notes what a round of probes can show.
+    pub fn witness(&mut self) {
+        let (cluster, witnessed) = (&self.cluster, &mut self.daemon.memory.witnessed);
+        let writers = cluster.writers();
+        for at in cluster.all().filter(|at| cluster.answers(*at)) {
+            witnessed.is_open[at] = writers.contains(&at);
+            witnessed.answered_at[at] = cluster.now;
+        }
+        if let Some(writer) = witnessed.writer.filter(|at| writers == [*at] && cluster.answers(*at)) {
+            let own = &cluster.servers[writer];
+            let (before, now) = (witnessed.progress, (own.timeline(), own.log.end().position));
+            let follows = |at: usize| {
+                cluster.answers(at)
+                    && (cluster.servers[at].is_primary() || cluster.servers[at].connection.is_some())
+            };
+            witnessed.is_rewound = before.0 == now.0
+                && (witnessed.is_rewound || now.1 < before.1)
+                && !cluster.all().all(follows);
+            witnessed.progress = now;
+        }
+        for at in writers.iter().copied().filter(|at| cluster.answers(*at)) {
+            let commits = cluster.servers[at].commits();
+            if commits != witnessed.probes[at].1 {
+                witnessed.first_seen.push((cluster.now, commits & !witnessed.probes[at].1));
+            }
+            witnessed.probes[at] = (cluster.now, commits);
+            if writers.len() == 1 && witnessed.writer != Some(at) {
+                let recorded = self.daemon.promotion.map_or(Token::default(), |(_, token)| token);
+                if promotion_in(&cluster.servers[at]) >= recorded {
+                    witnessed.writer = Some(at);
+                }
+            }
+        }
+    }
+
+    pub fn note_writer(&mut self, writer: Option<usize>) {
+        self.daemon.memory.witnessed.writer = writer;
+        self.daemon.stored.witnessed.writer = writer;
+    }
+
+    pub fn note_superseded(&mut self) {
+        self.reach("promotion superseded");
+        self.note_writer(self.cluster.writers().first().copied());
+    }
+
+    /// An operator has made the server a standby, and discarded what only it had.
+    pub fn note_overwritten(&mut self, at: usize) {
+        for memory in [&mut self.daemon.memory, &mut self.daemon.stored] {
+            memory.witnessed.writer.take_if(|writer| *writer == at);
+        }
+    }
+}
+
+impl Attempt {
+    pub fn note_promotion(&self, world: &mut World, server: usize) {
+        let seen = &self.sight.servers;
+        // Unknowable: that a server is open which no probe has seen so, while the last writer answers.
+        let writer_answers = self.sight.writer.is_none_or(|writer| seen[writer].answers);
+        let is_hidden = |at: usize| !self.sight.witnessed.is_open[at] && writer_answers;
+        let may_write = |at: usize| seen[at].is_open && !seen[at].answers && !is_hidden(at);
+
+        world.truth.promotions.push(Promotion {
+            server,
+            token: self.token,
+            execution: execution_of(&self.key).to_owned(),
+            unfenced: world.cluster.all().filter(|at| may_write(*at)).collect(),
+            is_completed: false,
+        });
+    }
+}
