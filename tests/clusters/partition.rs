@@ -290,7 +290,7 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
     });
     let status = scene.daemon.get("/v1/status");
     let words = status["workflows"][0]["words"].as_str().unwrap();
-    assert!(words.contains("that of a whole cluster (eu-west/quorum/ledger-store"), "{words}");
+    assert!(words.contains("a whole cluster is lost (eu-west/quorum/ledger-store"), "{words}");
     let start = now();
     while now() - start < LONG_ENOUGH / 2 {
         assert!(never_empty(&scene), "serve_all");

@@ -207,18 +207,18 @@ async fn a_person_is_asked_before_anything_moves_back() {
     let texts = |shop: &Shop| {
         Vec::from_iter(shop.told().iter().filter_map(|told| Some(told["text"].as_str()?.to_owned())))
     };
-    until("people to hear of it", PATIENCE, || texts(&world.fra).concat().contains("is over, succeeded"));
+    until("people to hear of it", PATIENCE, || texts(&world.fra).concat().contains("has ended, succeeded"));
     world.fra.set_healthy(true);
     world.wait_for("fra", "healthy");
     world.daemon.kill();
     world.start();
     world.ams.set_healthy(false);
     // The command in the notification can be pasted.
-    let asked = || texts(&world.fra).into_iter().find(|text| !text.contains("is over"));
+    let asked = || texts(&world.fra).into_iter().find(|text| !text.contains("has ended, "));
     until("people to be asked", PATIENCE, || asked().is_some());
     let asked = asked().unwrap();
     assert!(
-        asked.starts_with("failover does not start by itself: ams is unreachable, and fra was left"),
+        asked.starts_with("failover cannot start automatically: ams is unreachable, and fra was left"),
         "{asked}"
     );
     let (_, command) = asked.split_once("`pointsman ").unwrap();
@@ -235,10 +235,9 @@ async fn a_person_is_asked_before_anything_moves_back() {
     until("the shop to be in fra", PATIENCE, || world.daemon.addresses(SHOP) == ["192.0.2.10"]);
     until("people to hear that it is over", PATIENCE, || {
         let resolves = |told: &serde_json::Value| {
-            told["event_action"] == "resolve" && told.to_string().contains("waits for nobody any more")
+            told["event_action"] == "resolve" && told.to_string().contains("is no longer blocked")
         };
-        texts(&world.fra).concat().contains("waits for nobody any more")
-            && world.fra.told().iter().any(resolves)
+        texts(&world.fra).concat().contains("is no longer blocked") && world.fra.told().iter().any(resolves)
     });
 }
 
@@ -253,7 +252,7 @@ async fn maintenance_is_one_command() {
     let command = "workflow run failover --from fra --to ams --reason 'switch upgrade'";
     assert!(
         said.succeeded()
-            && said.out.contains("still there until somebody moves it: shop and the writer of shop-db"),
+            && said.out.contains("still there until you move it: shop and the writer of shop-db"),
         "{said}"
     );
     assert!(said.out.trim_end().ends_with(command), "{said}");
@@ -271,7 +270,7 @@ async fn maintenance_is_one_command() {
     world.wait_for("fra", "unreachable");
     until("the trigger to say why it rests", PATIENCE, || {
         let said = world.daemon.cli(&["workflow", "list"]);
-        said.out.contains("nothing of what it moves is in fra")
+        said.out.contains("nothing to move out of fra")
     });
     assert_eq!(world.daemon.executions().len(), 1);
     assert!(world.fra.told().is_empty(), "{:?}", world.fra.told());

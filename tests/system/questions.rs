@@ -168,7 +168,7 @@ async fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
     let over = world.wait_for(State::Cancelled);
     assert!(over.why.as_ref().unwrap().contains("fra serves again since"), "{over:?}");
     until("the channel to hear of the end", PATIENCE, || world.told().len() == 2);
-    assert!(world.told()[1].contains("is over, cancelled"), "{:?}", world.told());
+    assert!(world.told()[1].contains("has ended, cancelled"), "{:?}", world.told());
     let late = world.paste(command(&message, "workflow approve"));
     assert!(late.code == Some(1) && late.err.contains("fra serves again since"), "{late}");
     assert_eq!(world.fra.sql("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'app'"), "t");
@@ -226,7 +226,7 @@ async fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_for_good() {
         adopted.out.contains("made ams the writer") && adopted.out.contains("fra cannot be asked"),
         "{adopted}"
     );
-    assert!(adopted.out.contains("`move` does not start for what fra is now"), "{adopted}");
+    assert!(adopted.out.contains("`move` will not start for the current health of fra"), "{adopted}");
     until("the trigger to have run", PATIENCE, || world.daemon.status().workflows[0].state == "ran");
     assert!(world.newest().is_none_or(|view| view.state.is_over()), "{:?}", world.newest());
     assert_eq!(world.ams.times_promoted(), 1);

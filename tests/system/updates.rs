@@ -119,7 +119,11 @@ fn an_update_is_served_when_it_is_answered_and_outlives_restarts() {
     let reloaded = daemon.cli(&["reload"]);
     assert!(reloaded.succeeded(), "{reloaded}");
     assert!(token(&daemon) && records(daemon.dns()).iter().any(|record| record.contains("192.0.2.7")));
-    assert!(daemon.log().contains("as an update with the key transfer-key. has left it"), "{}", daemon.log());
+    assert!(
+        daemon.log().contains("was changed by an update with the key transfer-key., and is not"),
+        "{}",
+        daemon.log()
+    );
     let export = daemon.cli(&["zone", "export", "a.test"]);
     assert!(
         export.out.contains("\"token\"") && export.out.contains("was set by the key transfer-key."),

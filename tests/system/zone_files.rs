@@ -154,7 +154,7 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     assert_eq!(daemon.metric("pointsman_zone_refused{zone=\"b.test.\"}"), Some(1.0));
     assert_eq!(daemon.metric("pointsman_zone_records{zone=\"b.test.\"}"), Some(0.0));
     let said = daemon.cli(&["status"]);
-    assert!(said.out.contains("b.test. cannot be loaded, and whoever asks gets SERVFAIL"), "{said}");
+    assert!(said.out.contains("b.test. cannot be loaded, and queries for it get SERVFAIL"), "{said}");
 
     // The broken zone does not block reloads of the others, and a zone that breaks now keeps its served version.
     daemon.write("a.zone", &zone("192.0.2.2", ""));

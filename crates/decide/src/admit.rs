@@ -1,5 +1,5 @@
 //! Decides whether a workflow may start. Triggers, schedules, webhooks, operators, drills, `workflow plan` and
-//! `workflow ready` all ask [`StateView::admit`], so the same guards bind automation and people.
+//! `workflow ready` all call [`StateView::admit`], so the same guards apply to automation and people.
 
 use pointsman_base::{Health, Now, RegionId};
 use pointsman_config::Trigger;
@@ -20,7 +20,7 @@ pub(super) enum Initiator<'a> {
     Trigger(&'a Workflow, &'a Trigger, Ends),
     /// An operator, or a schedule or webhook that an operator has set up.
     Order,
-    /// Somebody who only asks. The order would go to the leader if another site leads.
+    /// A read-only inquiry. The order would be forwarded if another site is the leader.
     Inquiry,
 }
 
@@ -52,8 +52,8 @@ impl StateView<'_> {
         objections
     }
 
-    /// The regions that a workflow moves from and to: to a healthy one, or to a degraded one if there is no healthy
-    /// one. If that leaves a choice, it moves to one for which `may` is true.
+    /// Chooses the source and target regions of a workflow. A healthy target is preferred to a degraded one, and a
+    /// target for which `may` is true is preferred to both.
     pub(super) fn ends(
         &self,
         workflow: &Workflow,
@@ -78,13 +78,16 @@ impl StateView<'_> {
     /// The objections that apply only to a trigger and can clear without an operator.
     fn against_unattended(&self, trigger: &Trigger, ends: Ends) -> impl Iterator<Item = Objection> {
         let config = &self.setup.config;
-        let forced =
-            self.traffic.override_of(ends.deactivate).filter(|word| word.kind == OverrideKind::Force);
-        let forced = forced.map(|word| {
+        let forced = self
+            .traffic
+            .override_of(ends.deactivate)
+            .filter(|region_override| region_override.kind == OverrideKind::Force);
+        let forced = forced.map(|region_override| {
             let name = config.regions.name(ends.deactivate);
-            format!("{name} is kept in service ({word}); `pointsman region release {name}` lets the workflow start")
+            format!("{name} is kept in service ({region_override}); `pointsman region release {name}` allows the workflow to start")
         });
-        // An operator may promote a region that lacks nothing but a writer. A trigger needs one that serves.
+        // An operator may promote a region that is unhealthy only because it has no writer. A trigger needs a region
+        // that serves.
         let target = self.traffic.eligibility_of(ends.activate);
         let target = target.and_then(|eligibility| target_objection(config, ends.activate, eligibility));
         let whys = [objection(config, trigger, self.turned(trigger.region)), forced, target];
@@ -101,36 +104,46 @@ impl StateView<'_> {
     ) -> Option<Objection> {
         let regions = &self.setup.config.regions;
         let ask = |why: String| Some(Objection::new(Obstacle::NeedsOperator, why));
-        if let Some(why) = self.lacks_judges(trigger.region) {
+        if let Some(why) = self.too_few_voting_sites(trigger.region) {
             let (name, health) = (regions.name(trigger.region), self.turned(trigger.region).health());
             return ask(format!("{name} is {health}, and {why}"));
         }
         let (from, to) = (regions.name(ends.deactivate), regions.name(ends.activate));
         let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
         let drained = self.traffic.override_of(ends.deactivate);
-        if let Some(word) = drained.filter(|word| trigger.leaves() && word.kind == OverrideKind::Drain) {
+        if let Some(region_override) =
+            drained.filter(|region_override| trigger.leaves() && region_override.kind == OverrideKind::Drain)
+        {
             let still = self.still_in(workflow, ends.deactivate);
-            let still = still.map_or_else(|| "what this moves".to_owned(), |still| still.join(" and "));
-            return ask(format!("{from} is {health} and drained ({word}), with {still} still there"));
+            let still = still.map_or_else(
+                || "the workflow's services and writers".to_owned(),
+                |still| still.join(" and "),
+            );
+            return ask(format!(
+                "{from} is {health} and drained ({region_override}), with {still} still there"
+            ));
         }
         let at = self.left_within(workflow, ends.activate, trigger.cooldown, now.wall)?;
         let until = at.saturating_add(trigger.cooldown).unwrap_or(at);
         let why = format!(
-            "{from} is {health}, and {to} was left at {}: by itself this moves back at {}",
+            "{from} is {health}, and {to} was left at {}: the cooldown prevents an automatic move back until {}",
             moment(at),
             moment(until)
         );
-        // While the region that it would leave still serves, no client suffers from the wait.
+        // While the source region still serves, waiting does not affect clients.
         if health.is_bad() { ask(why) } else { Some(Objection::new(Obstacle::Cooldown(until), why)) }
     }
 
     /// Why the configured sites can never agree on the loss of a region; `None` if they can.
-    pub(super) fn lacks_judges(&self, region: RegionId) -> Option<String> {
+    pub(super) fn too_few_voting_sites(&self, region: RegionId) -> Option<String> {
         let config = &self.setup.config;
         (self.sites.is_some() && spare_sites(config, region).is_none()).then(|| {
             let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region));
             let (name, needed) = (config.regions.name(region), config.evidence);
-            format!("{needed} sites must see {name} lost, and only {} lie outside it", outside.count())
+            format!(
+                "{needed} sites must agree that {name} is lost, but only {} are outside that region",
+                outside.count()
+            )
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How an alias target stands.
+/// The state of an alias target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AliasState {
@@ -11,7 +11,7 @@ pub enum AliasState {
     Unresolved,
     /// Its addresses are answered.
     Current,
-    /// Nobody says what its addresses are, and those that were known are older than their TTL. They are answered.
+    /// Lookups fail, and the TTL of the last known addresses has expired. These addresses are still served.
     Stale,
     /// It has no address any more.
     Gone,
@@ -21,7 +21,7 @@ impl AliasState {
     /// All values.
     pub const ALL: [AliasState; 4] = [Self::Unresolved, Self::Current, Self::Stale, Self::Gone];
 
-    /// The word for it in metrics, logs and output.
+    /// Its name in metrics, logs and output.
     pub fn word(self) -> &'static str {
         match self {
             Self::Unresolved => "unresolved",

@@ -1,7 +1,7 @@
-//! The addresses of alias targets: names that an ALIAS record in a zone file, or `alias` in the answers of a service,
-//! leads to.
+//! Tracks the addresses of alias targets: names that an ALIAS record in a zone file, or `alias` in the answers of a
+//! service, leads to.
 //!
-//! A resolver is asked ahead of time, and what it says is taken in here. Compiled answers hold the addresses like any
+//! Targets are resolved ahead of time, and the results are recorded here. Compiled answers hold the addresses like any
 //! others, so that no client waits for a lookup.
 //!
 //! ```text
@@ -10,8 +10,8 @@
 //!   unresolved ──► current ── no answer, TTL is over ──► stale ─┤
 //!                     └────── no address, for 30 s ────► gone ──┘
 //! ```
-//! The last known addresses stay in every state. Only if a target is gone does a service leave the region, as if a
-//! check of its own failed there: then they are answered where nothing better is left.
+//! The last known addresses stay in every state. A service leaves a region only if the target is gone, as if one of the
+//! service's own checks had failed there. The last known addresses are then used only as a last resort.
 
 #[cfg(test)]
 mod tests;
@@ -36,38 +36,38 @@ use super::{Setup, Traffic};
 
 /// Prefix of the state keys; the target's name follows.
 const KEY: &str = "alias/";
-/// Most addresses of one family that are answered: as many as a region may list itself.
+/// Maximum number of addresses of one family that are answered: as many as a region may list itself.
 const ADDRESSES_MAX: usize = 32;
-/// A target is asked for again when half of its TTL is over, but no sooner than this …
+/// A target is resolved again after half of its TTL, but not sooner than this.
 const ASK_MIN: Duration = Duration::from_secs(5);
-/// … and no later: an operator may have flushed the resolver's cache.
+/// The longest time between two lookups. An operator may have flushed the resolver's cache.
 const ASK_MAX: Duration = Duration::from_secs(300);
-/// The latest time to ask again if one family's addresses could not be had.
+/// The longest time between two lookups if the lookup of one address family has failed.
 const ASK_HALF_MAX: Duration = Duration::from_secs(30);
-/// Time between two questions while no address is found. It grows with the time that this lasts.
+/// Time between two lookups while no address is found. It grows with the duration of the failure.
 const RETRY: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// Time that a lookup takes if the first resolver is silent and the second one answers.
+/// Time that a lookup takes if the first resolver times out and the second one responds.
 const LOOKUP: Duration = Duration::from_secs(4);
-/// For how long a resolver has to say that there is no address until that is believed.
+/// How long a resolver must report that there is no address before the target counts as gone.
 const GONE_AFTER: Duration = Duration::from_secs(30);
 /// The lowest TTL of an ALIAS record's answer, in seconds. Services have a bound of their own.
 const TTL_MIN: u32 = 5;
 /// For how many seconds secondary servers and their clients keep the addresses of an ALIAS record at most.
 const SECONDARY_TTL_MAX: u32 = 60;
 
-/// What a resolver says of a name's addresses of one family.
+/// The result of resolving one address family of a name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Resolved {
-    /// These addresses, which are valid for so many seconds.
+    /// The addresses, and their TTL in seconds.
     Addresses(Vec<IpAddr>, u32),
-    /// None: the name does not exist, or has only other records. With the reason.
+    /// The name does not exist, or has no records of this family. Holds the reason.
     Nothing(String),
-    /// Nobody could say, for this reason.
+    /// The lookup has failed, for this reason.
     Unknown(String),
 }
 
-/// The result of asking for the addresses of a name.
+/// The result of resolving a name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lookup {
     /// The name.
@@ -81,7 +81,7 @@ pub struct Lookup {
 impl Lookup {
     /// All addresses that were found.
     pub fn addresses(&self) -> impl Iterator<Item = &IpAddr> {
-        self.families.iter().flat_map(|said| match said {
+        self.families.iter().flat_map(|resolved| match resolved {
             Resolved::Addresses(addresses, _) => addresses.as_slice(),
             Resolved::Nothing(_) | Resolved::Unknown(_) => &[],
         })
@@ -101,9 +101,9 @@ impl Lookup {
 pub struct AliasView {
     /// Its name.
     pub target: String,
-    /// How it stands.
+    /// Its state.
     pub state: AliasState,
-    /// Since when.
+    /// When it entered this state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
     /// Its last known addresses.
@@ -111,7 +111,7 @@ pub struct AliasView {
     /// What was wrong with the newest answer of the resolver; empty if nothing was.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
-    /// What is answered with its addresses: services with their region, and names with an ALIAS record.
+    /// What uses its addresses: services with their region, and names with an ALIAS record.
     pub answers: Vec<String>,
 }
 
@@ -121,7 +121,7 @@ pub(super) struct Changed {
     pub state: AliasState,
     pub addresses: Vec<IpAddr>,
     pub reason: String,
-    /// The state is as before, and only the addresses are others.
+    /// Only the addresses have changed, not the state.
     pub only_addresses: bool,
 }
 
@@ -135,17 +135,17 @@ struct Target {
     state: AliasState,
     since: Option<Timestamp>,
     why: String,
-    /// For how many seconds caches may keep the addresses: until the resolver is asked next, their TTL is longer.
+    /// The TTL to serve, in seconds. It is chosen so that caches expire before the resolved addresses do.
     ttl: u32,
-    /// When the resolver is asked next; `None` for a name in one of our own zones.
+    /// When the target is resolved next; `None` for a name in one of our own zones.
     ask_at: Option<Mono>,
-    /// This process has asked for it.
+    /// This process has tried to resolve it.
     asked: bool,
     /// When it was last found to have addresses.
     found_at: Option<Mono>,
-    /// Since when none are found, for whatever reason.
+    /// Since when lookups have found no address, for any reason.
     failing_since: Option<Mono>,
-    /// Since when the resolver says that it has none.
+    /// Since when the resolver has reported that there is no address.
     nothing_since: Option<Mono>,
 }
 
@@ -154,16 +154,18 @@ impl Target {
         self.addresses.iter().any(|family| !family.is_empty())
     }
 
-    /// Takes in what a resolver said. `witness`: when it last found another name; `None` if there is no other.
+    /// Records the result of a lookup. `witness`: when the resolver last found another name; `None` if there is no
+    /// other target.
     fn take(&mut self, families: [Resolved; 2], witness: Option<Mono>, now: Now) {
-        let found = families.iter().any(|said| matches!(said, Resolved::Addresses(..)));
-        let nothing = families.iter().all(|said| matches!(said, Resolved::Nothing(_)));
+        let found = families.iter().any(|resolved| matches!(resolved, Resolved::Addresses(..)));
+        let nothing = families.iter().all(|resolved| matches!(resolved, Resolved::Nothing(_)));
         let (mut is_old, mut is_whole) = (false, true);
         self.asked = true;
         self.why.clear();
-        for ((known, valid_until), said) in self.addresses.iter_mut().zip(&mut self.valid_until).zip(families)
+        for ((known, valid_until), resolved) in
+            self.addresses.iter_mut().zip(&mut self.valid_until).zip(families)
         {
-            match said {
+            match resolved {
                 Resolved::Addresses(mut addresses, ttl) => {
                     addresses.sort_unstable();
                     addresses.dedup();
@@ -196,13 +198,13 @@ impl Target {
         }
         let since = self.nothing_since.filter(|_| nothing);
         let is_certain = since.is_some_and(|since| now.mono.since(since) >= GONE_AFTER);
-        // A resolver that finds no name at all is not believed.
+        // A resolver that finds no name at all is probably broken, so its result is not trusted.
         let is_believed = since.is_some_and(|since| witness.is_none_or(|witness| witness > since));
         let state = match self.state {
             _ if found && is_old => AliasState::Stale,
             _ if found => AliasState::Current,
             _ if is_certain && is_believed => AliasState::Gone,
-            // Only an address ends that.
+            // Only a lookup that finds an address ends this state.
             AliasState::Gone => AliasState::Gone,
             _ if is_old && (is_certain || !nothing) => AliasState::Stale,
             state => state,
@@ -213,7 +215,7 @@ impl Target {
     }
 }
 
-/// A service with alias targets, or one that stands for an ALIAS record.
+/// A service with alias targets, or a synthetic service for an ALIAS record.
 #[derive(Clone, Debug)]
 struct Follower {
     /// As it is configured, without addresses of targets.
@@ -237,9 +239,9 @@ pub(super) struct Given<'a> {
 pub(super) struct Aliases {
     targets: BTreeMap<Name, Target>,
     followers: BTreeMap<ServiceId, Follower>,
-    /// How many services the configuration has. Those that stand for ALIAS records have the numbers after them.
+    /// Number of configured services. The synthetic services of ALIAS records have the IDs after them.
     services: usize,
-    /// Services that answer otherwise since the last table was compiled.
+    /// Services whose answers have changed since the last table was compiled.
     changed: IdSet<ServiceId>,
     /// Lookups of targets that the next configuration will have.
     ahead: Vec<(Lookup, Now)>,
@@ -261,7 +263,7 @@ impl Aliases {
         aliases
     }
 
-    /// Takes over another configuration. Targets that were there before keep their addresses.
+    /// Applies a new configuration. Existing targets keep their addresses.
     pub fn reconfigured(&mut self, setup: &Setup, image: &Image) {
         let before: Vec<Name> = self.targets.keys().cloned().collect();
         self.take_over(setup, image, |_| None);
@@ -273,7 +275,7 @@ impl Aliases {
         }
     }
 
-    /// Has the last known addresses written to the store, for the next start.
+    /// Queues the last known addresses for the store, for the next start.
     pub fn keep(&mut self, outbox: &mut Outbox) {
         for name in std::mem::take(&mut self.unkept) {
             let key = format!("{KEY}{name}");
@@ -326,8 +328,8 @@ impl Aliases {
         ids.into_iter().for_each(|id| self.fill(id));
     }
 
-    /// Puts the last known addresses among the records of a service. A region whose target has none gives no records
-    /// at all: else clients would be told that there is no address.
+    /// Adds the last known addresses to the records of a service. A region whose target has no address gets no records
+    /// at all, because clients would otherwise get an empty answer.
     fn fill(&mut self, id: ServiceId) {
         let Some(follower) = self.followers.get_mut(&id) else { return };
         let Follower { plain, filled, .. } = follower;
@@ -346,18 +348,18 @@ impl Aliases {
         self.changed.insert(id);
     }
 
-    /// Takes in a lookup. Returns what it has changed for operators; `None` if nothing.
+    /// Records a lookup. Returns the change to report; `None` if there is none.
     pub fn take(&mut self, image: &Image, lookup: Lookup, now: Now) -> Option<Changed> {
         let Lookup { target: name, mut families, via } = lookup;
-        // An alias that leads back to an alias of ours would keep its own addresses alive for ever.
+        // An alias that points back to one of our own aliases would refresh its own addresses indefinitely.
         let leads_back =
             |name: &&Name| image.service(name).is_some_and(|service| self.followers.contains_key(&service));
         if let Some(back) = via.iter().find(leads_back) {
-            let why = format!("it leads back to {back}, which is answered here by an alias");
+            let why = format!("it leads back to {back}, which is itself an alias on this server");
             families = [Resolved::Unknown(why.clone()), Resolved::Unknown(why)];
         }
         if image.addresses(&name).is_some() && self.targets.contains_key(&name) {
-            // An update has given it addresses while the resolver was asked.
+            // A dynamic update has added addresses for the target during the lookup.
             return None;
         }
         if !self.targets.contains_key(&name) {
@@ -367,14 +369,14 @@ impl Aliases {
         }
         let others =
             || self.targets.iter().filter(|(other, known)| **other != name && known.ask_at.is_some());
-        // Without another name to compare with, the resolver is believed.
+        // Without another name to compare with, the resolver is trusted.
         let witness = others().map(|(_, known)| known.found_at.unwrap_or_default()).max();
         let known = self.targets.get_mut(&name)?;
         let (state, addresses, ttl, asked) = (known.state, known.addresses.clone(), known.ttl, known.asked);
         known.take(families, witness, now);
         let (changed, new_ttl, nothing_since) =
             (known.addresses != addresses, known.ttl, known.nothing_since);
-        let told = Changed {
+        let change = Changed {
             state: known.state,
             addresses: known.addresses.concat(),
             reason: known.why.clone(),
@@ -395,11 +397,11 @@ impl Aliases {
         if nothing_since.is_some_and(|since| witness.is_some_and(|witness| witness <= since)) {
             self.ask_witness(&name, now.mono);
         }
-        // Also that a new target has no address, which it has not had before either.
-        (changed || told.state != state || !asked && state == AliasState::Unresolved).then_some(told)
+        // The first lookup of a target is reported even if it finds nothing and so changes nothing.
+        (changed || change.state != state || !asked && state == AliasState::Unresolved).then_some(change)
     }
 
-    /// Has another target asked for now, to see whether the resolver finds anything at all.
+    /// Schedules a lookup of another target now, to test whether the resolver works at all.
     fn ask_witness(&mut self, name: &Name, now: Mono) {
         let others =
             self.targets.iter_mut().filter(|(other, known)| *other != name && known.ask_at.is_some());
@@ -408,8 +410,7 @@ impl Aliases {
         }
     }
 
-    /// The targets that the resolver is to be asked for now. Those that have waited for longest come first, so that
-    /// many lookups that fail slowly hold up no other for ever.
+    /// The targets to resolve now, the longest-waiting first, so that slow failing lookups cannot starve the others.
     pub fn due(&self, now: Mono) -> Vec<Name> {
         let due = |known: &Target| known.ask_at.filter(|at| *at <= now);
         let mut due: Vec<_> =
@@ -430,12 +431,12 @@ impl Aliases {
         setup.alias_targets().into_iter().filter(|target| !is_known(target)).collect()
     }
 
-    /// Whether each target was asked for, or has addresses from before.
+    /// Whether each target has been looked up, or has stored addresses.
     pub fn are_settled(&self) -> bool {
         self.targets.values().all(|known| known.asked || known.is_known())
     }
 
-    /// The places that services have to leave because their target is gone.
+    /// The regions that services must leave because their target there is gone.
     pub fn gone(&self) -> BTreeSet<(ServiceId, RegionId)> {
         let is_gone =
             |target: &Name| self.targets.get(target).is_some_and(|known| known.state == AliasState::Gone);
@@ -446,7 +447,7 @@ impl Aliases {
         places.filter(|(_, _, target)| is_gone(target)).map(|(id, region, _)| (id, region)).collect()
     }
 
-    /// What a service answers with, or the one that stands for an ALIAS record.
+    /// The records of a service, or of the synthetic service of an ALIAS record.
     pub fn given<'a>(&'a self, setup: &'a Setup, traffic: &'a Traffic, id: ServiceId) -> Given<'a> {
         let follower = self.followers.get(&id);
         let chosen = || traffic.choice(id).expect("traffic was stepped before the table is compiled");
@@ -482,7 +483,7 @@ impl Aliases {
         }
     }
 
-    /// The services that answer otherwise since the last call.
+    /// The services whose answers have changed since the last call.
     pub fn take_changed(&mut self) -> IdSet<ServiceId> {
         std::mem::take(&mut self.changed)
     }
@@ -493,11 +494,11 @@ impl Aliases {
         let mut answers: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
         for (id, follower) in self.followers.iter().filter(|(id, _)| only.is_none_or(|only| only == **id)) {
             for (region, (target, _)) in &follower.plain.aliases {
-                let words = match id.position() < self.services {
+                let description = match id.position() < self.services {
                     true => format!("{} in {}", config.services.name(*id), config.regions.name(*region)),
                     false => follower.plain.names[0].0.to_string(),
                 };
-                answers.entry(target).or_default().push(words);
+                answers.entry(target).or_default().push(description);
             }
         }
         let view = |(target, answers): (&Name, Vec<String>)| {

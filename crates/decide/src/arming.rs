@@ -1,5 +1,5 @@
-//! Decides whether role changes may be made. They may not while the databases remember more than this state
-//! directory.
+//! Decides whether role changes may be made. They are disarmed while a database has a fencing token that the state
+//! directory does not know.
 //!
 //! ```text
 //!  a start ─► reading ─┬─ no database is ahead, and the state is not new ────────────► armed
@@ -7,8 +7,8 @@
 //!                      ├─ the state is new, and a node does not answer ──────────────► read again
 //!                      └─ a node has a token that this state does not know ─► behind ── adopt ─► armed
 //! ```
-//! A state directory that was lost or restored issues fencing tokens that are too low, and every database would
-//! refuse them. What it takes for open may have been done, and undone, long ago.
+//! A state directory that was lost or restored issues fencing tokens that are too low, and every database would refuse
+//! them. Executions and obligations that it records as open may have been completed, or reverted, long ago.
 
 mod daemon;
 
@@ -28,7 +28,7 @@ pub(super) struct Arming {
     reading: bool,
     /// See [`StateKey::Unverified`].
     unverified: bool,
-    /// Regions that were seen to serve since role changes were disarmed: their next turn is a new one.
+    /// Regions that were seen to serve since role changes were disarmed. Their next flip is known to be new.
     served: BTreeSet<RegionId>,
     /// The index of the newest journal record when this process started.
     head: u64,
@@ -44,19 +44,19 @@ pub(super) struct Arming {
 struct Disarmed {
     /// When role changes were disarmed.
     since: Timestamp,
-    /// `true`: a database remembers more than this state. `false`: the state is new, and some databases have not
-    /// answered yet.
+    /// `true`: a database has a token that this state does not know. `false`: the state is new, and some databases have
+    /// not answered yet.
     behind: bool,
     /// Reason for operators.
     why: String,
 }
 
-/// How far fencing tokens were raised to be above those that the databases remember.
+/// How far fencing tokens were raised to be above those that the databases have stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Ahead {
     /// How far the epoch of fencing tokens is above the store's own epoch.
     pub by: u64,
-    /// The highest epoch that was taken over.
+    /// The highest epoch that was adopted.
     adopted: u64,
 }
 
@@ -76,7 +76,7 @@ impl Ahead {
         Self { by: epoch, adopted: epoch }
     }
 
-    /// The same, raised if need be: so that a process with this epoch of the store is above an `earlier` one.
+    /// Raises the offset if necessary, so that a process with this store epoch issues tokens above the epoch `earlier`.
     #[must_use]
     pub(super) fn above(self, epoch: u64, earlier: u64) -> Self {
         Self { by: self.by.max((earlier + 1).saturating_sub(epoch)), ..self }

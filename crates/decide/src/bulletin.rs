@@ -1,4 +1,4 @@
-//! What other tasks have found out, kept only so that status requests can show it. No decision depends on it.
+//! Results of other tasks, kept only for status requests. No decision depends on them.
 
 mod daemon;
 

@@ -24,11 +24,11 @@ impl Daemon {
     }
 }
 
-/// The best of the servers at the positions `own`; `None` if none of them answers.
+/// The best of the servers at the positions `own`; `None` if none of them responds.
 fn best(views: &[NodeView], own: &[usize]) -> Option<usize> {
     let newest = views.iter().filter_map(facts).map(|facts| facts.timeline).max();
     let has_role = |facts: &DatabaseFacts| !facts.standby && Some(facts.timeline) == newest;
-    // While a writer answers, every standby can catch up, and positions differ only by when each was asked.
+    // While a writer responds, every standby can catch up, and positions differ only because of when each was probed.
     let log_is_final = !views.iter().filter_map(facts).any(has_role);
     let answering = own.iter().filter_map(|at| Some((*at, facts(views.get(*at)?)?)));
     let best = answering.max_by_key(|(at, facts)| {
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_that_follows_or_the_one_with_most_of_a_lost_writers_log() {
+    fn prefers_the_first_streaming_standby_or_the_most_advanced_one() {
         let view = |facts| NodeView::Answered(Facts::Database(facts));
         let primary = |timeline| view(DatabaseFacts { timeline, received: 99, ..DatabaseFacts::default() });
         let standby = |received, streaming| {

@@ -34,7 +34,7 @@ impl Daemon {
         self.follow_forgotten(now);
         let mut moved = Moved::default();
         for _ in 0..ROUNDS_MAX {
-            self.look_outside();
+            self.update_outside();
             let config = Arc::clone(&self.setup.config);
             moved.extend(&self.traffic.step(
                 &config,
@@ -43,7 +43,7 @@ impl Daemon {
                 &self.outside,
                 now,
             ));
-            let waits = self.pull_triggers(now);
+            let waits = self.evaluate_triggers(now);
             self.oversee(now);
             if !self.drive_engine(now, &mut effects) && !waits {
                 break;
@@ -51,7 +51,7 @@ impl Daemon {
         }
         self.watch_for_stalls(now);
         self.moved.extend(&moved);
-        // Addresses of alias targets are reported by themselves.
+        // Changed addresses of alias targets have their own event.
         moved.answers.extend(&self.aliases.take_changed());
         let Self { setup, traffic, aliases, outbox, events, .. } = self;
         let decided = Decided { setup, traffic, aliases, moved: &moved };
@@ -66,9 +66,9 @@ impl Daemon {
         for id in moved.places.iter() {
             self.keep_service(id);
         }
-        self.tell_answers(&moved, now);
-        self.tell_duties();
-        self.tell_store();
+        self.report_answers(&moved, now);
+        self.report_duties();
+        self.report_store_health();
         self.aliases.keep(&mut self.outbox);
         let shared = self.shared_work(now);
         let events = std::mem::take(&mut self.events);
@@ -94,7 +94,8 @@ impl Daemon {
         self.changes(changes);
         if turned {
             let blind = self.senses.self_check.blind();
-            let words = blind.map_or_else(|| "enough answers again".to_owned(), |blind| blind.words.clone());
+            let words =
+                blind.map_or_else(|| "enough targets respond again".to_owned(), |blind| blind.words.clone());
             let blind = blind.is_some();
             self.events.push(Event::Blind { blind, words });
         }
@@ -142,7 +143,7 @@ impl Daemon {
     }
 
     fn expire(&mut self, now: Now) {
-        // Sites whose clocks differ would end an order one after the other: the one that leads ends it for all.
+        // Sites with different clocks would end an order at different times, so the leader ends it for all.
         if self.sites.as_ref().is_some_and(|sites| !sites.may_expire(now.mono)) {
             return;
         }
@@ -176,9 +177,8 @@ impl Daemon {
         }
     }
 
-    /// Works out what the engine's state means for traffic: which regions are quarantined, and which services will be
-    /// dialled.
-    fn look_outside(&mut self) {
+    /// Derives from the engine's state which regions are quarantined, and which services will be dialled.
+    fn update_outside(&mut self) {
         let config = &self.setup.config;
         let owes = |region: &RegionId| self.engine.owes(config.regions.name(*region));
         let mut dialling: BTreeSet<ServiceId> =
@@ -193,10 +193,10 @@ impl Daemon {
         self.outside.dialling = dialling;
     }
 
-    /// Lets the engine do what is due; returns whether it has dialled a service or ended a wait, so that all must be
-    /// decided again.
+    /// Advances the engine. Returns whether it has dialled a service or ended a wait, which requires another round of
+    /// decisions.
     fn drive_engine(&mut self, now: Now, effects: &mut Effects) -> bool {
-        self.show_engine(now);
+        self.pass_facts_to_engine(now);
         let gate = self.view().gate();
         if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
             return false;
@@ -229,7 +229,7 @@ impl Daemon {
         self.end_steps() || again
     }
 
-    fn tell_answers(&mut self, moved: &Moved, now: Now) {
+    fn report_answers(&mut self, moved: &Moved, now: Now) {
         let mut services = moved.answers.clone();
         services.extend(&moved.picks);
         if services.is_empty() {
@@ -269,7 +269,7 @@ impl Daemon {
         }
     }
 
-    fn tell_duties(&mut self) {
+    fn report_duties(&mut self) {
         let config = &self.setup.config;
         let duties = self.traffic.duties(config);
         for (region, to) in duties.iter() {
@@ -281,7 +281,7 @@ impl Daemon {
         }
     }
 
-    fn tell_store(&mut self) {
+    fn report_store_health(&mut self) {
         let failing = self.store_trouble().or(self.storeless.as_deref()).map(str::to_owned);
         if failing.is_some() != self.was_failing {
             self.was_failing = failing.is_some();

@@ -1,4 +1,4 @@
-//! The whole daemon as one fold: inputs and the present time go in, decisions come out.
+//! The daemon's state machine: inputs and the current time go in, decisions come out.
 //!
 //! ```text
 //!   samples, rounds ───► HealthTracker ─► flips ─┐
@@ -8,13 +8,13 @@
 //! ```
 //! A caller repeats three steps. `control/run.rs` does so in the daemon, and `sim/run.rs` in the simulator:
 //!
-//! 1. It hands in **inputs**, as many as there are and in any order. They only change the state:
+//! 1. It passes **inputs**, as many as there are and in any order. They only change the state:
 //!    - [`Daemon::sample`] and [`Daemon::round`]: what probes of checks and of voters have found;
 //!    - [`Daemon::outcome`] and [`Daemon::notice_ended`]: how a call to an agent, or a message to a channel, has ended;
-//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: what became of the last write;
+//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: the result of the last write;
 //!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::remembered`]: operators' orders, and the fencing tokens that
 //!      the databases remember;
-//!    - [`Daemon::shared`]: what the store reports that several sites share;
+//!    - [`Daemon::shared`]: events of the shared store;
 //!    - [`Daemon::resolved`]: which addresses alias targets have;
 //!    - [`Daemon::reconfigure`], [`Daemon::relocate`] and [`Daemon::sign`]: a new configuration, new data on where
 //!      clients are, new signatures. A new configuration drops the signatures, so `sign` comes after it;
@@ -56,6 +56,7 @@ use super::bulletin::Bulletin;
 use super::dial_book::{DialBook, StoredDial};
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
+use super::next_steps;
 use super::notices::Notices;
 use super::order::Off;
 use super::oversight::Oversight;
@@ -81,7 +82,7 @@ pub struct Restored {
     pub state: BTreeMap<String, Value>,
     /// The workflow engine, with its executions and obligations.
     pub engine: Engine,
-    /// The journal's records that the engine was restored from, for a store that several sites share.
+    /// The journal's records that the engine was restored from, for a shared store.
     pub replayed: Vec<Replayed>,
 }
 
@@ -116,7 +117,7 @@ pub struct Aftermath {
     pub settled: Vec<ExecutionView>,
     /// Messages to the channels; each ends with [`Daemon::notice_ended`].
     pub notices: Vec<Call>,
-    /// What is to be done at the store that several sites share; `None` if there is none.
+    /// Work for the connection to the shared store; `None` if there is no shared store.
     pub shared: Option<SharedWork>,
     /// When to conclude again if no input comes before; `None` if nothing is due.
     pub wake: Option<Mono>,
@@ -167,17 +168,19 @@ pub struct Daemon {
     pub(super) bulletin: Bulletin,
     pub(super) duties: Named<RegionId, Duty>,
     /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
-    /// back, they go on from it.
+    /// back, they resume from it.
     pub(super) parked: BTreeMap<String, Value>,
     /// What was last handed to the store about each region.
     pub(super) kept: Named<RegionId, Option<Known>>,
-    /// The same for each service that has layers of its own in a region.
+    /// Like `kept`, for each service that has its own layers in a region.
     pub(super) kept_places: BTreeMap<(ServiceId, RegionId), Option<Known>>,
     pub(super) outside: Outside,
     /// Services whose answers have changed since the last aftermath.
     pub(super) moved: Moved,
     pub(super) events: Vec<Event>,
     pub(super) replies: Vec<(Receipt, Result<String, String>)>,
+    /// For orders that wait for a write: what their reply says about the next steps.
+    pub(super) next_steps: BTreeMap<Receipt, String>,
     pub(super) was_failing: bool,
     pub(super) stopping: bool,
     /// Executions that have ended and were not returned by an aftermath yet.
@@ -185,12 +188,12 @@ pub struct Daemon {
     pub(super) rng: fastrand::Rng,
 }
 
-/// The most rounds within one conclusion, in which traffic, triggers and the engine react to each other.
+/// Maximum number of rounds within one conclusion, in which traffic, triggers and the engine react to each other.
 pub(super) const ROUNDS_MAX: usize = 64;
 
 impl Daemon {
-    /// Goes on from the stored state. `storeless`: why the store cannot be written to. Then no workflow starts or
-    /// goes on, but dials, drains and obligations stay in force.
+    /// Resumes from the stored state. `storeless`: why the store cannot be written to. In that case no workflow starts
+    /// or continues, but dials, drains and obligations stay in force.
     pub fn new(setup: Arc<Setup>, restored: Restored, storeless: Option<String>, rng: fastrand::Rng) -> Self {
         let config = &setup.config;
         let Restored { epoch, head, mut state, engine, replayed } = restored;
@@ -204,8 +207,7 @@ impl Daemon {
             }
         };
         state.retain(|key, _| !StateKey::parse(key).is_update() && !Sites::is_copy_key(key));
-        let storeless =
-            storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_remedy));
+        let storeless = storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_hint));
         let senses = HealthTracker::new(
             config,
             |region| value(&state, StateKey::Region(region)),
@@ -213,8 +215,8 @@ impl Daemon {
             |place| value(&state, StateKey::Place(place)),
         );
         let overrides = config.regions.ids().filter_map(|region| {
-            let word: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
-            Some((region, word))
+            let region_override: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
+            Some((region, region_override))
         });
         let traffic = Traffic::new(config, overrides.collect(), |service| {
             value::<ServiceMemory>(&state, StateKey::Service(service))
@@ -264,6 +266,7 @@ impl Daemon {
             moved: Moved::default(),
             events: Vec::new(),
             replies: Vec::new(),
+            next_steps: BTreeMap::new(),
             was_failing: false,
             stopping: false,
             settled: Vec::new(),
@@ -279,14 +282,14 @@ impl Daemon {
         if let Some(head) = daemon.sites.as_ref().and_then(Sites::head) {
             (daemon.epoch, daemon.head) = (head.epoch, head.next.saturating_sub(1));
         }
-        // Until the sites' store is reached, what it said last counts: a region may be quarantined.
+        // Until the shared store is reached, its last known content applies: a region may be quarantined.
         daemon.follow_engine(Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH });
         daemon
     }
 
-    // ── what comes in ──
+    // ── inputs ──
 
-    /// Takes in the result of one check's probe.
+    /// Processes the result of one check's probe.
     pub fn sample(&mut self, sample: &Sample, now: Now) {
         let change = self.senses.sample(sample, now);
         self.changes(change);
@@ -298,12 +301,12 @@ impl Daemon {
         self.senses.has_news()
     }
 
-    /// Takes in one round of a group of voters.
+    /// Processes one round of a group of voters.
     pub fn round(&mut self, round: Round, now: Now) {
         let config = Arc::clone(&self.setup.config);
         let (group, began) = (round.group, now.mono - round.took);
         self.positions.round(&config, &round, now);
-        // A blind site would take all nodes for silent.
+        // A blind site would wrongly record all nodes as unreachable.
         if self.senses.self_check.blind().is_none()
             && let Some((key, nodes)) = self.nodes.take(&config, &round, now)
         {
@@ -313,8 +316,8 @@ impl Daemon {
         let changes = self.senses.round(&config, &round, now);
         self.senses.groups[group].round = Some(round);
         self.changes(changes);
-        self.look_for_writer(config.groups[group].cluster, began, now);
-        if let Some(well) = self.senses.groups[group].take_well(&config.groups[group]) {
+        self.locate_writer(config.groups[group].cluster, began, now);
+        if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group]) {
             self.outbox.put(StateKey::Group(config.groups.name(group)), &well);
         }
     }
@@ -344,7 +347,7 @@ impl Daemon {
         }
     }
 
-    /// Takes in how a call to an agent has ended.
+    /// Records the outcome of a call to an agent.
     pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> Heard {
         if let (Op::Database(op), Outcome::Applied { .. }) = (call.op.itself(), &outcome)
             && op.role == DatabaseRole::Writer
@@ -353,7 +356,7 @@ impl Daemon {
         }
         self.oversee_outcome(call, &outcome);
         if matches!((&outcome, call.op.itself()), (Outcome::Stale { .. }, Op::Database(_))) {
-            self.doubt_fences();
+            self.reread_fences();
         }
         self.engine.outcome(call, outcome)
     }
@@ -379,9 +382,9 @@ impl Daemon {
         match self.engine.stored(first, now.mono) {
             Ok(done) => {
                 for done in done {
-                    let words = done.execution.map_or("done".to_owned(), |execution| execution.to_string());
+                    let reply = next_steps::reply(done.execution, self.next_steps.remove(&done.receipt));
                     if !self.triggers.settle(done.receipt, Ok(())) {
-                        self.replies.push((done.receipt, Ok(words)));
+                        self.replies.push((done.receipt, Ok(reply)));
                     }
                 }
             }
@@ -400,29 +403,31 @@ impl Daemon {
     }
 
     pub(super) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
+        self.next_steps.remove(&receipt);
         if !self.triggers.settle(receipt, Err(refusal)) {
             self.replies.push((receipt, Err(refusal.to_string())));
         }
     }
 
-    /// The store's file cannot be opened again, so it is unknown whether the last write is durable; `None`: the
-    /// trouble is over.
+    /// Records that the store's file cannot be reopened, so it is unknown whether the last write is durable. `None`
+    /// clears the error.
     pub fn store_in_trouble(&mut self, why: Option<String>) {
         self.outbox.trouble(why);
     }
 
-    /// This process takes over from another one, which may still have to go on from the store. Until
-    /// [`Daemon::established`] only reserved numbers are written, no workflow starts, and no order is confirmed.
+    /// Marks this process as the successor of another one, which may still have to resume from the store. Until
+    /// [`Daemon::established`], only reserved numbers are written, no workflow starts, and no order is confirmed.
     pub fn succeeds(&mut self) {
         self.outbox.hold();
     }
 
-    /// The other process is gone, and the store is this one's for good.
+    /// Records that the previous process has ended, so that this process owns the store.
     pub fn established(&mut self) {
         self.outbox.release();
     }
 
-    /// Takes in what resolvers say of alias targets. Those that are not in use yet wait for the next configuration.
+    /// Records the results of resolving alias targets. Results for targets that are not in use yet are kept for the
+    /// next configuration.
     pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
         for lookup in lookups {
             let target = self.setup.config.target_words(&lookup.target);
@@ -440,13 +445,13 @@ impl Daemon {
         self.outbox.put(key.to_owned(), value);
     }
 
-    /// Stores how far the writers of databases have got, if that is due; `all`: at once.
+    /// Stores the log positions of database writers, if that is due; `all`: at once.
     pub fn keep_writers(&mut self, all: bool, now: Now) {
         self.positions.keep(all, now, &mut self.outbox);
     }
 
-    /// Takes over signatures for the zones of the present setup; the next table has them. Names that updates have changed
-    /// since they were made are signed here.
+    /// Applies signatures for the zones of the current setup; the next table has them. Names that were updated after
+    /// the signatures were made are signed here.
     pub fn sign(&mut self, mut signed: Option<Arc<Signed>>) {
         if let Some(signed) = signed.as_mut().filter(|signed| !signed.is_for(self.image())) {
             Arc::make_mut(signed).follow(self.image(), &self.setup.config.services);
@@ -469,7 +474,7 @@ impl Daemon {
         self.sites.as_ref()?.keys_of(zone)
     }
 
-    /// Notes whether this site serves DNS, for the other sites.
+    /// Records whether this site serves DNS, for the other sites.
     pub fn serves(&mut self, serving: bool) {
         if let Some(sites) = &mut self.sites {
             sites.serving = serving;
@@ -515,7 +520,7 @@ fn unreadable(state: &BTreeMap<String, Value>) -> Option<String> {
     })
 }
 
-fn with_remedy(unreadable: String) -> String {
+fn with_hint(unreadable: String) -> String {
     format!("{unreadable}: run the release that wrote it, or restore the state directory")
 }
 

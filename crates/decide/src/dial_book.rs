@@ -90,7 +90,7 @@ pub(super) fn is_unusable(config: &Config, service: ServiceId, dial: &Dial) -> b
     used > 0 && missing_regions(config, service, dial).len() == used
 }
 
-/// Why a new configuration would move clients that a dial has placed; `None` if it moves none.
+/// Why a new configuration would move clients away from where a dial sends them; `None` if it moves none.
 pub(super) fn displaced<'a>(
     old: &Config,
     new: &Config,

@@ -1,7 +1,7 @@
 //! `dial` stages. The daemon performs them itself, because it serves the table.
 //!
 //! Regions were fit when the execution began. Each dial checks again that it makes nothing worse, and the wait after a
-//! step ends as soon as one of its two regions is lost.
+//! gradual dial step ends as soon as one of its two regions is lost.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use pointsman_config::SwitchedBy;
 use pointsman_region::Dial;
 use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
 
+use super::apply_order::DialRefused;
 use super::command::command;
 use super::daemon::Daemon;
-use super::obey::DialRefused;
-use super::text::shares_words;
+use super::text::describe_shares;
 use super::trigger::target_objection;
 use super::{EvenIf, Guard, OrderKind};
 
@@ -32,15 +32,15 @@ impl Daemon {
         if op.services().all(dialled) {
             return applied(format!("{services} {are} dialled"));
         }
-        let again = |reason: String| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+        let retry = |reason: String| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
         if call.act == Act::Observe {
-            return again(format!("{services} {are} dialled otherwise"));
+            return retry(format!("{services} {are} dialled to other shares"));
         }
         if let Some((service, why)) = self.worsens(op).filter(|_| !op.even_if_unfit) {
             let (service, shares, even_if) = (service.to_owned(), op.shares.clone(), EvenIf::default());
             let dial = OrderKind::Dial { service, shares, expires: None, even_if }.overriding(Guard::Unfit);
-            return again(format!(
-                "{why}; to send clients there all the same: `{}`",
+            return retry(format!(
+                "{why}; to send clients there anyway: `{}`",
                 command(&dial, "…", now.wall)
             ));
         }
@@ -52,14 +52,14 @@ impl Daemon {
             expires: op.lasts.map(|lasts| Expiry::from(now.wall + lasts)),
         };
         match self.dial(op, dial, now) {
-            Ok(()) => applied(format!("{services} {are} dialled: {}", shares_words(&op.shares))),
+            Ok(()) => applied(format!("{services} {are} dialled: {}", describe_shares(&op.shares))),
             Err(DialRefused::Stale(reason)) => Outcome::Stale { reason },
-            Err(DialRefused::Unfit(reason)) => again(reason),
+            Err(DialRefused::Unfit(reason)) => retry(reason),
         }
     }
 
-    /// A service whose clients a dial would take from a region that serves them to one that does not, and why that one
-    /// does not. For a service that follows health, no dial does that.
+    /// Finds a service whose clients the dial would move from a working region to an unfit one, and returns why that
+    /// region is unfit. This cannot happen to a service that follows health.
     pub(super) fn worsens<'a>(&self, op: &'a DialOp) -> Option<(&'a str, String)> {
         let config = &self.setup.config;
         op.services().find_map(|name| {
@@ -68,8 +68,8 @@ impl Daemon {
             let before = self.traffic.choice(service)?.regions();
             before.iter().find(|region| !self.is_lost(service, **region))?;
             let why = self.view().gaining(service, &op.shares).into_iter().find_map(|region| {
-                // Clients follow their writer: they could write nowhere else, and the region's health may still be that
-                // from before the promotion.
+                // Clients must follow their writer. They cannot write anywhere else, and the region's health may still
+                // date from before the promotion.
                 let why = self.refuses(service, region)?;
                 let writes = |cluster| self.view().writer_of(cluster) == Some(region);
                 (!self.view().clusters_of(service).into_iter().any(writes)).then_some(why)
@@ -78,20 +78,22 @@ impl Daemon {
         })
     }
 
-    /// Whether the clients that a region has are not served there. A region that is only drained still serves them.
+    /// Whether a region has failed for this service. A region that is only drained still serves the clients that it
+    /// has.
     fn is_lost(&self, service: ServiceId, region: RegionId) -> bool {
         self.traffic
             .place_of(service, region)
             .is_some_and(|place| place.known.is_some_and(|known| known.is_bad()))
     }
 
-    /// Why a region must get no more clients of a service. What cannot be measured counts as it was last known.
+    /// Why a region must not get more clients of a service. If the region cannot be measured, its last known health
+    /// applies.
     fn refuses(&self, service: ServiceId, region: RegionId) -> Option<String> {
         let place = self.traffic.place_of(service, region).filter(|place| !place.fit() || place.held)?;
         target_objection(&self.setup.config, region, place)
     }
 
-    /// Ends the waits after steps one of whose regions is lost. Returns whether there were any.
+    /// Ends the wait after each dial step that has lost one of its two regions. Returns whether there were any.
     pub(super) fn end_steps(&mut self) -> bool {
         let ends = self.engine.steps().filter_map(|step| Some((step.intent, self.step_ends(&step)?)));
         let ends: Vec<_> = ends.collect();

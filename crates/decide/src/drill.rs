@@ -1,12 +1,12 @@
 //! Drills: for a while, a small share of the clients goes where a workflow would send all of them, or everything moves.
 //!
-//! A drill for a share is an execution of its own, with two stages: `send` sets the shares, `watch` waits. It moves no
-//! database and runs no program. Its shares end by themselves (`Dial::expires`), whatever becomes of the daemon. If the
-//! region that is tried turns bad, clients leave it at once, as always, and the drill has failed.
+//! A partial drill is a separate execution, with two stages: `send` sets the shares, `watch` waits. It moves no
+//! database and runs no program. Its shares expire (`Dial::expires`) even if the daemon restarts. If the tested region
+//! fails, clients leave it at once, and the drill fails.
 //!
-//! A whole drill runs the workflow itself. When its time is over, or the region that is tried turns bad, the daemon runs
-//! the workflow back. That it has to is derived from the executions themselves, so that neither a restart nor another
-//! leading site forgets it.
+//! A whole drill runs the workflow itself. When its time is over, or the tested region fails, the daemon runs the
+//! workflow in reverse. The need for that is derived from the stored executions, so it survives restarts and changes of
+//! leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,10 +24,9 @@ use super::daemon::Daemon;
 use super::schedule::is_due;
 use super::{EvenIf, Event, OVERRIDE_SPAN_MAX, Order, OrderKind};
 
-/// What the name of a drill adds to that of its workflow. With a name of its own it never keeps the workflow from
-/// starting.
+/// Suffix of a drill's workflow name. A separate name ensures that a drill never blocks the real workflow.
 const DRILL: &str = "-drill";
-/// How often a way back that was refused is tried again; the second one while the region that was tried is bad.
+/// Retry intervals for a refused move back: normally, and while the tested region is unhealthy.
 const BACK_EVERY: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(5)];
 const SEND: &str = "send";
 const WATCH: &str = "watch";
@@ -76,10 +75,10 @@ impl Daemon {
         due
     }
 
-    /// Why a whole drill must end; `None`: it goes on.
+    /// Why a whole drill must end; `None` if it may continue.
     fn is_over(&self, region: &str, until: Timestamp, now: Timestamp) -> Option<String> {
         match self.is_bad(region) {
-            true => Some(format!("{region} has turned bad during the drill")),
+            true => Some(format!("{region} has failed during the drill")),
             false => (until <= now).then(|| "the time of the drill is over".to_owned()),
         }
     }
@@ -95,22 +94,22 @@ impl Daemon {
     ///
     /// # Errors
     /// There is no such drill, or nothing can move back.
-    pub(super) fn way_back(&self, drill: &ExecutionId, now: Timestamp) -> Result<Plan, String> {
+    pub(super) fn reverse_drill_plan(&self, drill: &ExecutionId, now: Timestamp) -> Result<Plan, String> {
         let view = self.engine.settled().rev().find(|view| view.id == *drill);
-        let view = view.ok_or_else(|| format!("`{drill}` is not over, or nobody knows it"))?;
+        let view = view.ok_or_else(|| format!("`{drill}` is unknown, or has not ended yet"))?;
         let Some(Drill::There { until }) = view.drill else {
-            return Err(format!("`{drill}` was no whole drill"));
+            return Err(format!("`{drill}` was not a drill with `--whole`"));
         };
         let plan = self.plan(&view.workflow, Some(&view.deactivate), &view.activate, &BTreeMap::new())?;
         let passed = view.state == State::Succeeded && until <= now && !self.is_bad(&view.activate);
         Ok(Plan { drill: Some(Drill::Back { of: drill.clone(), passed }), ..plan })
     }
 
-    /// After a whole drill, workflows may move by themselves again, in either direction.
+    /// Ends the cooldown after a whole drill, so that workflows may start automatically in either direction.
     pub(super) fn forget_drills(&mut self, ended: &[ExecutionView], now: Now) {
         for view in ended.iter().filter(|view| has_run_back(view)) {
             if let Ok(region) = self.view().region(&view.deactivate) {
-                self.forget_leaving(region, now.wall);
+                self.end_cooldown(region, now.wall);
             }
         }
     }
@@ -118,7 +117,7 @@ impl Daemon {
     /// Turns the plan of a move into that of its drill.
     ///
     /// # Errors
-    /// Why there can be none.
+    /// Why no drill is possible.
     pub(super) fn drill(&self, plan: &Plan, percent: u32, lasts: Duration) -> Result<Plan, String> {
         if !(1..=DRILL_PERCENT_MAX).contains(&percent) {
             return Err(format!(
@@ -127,7 +126,7 @@ impl Daemon {
         }
         let services = dialled(plan);
         let [first, rest @ ..] = &services.iter().copied().collect::<Vec<_>>()[..] else {
-            return Err(format!("`{}` sends no clients anywhere: there is nothing to try", plan.workflow));
+            return Err(format!("`{}` has no `dial` stage, so there is nothing to drill", plan.workflow));
         };
         let from = self.view().region(&plan.deactivate)?;
         let refused: Vec<String> =
@@ -139,7 +138,7 @@ impl Daemon {
         for other in rest {
             if self.percentages(other, from, percent)? != shares {
                 return Err(format!(
-                    "`{first}` and `{other}` have different shares, and a drill sets one for all"
+                    "`{first}` and `{other}` have different shares, but a drill sets the same shares for all services"
                 ));
             }
         }
@@ -187,11 +186,11 @@ impl Daemon {
                     "`{name}` moves with its database, which a drill leaves where it is: clients in {to} could not write"
                 ),
                 true => format!(
-                    "`{name}` has `switched_by: workflow`, so {to} may need the workflow's other stages to serve it: try it with `--whole`"
+                    "`{name}` has `switched_by: workflow`, so {to} may need the workflow's other stages to serve it: run the drill with `--whole`"
                 ),
             });
         }
-        self.is_dialled_by_somebody(id)
+        self.conflicting_dial(id)
     }
 
     /// The percentage of a service's clients that each region has now.
@@ -223,9 +222,9 @@ impl Daemon {
             .collect())
     }
 
-    /// After a drill, the policy of a service that follows health decides again, so that a dial from before would be
-    /// lost.
-    fn is_dialled_by_somebody(&self, service: ServiceId) -> Option<String> {
+    /// Why an existing dial prevents a drill. A service that follows health returns to its policy after the drill, so
+    /// the dial would be lost.
+    fn conflicting_dial(&self, service: ServiceId) -> Option<String> {
         let services = &self.setup.config.services;
         let dial =
             self.traffic.dial(service).filter(|_| services[service].switched_by == SwitchedBy::Health)?;
@@ -235,20 +234,21 @@ impl Daemon {
     /// Turns the plan of a move into that of a whole drill.
     ///
     /// # Errors
-    /// Why there can be none.
+    /// Why no drill is possible.
     pub(super) fn whole_drill(&self, plan: Plan, until: Timestamp) -> Result<Plan, String> {
         let services = dialled(&plan).into_iter().filter_map(|name| self.setup.config.services.id(name));
-        let refused: Vec<String> = services.filter_map(|id| self.is_dialled_by_somebody(id)).collect();
+        let refused: Vec<String> = services.filter_map(|id| self.conflicting_dial(id)).collect();
         match refused.is_empty() {
             true => Ok(Plan { drill: Some(Drill::There { until }), ..plan }),
             false => Err(refused.join("\n")),
         }
     }
 
-    /// Ends the drills that try a region which gets no clients any more. `why` follows its name.
+    /// Cancels the drills that test a region which can no longer take clients. `why` follows the region's name in the
+    /// message.
     pub(super) fn stop_drills(&mut self, region: &str, why: &str) {
         for id in self.engine.drills(DRILL, region) {
-            let by = By::itself(&format!("{region} {why}, so that the drill has failed"));
+            let by = By::itself(&format!("the drill has failed, because {region} {why}"));
             // It may be over already.
             let _ = self.engine.order(Subject::Execution(id), Word::Cancel, by);
         }
@@ -277,15 +277,15 @@ impl Daemon {
         }
     }
 
-    /// The workflows that a whole drill has moved and that have not run since, each with the region that is tried and
-    /// the end of the drill.
+    /// The workflows that a whole drill has moved and that have not run since, each with the tested region and the end
+    /// of the drill.
     pub(super) fn drilled(&self, now: Timestamp) -> BTreeMap<&str, (&str, Timestamp)> {
         let each = self.unreturned(now).map(|(view, until)| (&*view.workflow, (&*view.activate, until)));
         each.collect()
     }
 
     /// Executions that have moved something for a whole drill, each with its end. A workflow that has run since then,
-    /// in earnest or back, leaves nothing to move back.
+    /// for a real failover or in reverse, leaves nothing to move back.
     fn unreturned(&self, now: Timestamp) -> impl Iterator<Item = (&ExecutionView, Timestamp)> {
         let (oldest, mut later) = (now - 2 * OVERRIDE_SPAN_MAX, BTreeSet::new());
         self.engine.settled().rev().take_while(move |view| view.started > oldest).filter_map(move |view| {

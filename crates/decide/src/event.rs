@@ -22,12 +22,12 @@ pub enum Event {
         /// The store's epoch; `None` if there is no store to write to.
         epoch: Option<u64>,
     },
-    /// A configuration was taken over.
+    /// A new configuration was applied.
     Reloaded {
         /// What has changed, for operators.
         words: String,
     },
-    /// New data on where clients are were taken over, without anything else.
+    /// New geolocation data was loaded, without a configuration change.
     Relocated {
         /// The databases, as text.
         words: String,
@@ -95,20 +95,20 @@ pub enum Event {
     Answers {
         /// The first table with these answers.
         table: Generation,
-        /// The services and their present answers.
+        /// The services and their current answers.
         services: Vec<Answer>,
     },
-    /// An alias target stands otherwise than before, or has other addresses.
+    /// The state or the addresses of an alias target changed.
     Alias {
         /// Its name.
         target: String,
-        /// How it stands now.
+        /// Its new state.
         state: AliasState,
         /// Its last known addresses.
         addresses: Vec<IpAddr>,
         /// What was wrong with the resolver's newest answer; empty if nothing was.
         reason: String,
-        /// It stands as before. Some targets have other addresses every minute, so the journal leaves that out.
+        /// Only the addresses changed. Some targets change addresses every minute, so this is not journaled.
         #[serde(skip)]
         only_addresses: bool,
     },
@@ -146,11 +146,11 @@ pub enum Event {
     ZoneUpdated {
         /// Name of the zone.
         zone: String,
-        /// The key that signed the update, or the operator who gave records back to the zone's file.
+        /// The key that signed the update, or the operator who reset records to those of the zone file.
         by: String,
         /// The zone's serial now.
         serial: u32,
-        /// The record sets that have changed, by name and type; none if an operator gave some back.
+        /// The record sets that have changed, by name and type; empty after a reset by an operator.
         sets: Vec<String>,
     },
     /// A workflow or an operator has set a service's shares.
@@ -199,14 +199,14 @@ pub enum Event {
     },
     /// Automation was switched off or on.
     Automation {
-        /// Workflows may start and go on.
+        /// Workflows may start and continue.
         enabled: bool,
         /// Operator who switched it; `None` if the order to switch it off expired.
         owner: Option<String>,
         /// Reason that the operator gave, or that the order expired.
         reason: String,
     },
-    /// A state that was lost or restored has taken over what the databases remember.
+    /// The fencing tokens of the databases were adopted, after the state directory was lost or restored.
     Adopted {
         /// The epoch at which fencing tokens continue.
         epoch: u64,
@@ -214,7 +214,7 @@ pub enum Event {
         owner: String,
         /// Reason that the operator gave.
         reason: String,
-        /// What the databases remember, and what follows from it.
+        /// The fence records of the databases, and the resulting actions.
         words: String,
     },
     /// Something has happened to a database that a workflow moves. It is not journaled: release 0.1 does not know it.
@@ -223,7 +223,7 @@ pub enum Event {
         cluster: String,
         /// What has happened.
         what: DatabaseEvent,
-        /// The same for operators.
+        /// Description for operators.
         words: String,
     },
     /// A trigger of a workflow changed its state.
@@ -239,18 +239,18 @@ pub enum Event {
     Blind {
         /// The site is blind now.
         blind: bool,
-        /// Which regions fell silent together, or that enough of them answer again.
+        /// Which regions stopped responding together, or that enough of them respond again.
         words: String,
     },
-    /// This site has begun to lead the others, or leads no more. Only the site that leads runs workflows.
+    /// This site has gained or lost leadership. Only the leader runs workflows.
     Leader {
-        /// It leads now.
+        /// This site is now the leader.
         leads: bool,
         /// Name of this site.
         site: String,
         /// Epoch of its fencing tokens.
         epoch: u64,
-        /// Why it leads no more; empty if it does.
+        /// Why it lost leadership; empty if it is the leader.
         reason: String,
     },
     /// An order is no longer in force, because one that was given at an isolated site was admitted again.
@@ -262,7 +262,7 @@ pub enum Event {
     Sites {
         /// What has happened.
         what: SitesEvent,
-        /// The same for operators.
+        /// Description for operators.
         words: String,
     },
     /// The store has begun to fail, or works again.
@@ -280,7 +280,7 @@ pub enum Event {
 pub enum SitesEvent {
     /// A copy was written back to a store that had lost shared state.
     Restored,
-    /// This site has given up writes that only its copy had.
+    /// This site has discarded writes that only its copy had.
     CopyDiscarded,
     /// Another site's clock differs from this site's.
     ClockSkew,
@@ -288,7 +288,7 @@ pub enum SitesEvent {
     Stalled,
 }
 
-/// The present answer of one service.
+/// The current answer of one service.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Answer {
     /// Name of the service.

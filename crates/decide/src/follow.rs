@@ -32,7 +32,7 @@ impl Daemon {
     /// elsewhere. `dialled_too`: also services that have a dial already. Returns what was done, for the operator.
     pub(super) fn follow_writers(&mut self, dialled_too: bool, now: Now) -> Vec<String> {
         let config = Arc::clone(&self.setup.config);
-        let mut said = Vec::new();
+        let mut lines = Vec::new();
         for (service, cluster) in self.moved_together() {
             let (name, database) = (config.services.name(service), config.clusters.name(cluster));
             let Some(writer) = self.only_writer(database) else { continue };
@@ -49,19 +49,21 @@ impl Daemon {
                 token: Token { epoch: self.epoch, index: self.head + 1 },
                 by: "pointsman".to_owned(),
                 reason: format!(
-                    "`{database}` is written in {region}, and the state directory knew nothing of it"
+                    "the writer of `{database}` is in {region}, which the state directory had not recorded"
                 ),
                 expires: None,
             };
-            let words = match self.dial(&DialOp::of(name, shares), dial, now) {
-                Ok(()) => format!("`{name}` is dialled to {region}, where `{database}` is written"),
+            let description = match self.dial(&DialOp::of(name, shares), dial, now) {
+                Ok(()) => format!("`{name}` is dialled to {region}, which has the writer of `{database}`"),
                 Err(why) => {
-                    format!("`{name}` is not dialled to {region}, where `{database}` is written: {why}")
+                    format!(
+                        "`{name}` is not dialled to {region}, which has the writer of `{database}`: {why}"
+                    )
                 }
             };
-            said.push(words);
+            lines.push(description);
         }
-        said
+        lines
     }
 
     /// Services that some workflow dials, with the database whose writer it moves.
@@ -78,7 +80,8 @@ impl Daemon {
         each
     }
 
-    /// The region of the one node that takes writes; `None` unless every node has been seen and exactly one writes.
+    /// The region of the only node that accepts writes; `None` unless every node has been seen and exactly one is a
+    /// writer.
     fn only_writer(&self, database: &str) -> Option<RegionId> {
         let seen = self.seen([]);
         let mut writers = seen.databases.get(database)?.writers();

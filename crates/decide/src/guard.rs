@@ -46,7 +46,7 @@ impl StateView<'_> {
     /// it overrides: that is journaled, and shown with the order.
     ///
     /// # Errors
-    /// The objections, and the command that gives the order all the same.
+    /// The objections, and the command that overrides them.
     pub(super) fn pass(
         &self,
         what: &OrderKind,
@@ -62,7 +62,7 @@ impl StateView<'_> {
             match kind {
                 Obstacle::Owed(id) => {
                     let paid = command(&OrderKind::resolve(id), reason, now.wall);
-                    return Err(format!("{why}\nonce somebody has seen to that:\n  {paid}"));
+                    return Err(format!("{why}\nonce you have done that, confirm it with:\n  {paid}"));
                 }
                 Obstacle::Guard(guard) if what.overrides(guard) => {
                     noted.push_str(&format!(" ({}: {why})", guard.flag()));
@@ -78,10 +78,10 @@ impl StateView<'_> {
         }
         match (refused.join("\n"), allowed == *what) {
             (refused, _) if refused.is_empty() => Ok(noted),
-            // The way back of a drill takes no flags.
+            // The order that reverts a drill has no flags.
             (refused, true) => Err(refused),
             (refused, false) => {
-                Err(format!("{refused}\nto do it all the same:\n  {}", command(&allowed, reason, now.wall)))
+                Err(format!("{refused}\nto do it anyway:\n  {}", command(&allowed, reason, now.wall)))
             }
         }
     }
@@ -202,7 +202,7 @@ impl StateView<'_> {
         objections
     }
 
-    /// The objections to approving or skipping. To approve an execution sends clients to where it leads; to skip a
+    /// The objections to approving or skipping. An approval sends clients to the target region, and skipping a
     /// promotion may send them to a standby.
     fn against_steering(&self, of: &Subject, word: Word, now: Now) -> Vec<Objection> {
         let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = of else { return Vec::new() };
@@ -253,11 +253,11 @@ impl StateView<'_> {
         if let Some(owed) =
             self.engine.obligations(now).find(|owed| owed.region == **name && owed.within.is_none())
         {
-            let why = format!("{name} owes, and must not serve before that is done: {}", owed.what);
+            let why = format!("{name} is quarantined until this obligation is met: {}", owed.what);
             return Some(Objection { why, kind: Obstacle::Owed(owed.id) });
         }
         let ordered = self.traffic.override_of(region).filter(|_| eligibility.drained || eligibility.held);
-        if ordered.is_none() && !promoted.is_empty() && self.lacks_nothing_but(region, promoted) {
+        if ordered.is_none() && !promoted.is_empty() && self.fails_only_in(region, promoted) {
             return None;
         }
         let place = service.and_then(|service| self.senses.places.get(&(service, region)));
@@ -270,7 +270,7 @@ impl StateView<'_> {
     }
 
     /// Whether every check of a region passes, apart from those of these clusters.
-    fn lacks_nothing_but(&self, region: RegionId, clusters: &BTreeSet<ClusterId>) -> bool {
+    fn fails_only_in(&self, region: RegionId, clusters: &BTreeSet<ClusterId>) -> bool {
         let config = &self.setup.config;
         let mut checks = config.regions[region].layers.values().flat_map(LayerChecks::deciding);
         checks.all(|check| match &config.checks[check].kind {

@@ -1,4 +1,4 @@
-//! Queues what must be written to the store, in order: facts for the journal, and values for the state.
+//! Queues what must be written to the store, in order: events ("facts") for the journal, and values for the state.
 //!
 //! One write is under way at a time. While the store fails, facts and values wait here, and nothing that moves
 //! traffic waits for them. If the store fails for too long, the oldest facts are dropped and counted. Values are
@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::Event;
 use super::keys::{CEILING, ZONES};
 
-/// The most facts that wait; the workflow engine's records are not counted.
+/// Maximum number of facts that wait; the workflow engine's records are not counted.
 const WAITING_MAX: usize = 20_000;
 /// How long after a failed write the next one is tried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -54,7 +54,7 @@ pub struct Outbox {
     engine_round: u64,
     /// All rounds before this one are durable.
     durable: u64,
-    /// Only reserved numbers are written, because another process may still have to go on from the store.
+    /// Only reserved numbers are written, because another process may still have to resume from the store.
     held: bool,
     limit: Option<Limit>,
 }
@@ -97,18 +97,18 @@ impl Outbox {
         Self { limit: Some(limit), ..Self::default() }
     }
 
-    /// Has only reserved numbers written from now on, so that none is published twice. Another process may still have
-    /// to go on from the store, and its older version may not understand anything else.
+    /// Writes only reserved numbers from now on, so that none is published twice. The previous process may still have
+    /// to resume from the store, and its older version may not understand anything else.
     pub fn hold(&mut self) {
         self.held = true;
     }
 
-    /// Ends [`Self::hold`]: the store is this process's for good, and everything that waited is written.
+    /// Ends [`Self::hold`]: this process owns the store, and everything that was queued is written.
     pub fn release(&mut self) {
         self.held = false;
     }
 
-    /// Whether another process may still have to go on from the store.
+    /// Whether another process may still have to resume from the store.
     pub fn is_held(&self) -> bool {
         self.held
     }
@@ -124,7 +124,7 @@ impl Outbox {
 
     /// Queues a value for the state, in place of an older one.
     pub fn put(&mut self, key: impl ToString, value: &impl serde::Serialize) {
-        let value = serde_json::to_value(value).expect("keys are texts and numbers are finite");
+        let value = serde_json::to_value(value).expect("keys are strings and numbers are finite");
         self.queue(key.to_string(), Some(value));
     }
 
@@ -148,7 +148,7 @@ impl Outbox {
         self.state.insert(key, value);
     }
 
-    /// Has everything that is queued written no later than what follows.
+    /// Ends the current round, so that everything queued so far is written no later than what follows.
     pub fn end_round(&mut self) {
         self.round += 1;
     }
@@ -208,7 +208,7 @@ impl Outbox {
         entries.extend(facts.iter().map(|(at, event)| Entry {
             at: *at,
             kind: event.kind(),
-            body: serde_json::to_string(event).expect("keys are texts and numbers are finite"),
+            body: serde_json::to_string(event).expect("keys are strings and numbers are finite"),
             threads: Vec::new(),
             mark: None,
         }));
@@ -245,8 +245,8 @@ impl Outbox {
         Some(Written { engine: done.engine, entries: done.entries, settled: done.settled })
     }
 
-    /// The write under way has failed. What it held waits again, apart from the engine's records, which the engine
-    /// makes anew.
+    /// The write under way has failed. Its content is queued again, apart from the engine's records, which the engine
+    /// computes again.
     pub fn failed(&mut self, why: &str, now: Mono) -> Option<Written> {
         self.failing = Some((why.to_owned(), now + RETRY_AFTER));
         let lost = self.under_way.take()?;
@@ -265,7 +265,7 @@ impl Outbox {
         Some(Written { engine: lost.engine, entries: lost.entries, settled: Vec::new() })
     }
 
-    /// Why it is unknown whether the write under way is durable; `None`: the trouble is over.
+    /// Why it is unknown whether the write under way is durable; `None` clears the error.
     pub fn trouble(&mut self, why: Option<String>) {
         self.trouble = why;
     }
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn only_bounds_are_written_while_another_process_may_go_on_from_the_store() {
+    fn only_bounds_are_written_while_another_process_may_resume() {
         let mut outbox = Outbox::default();
         outbox.hold();
         outbox.put("override/eu".to_owned(), &1);

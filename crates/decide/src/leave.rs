@@ -21,7 +21,7 @@ use super::{EvenIf, OrderKind};
 pub struct WayOut {
     /// Names of services with clients there, and of clusters with their writer there.
     pub what: Vec<String>,
-    /// The order that moves them; `None` if that is impossible at present.
+    /// The order that moves them; `None` if that is impossible now.
     pub order: Option<OrderKind>,
     /// Why there is no such order; empty if there is one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -46,7 +46,7 @@ impl Staying {
 }
 
 impl Daemon {
-    /// The orders that move out of a region what health does not move.
+    /// The orders that move those services and writers out of a region that health checks do not move.
     ///
     /// # Errors
     /// There is no such region.
@@ -61,7 +61,7 @@ impl StateView<'_> {
         self.names_of(&self.staying(region))
     }
 
-    /// The orders that move out of a region what health does not move.
+    /// See [`Daemon::ways_out`].
     fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
         let region = self.region(region)?;
         let mut staying = self.staying(region);
@@ -101,14 +101,14 @@ impl StateView<'_> {
         Ok(ways)
     }
 
-    /// The text that tells an operator who drains a region what stays there, and how to move it.
-    pub(super) fn ways_out_words(&self, region: &str, reason: &str, now: Now) -> String {
+    /// The message for an operator who drains a region: what stays there, and how to move it.
+    pub(super) fn describe_ways_out(&self, region: &str, reason: &str, now: Now) -> String {
         let ways = self.ways_out(region, now).unwrap_or_default();
         let words = ways.into_iter().map(|WayOut { what, order, why }| {
             let (what, order) = (what.join(" and "), order.map(|order| command(&order, reason, now.wall)));
             match order {
-                Some(order) => format!("\nstill there until somebody moves it: {what}\n  {order}"),
-                None => format!("\nstill there, and cannot be moved at present: {what}: {why}"),
+                Some(order) => format!("\nstill there until you move it: {what}\n  {order}"),
+                None => format!("\nstill there, and cannot be moved now: {what}: {why}"),
             }
         });
         words.collect()

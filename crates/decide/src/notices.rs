@@ -1,4 +1,4 @@
-//! Sends messages to the notification channels when an operator must decide something, each question once even over
+//! Sends messages to the notification channels when an operator must decide something, each question once even across
 //! restarts, and a message when the execution is over.
 //!
 //! ```text
@@ -51,21 +51,21 @@ type SentNotice = BTreeMap<String, BTreeSet<String>>;
 /// One message: the execution, the subject, and the channel.
 type Which = (String, String, String);
 
-/// What the channels were told, and what they must still be told.
+/// The notifications that were delivered, and those that are still pending.
 #[derive(Debug, Default)]
 pub(super) struct Notices {
     told: BTreeMap<String, SentNotice>,
     pending: BTreeMap<Which, Pending>,
-    /// Messages about something that is no execution, such as a trigger that waits. The key is what they are about,
-    /// and its state; beside the text stands whether nobody has to do anything about it any more.
+    /// Messages that are not about an execution, such as a blocked trigger. The key is the subject and its state. The
+    /// value is the text, and whether the incident is resolved.
     said: BTreeMap<(String, String), (String, bool)>,
     /// Those of them that are stored; see [`Daemon::announce`].
     announced: BTreeSet<String>,
-    /// Executions or messages have changed since it was last worked out what must be sent.
+    /// Executions or messages have changed since the pending notifications were last computed.
     pub(super) stale: bool,
 }
 
-/// A stored message about something that is no execution.
+/// A stored message about something other than an execution.
 #[derive(Serialize, Deserialize)]
 struct Announcement {
     state: String,
@@ -77,7 +77,7 @@ struct Announcement {
 #[derive(Debug)]
 struct Pending {
     text: String,
-    /// Nobody has to do anything about it any more.
+    /// The incident is resolved.
     settled: bool,
     attempts: u32,
     until: Mono,
@@ -117,7 +117,7 @@ impl Notices {
         self.told.contains_key(&execution.0) || self.pending.keys().any(|(of, ..)| *of == execution.0)
     }
 
-    /// Sends every channel a message about something that is no execution, once. It replaces an older message about
+    /// Sends every channel a message about something other than an execution, once. It replaces an older message about
     /// the same thing that was not accepted yet.
     pub(super) fn tell(&mut self, about: &str, state: &str, message: &str, settled: bool) {
         self.said.retain(|(of, _), _| of != about);
@@ -153,7 +153,7 @@ impl Notices {
 
 impl Daemon {
     /// Like [`Notices::tell`], but the message is stored until every channel has it, so that the next process or the
-    /// next leading site sends it if this one does not.
+    /// next leader site sends it if this one does not.
     pub(super) fn announce(&mut self, incident: &str, state: &str, message: &str, settled: bool) {
         if !self.setup.config.channels.is_empty() {
             self.notices.tell(incident, state, message, settled);
@@ -163,8 +163,8 @@ impl Daemon {
         }
     }
 
-    /// Has the end of executions reported to the channels, if they failed, have moved something for a flip, or if a
-    /// question about them was sent; and to the collector of traces.
+    /// Queues notifications of ended executions. The channels are notified if an execution failed, moved something
+    /// after a flip, or had a question that was sent. The trace collector gets every execution.
     pub(super) fn note_ends(&mut self, ended: &[ExecutionView]) {
         self.notices.stale = true;
         let config = &self.setup.config;
@@ -238,7 +238,7 @@ impl Daemon {
         calls.collect()
     }
 
-    /// Takes in whether a channel has accepted a message.
+    /// Records whether a channel has accepted a message.
     pub fn notice_ended(&mut self, call: &Call, outcome: &Outcome, now: Now) {
         let Op::Notify(op) = &call.op else { return };
         let (execution, about) = (&call.execution.0, &call.stage);
@@ -284,7 +284,7 @@ impl Daemon {
         }
     }
 
-    /// Works out every message that a channel must still get.
+    /// Computes every message that a channel must still get.
     fn gather_notices(&mut self, now: Now) {
         let channels: Vec<String> = self.setup.config.channels.keys().cloned().collect();
         let collector = self.setup.config.traces.is_some();
@@ -293,7 +293,7 @@ impl Daemon {
         // Only the leader reports on executions and stored announcements. Any site reports what only it knows.
         let leads = self.decides();
         let mut waiting = if channels.is_empty() || !leads { Vec::new() } else { self.engine.waiting(now) };
-        self.show_what_is_so(&mut waiting);
+        self.add_headlines(&mut waiting);
         for view in &waiting {
             let ask = |decision: &Decision| {
                 (view.id.0.clone(), subject(decision), (question(view, decision), false))
@@ -371,9 +371,9 @@ fn numberless(text: &str) -> String {
 }
 
 fn question(view: &ExecutionView, decision: &Decision) -> String {
-    let about = decision.stage.as_deref().unwrap_or("it");
+    let about = decision.stage.as_deref().unwrap_or("the execution");
     let mut text = format!(
-        "{} (from {} to {}) waits for a word: {about} is {}",
+        "{} (from {} to {}) waits for an operator: {about} is {}",
         view.id, view.deactivate, view.activate, decision.what
     );
     // Each command has a line of its own, so that it can be copied.
@@ -388,7 +388,7 @@ fn end(view: &ExecutionView) -> String {
     let why = view.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
     let headline = if view.headline.is_empty() { String::new() } else { format!("\n{}", view.headline) };
     format!(
-        "{} (from {} to {}) is over, {}{why}{headline}",
+        "{} (from {} to {}) has ended, {}{why}{headline}",
         view.id,
         view.deactivate,
         view.activate,

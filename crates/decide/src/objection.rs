@@ -12,10 +12,10 @@ pub(super) struct Objection {
     pub(super) kind: Obstacle,
 }
 
-/// What kind of objection it is, and so what overcomes it.
+/// The kind of an objection, which determines how it can be overcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Obstacle {
-    /// No workflow can start at present, for example because automation is off or the store is lost.
+    /// No workflow can start now, for example because automation is off or the store is lost.
     Closed,
     /// Another execution holds the workflow or one of its databases.
     Busy,
@@ -26,7 +26,7 @@ pub(super) enum Obstacle {
     Owed(ObligationId),
     /// A trigger must not start the workflow in this state. An operator may.
     Unattended,
-    /// The same, in a state that only an operator can resolve, so the request for one is not delayed.
+    /// Like `Unattended`, but only an operator can resolve the state, so operators are notified at once.
     NeedsOperator,
     /// The target region was left recently, and a trigger may move back to it at this time.
     Cooldown(Timestamp),

@@ -59,12 +59,12 @@ pub enum OrderKind {
         /// Name of the service.
         service: String,
     },
-    /// Stops workflows from starting and going on; answers still follow health.
+    /// Stops workflows from starting and continuing; answers still follow health.
     AutomationOff {
         /// When it ends.
         expires: Timestamp,
     },
-    /// Lets workflows start and go on again.
+    /// Lets workflows start and continue again.
     AutomationOn,
     /// Starts a workflow.
     Run {
@@ -99,7 +99,7 @@ pub enum OrderKind {
         /// When it ends.
         expires: Timestamp,
     },
-    /// Moves back what a whole drill has moved. The daemon gives this order by itself.
+    /// Moves back what a whole drill has moved. The daemon gives this order automatically.
     EndDrill {
         /// The execution that has moved it.
         execution: ExecutionId,
@@ -110,14 +110,14 @@ pub enum OrderKind {
         /// The region that was tried.
         deactivate: String,
     },
-    /// Takes over what the databases remember, after the state directory was lost or restored.
+    /// Adopts the fencing tokens of the databases, after the state directory was lost or restored.
     Adopt,
     /// Writes a site's copy of the shared state back to a store that has lost content.
     AdoptCopy {
         /// Name of the site.
         site: String,
     },
-    /// Changes records of a zone. Servers of other programs ask for it by DNS (RFC 2136).
+    /// Changes records of a zone. Clients request it with a dynamic update (RFC 2136).
     Update {
         /// Name of the zone.
         zone: String,
@@ -126,11 +126,11 @@ pub enum OrderKind {
         /// The client's address, if a signature or a connection proves it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         client: Option<std::net::IpAddr>,
-        /// No key has signed it, and the order's owner is no key.
+        /// The message is unsigned, so the order's owner is not a key name.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         unsigned: bool,
     },
-    /// Gives records that updates have set back to the zone's file.
+    /// Discards dynamic updates, so that the records of the zone file apply again.
     ResetUpdates {
         /// Name of the zone.
         zone: String,
@@ -141,7 +141,7 @@ pub enum OrderKind {
         #[serde(default)]
         rtype: Option<String>,
     },
-    /// Gives the keys of a signed zone to all sites. Sites do that by themselves.
+    /// Shares the keys of a signed zone with all sites. Sites give this order automatically.
     ShareKeys {
         /// Name of the zone.
         zone: String,
@@ -217,7 +217,7 @@ impl OrderKind {
         self.clone().flag(guard).is_some_and(|flag| *flag)
     }
 
-    /// The same order, overriding this guard too.
+    /// A copy of the order, overriding this guard too.
     #[must_use]
     pub fn overriding(mut self, guard: Guard) -> Self {
         if let Some(flag) = self.flag(guard) {
@@ -243,11 +243,11 @@ impl OrderKind {
     }
 }
 
-/// The longest time for which an operator can drain, force or hold a region, or switch automation off: an order that
-/// has been forgotten must not bind for ever (AWS ARC's zonal shifts end after three days).
+/// The longest time for which an operator can drain, force or hold a region, or switch automation off: a forgotten
+/// order must end (AWS ARC's zonal shifts end after three days).
 pub(crate) const OVERRIDE_SPAN_MAX: std::time::Duration = std::time::Duration::from_secs(72 * 3600);
 
-/// An operator's order that keeps workflows from starting and going on.
+/// An operator's order that prevents workflows from starting and continuing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Off {
     pub(super) owner: String,

@@ -1,5 +1,5 @@
-//! Keeps how far each database's writer had got: noted while the writer can be asked, stored over restarts, and
-//! handed to every workflow that may have to do without its answer.
+//! Tracks the log position of each database's writer. The position is recorded while the writer responds, stored across
+//! restarts, and passed to workflows, which may have to promote without reaching the writer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(super) struct Positions(BTreeMap<String, Known>);
 #[derive(Clone, Debug)]
 struct Known {
     log: WriterLog,
-    /// What the store has, or is being handed, and since when; `None` if this process has written nothing yet.
+    /// The stored or queued position, and when it was queued; `None` if this process has written nothing yet.
     kept: Option<(WriterLog, Mono)>,
 }
 
@@ -39,7 +39,7 @@ impl Positions {
         Self(logs.collect())
     }
 
-    /// Takes in one round of a group.
+    /// Processes one round of a group.
     pub fn round(&mut self, config: &Config, round: &Round, now: Now) {
         let name: &str = config.clusters.name(config.groups[round.group].cluster);
         let before = self.0.get(name).map(|known| known.log.clone());
@@ -64,13 +64,14 @@ impl Positions {
         }
     }
 
-    /// Adds the known positions to a plan, for a site that takes it over and knows less.
+    /// Adds the known positions to a plan, for a site that continues the execution and has older positions.
     pub fn informed(&self, mut plan: Plan) -> Plan {
         plan.databases_mut().for_each(|database| self.inform(database));
         plan
     }
 
-    /// Tells an operation how far the writer has got, which may be much further than when its execution began.
+    /// Adds the writer's newest position to an operation. It may be far beyond the position at the start of the
+    /// execution.
     pub fn inform(&self, op: &mut DatabaseOp) {
         let Some(Known { log, .. }) = self.0.get(&op.cluster) else { return };
         let planned = op.writer_log.as_deref().unwrap_or(log);

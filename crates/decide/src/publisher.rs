@@ -33,8 +33,8 @@ struct Ceiling {
 }
 
 impl Ceiling {
-    /// A generation that no earlier process has published, and below all that this process will publish. A process
-    /// without a store leaves no ceiling, so a later one may repeat its generations.
+    /// A generation that no earlier process has published, and that is below all that this process will publish. A
+    /// process without a store leaves no ceiling, so a later process may repeat its generations.
     fn seen_by(self, epoch: u64) -> u64 {
         self.number + GENERATIONS_RESERVED * epoch.saturating_sub(self.epoch + 1)
     }
@@ -68,7 +68,7 @@ pub(super) struct Publisher {
     pub table: Option<Arc<Table>>,
     /// The zones with their updates.
     pub image: Arc<Image>,
-    /// The compiled answers of each service. Empty: everything must be compiled anew.
+    /// The compiled answers of each service. Empty: everything must be recompiled.
     answers: Vec<Answers>,
     compiler: Compiler,
     /// The versions of the zones as secondary servers see them.
@@ -76,14 +76,14 @@ pub(super) struct Publisher {
     /// The signatures of the zones, made ahead for `image`.
     signed: Option<Arc<Signed>>,
     /// The signatures have changed and are not in the table yet.
-    signed_anew: bool,
+    signatures_changed: bool,
     /// By service: signatures over records of several regions that serve together.
     united: Vec<Option<Arc<Part>>>,
     unions: Unions,
 }
 
 impl Publisher {
-    /// Goes on from the state that an earlier process stored.
+    /// Resumes from the state that an earlier process stored.
     pub fn new(
         state: &BTreeMap<String, Value>,
         epoch: u64,
@@ -107,14 +107,14 @@ impl Publisher {
             compiler: Compiler::default(),
             zones,
             signed: None,
-            signed_anew: false,
+            signatures_changed: false,
             united: Vec::new(),
             unions: Unions::default(),
         }
     }
 
-    /// Takes over another configuration. Every answer is compiled anew, because addresses may have changed under the
-    /// same choice, and the signatures were made for another image.
+    /// Applies a new configuration. Every answer is recompiled, because addresses may have changed under the same
+    /// choice, and the signatures were made for another image.
     pub fn reconfigured(
         &mut self,
         setup: &Setup,
@@ -128,7 +128,7 @@ impl Publisher {
         self.answers.clear();
     }
 
-    /// Takes over the same files with newer updates.
+    /// Applies the same zone files with newer updates.
     pub fn amended(
         &mut self,
         setup: &Setup,
@@ -145,15 +145,15 @@ impl Publisher {
         (self.image, self.signed) = (image, signed);
     }
 
-    /// Has every answer compiled anew.
+    /// Forces every answer to be recompiled.
     pub fn forget_answers(&mut self) {
         self.answers.clear();
     }
 
-    /// Takes over signatures that were made for the image of the present setup; the next table has them.
+    /// Applies signatures that were made for the image of the current setup; the next table has them.
     pub fn sign(&mut self, signed: Option<Arc<Signed>>) {
         self.signed = signed;
-        self.signed_anew = true;
+        self.signatures_changed = true;
     }
 
     /// The signatures that are in the table, or will be in the next one.
@@ -163,7 +163,7 @@ impl Publisher {
 
     /// The keys of the signatures in the table.
     pub fn keys_in_force(&self) -> Vec<Arc<ZoneKeys>> {
-        let signed = self.signed.as_ref().filter(|_| !self.signed_anew);
+        let signed = self.signed.as_ref().filter(|_| !self.signatures_changed);
         signed.into_iter().flat_map(|signed| signed.keys()).cloned().collect()
     }
 
@@ -183,10 +183,14 @@ impl Publisher {
         let all = services + image.aliases().len();
         let viewers =
             |table: &Arc<Table>| table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr);
-        let anew = self.answers.len() != all || !self.table.as_ref().is_some_and(viewers);
+        let recompile_all = self.answers.len() != all || !self.table.as_ref().is_some_and(viewers);
         let is_served = self.table.as_ref().is_some_and(|table| Arc::ptr_eq(table.image(), &image));
-        let signed_anew = std::mem::take(&mut self.signed_anew);
-        let is_same = changed.is_empty() && moved.notes.is_empty() && !anew && !signed_anew && is_served;
+        let signatures_changed = std::mem::take(&mut self.signatures_changed);
+        let is_same = changed.is_empty()
+            && moved.notes.is_empty()
+            && !recompile_all
+            && !signatures_changed
+            && is_served;
         if is_same && !self.zones.has_news() {
             return None;
         }
@@ -195,14 +199,14 @@ impl Publisher {
             self.compiler.answers(service, audience, &choice)
         };
         let next = self.generation.next();
-        if anew {
+        if recompile_all {
             self.answers = (0..all).map(ServiceId::from_position).map(compiled).collect();
         } else {
             for id in changed.iter() {
                 self.answers[id.position()] = compiled(id);
             }
         }
-        self.unite(decided, anew || signed_anew);
+        self.unite(decided, recompile_all || signatures_changed);
         if next.0 > self.ceiling {
             self.ceiling = self.generation.0 + GENERATIONS_RESERVED;
             let ceiling = Ceiling { epoch: self.epoch, number: self.ceiling };
@@ -215,8 +219,8 @@ impl Publisher {
             .with_notes(traffic.notes());
         let answers = &self.answers;
         // Secondary servers know nothing of health. If a name vanished there because all its regions are unfit, it
-        // would stay away long after they are back. Nor does a TTL that changes with each probe make a new version of
-        // the zone.
+        // would stay away long after they are back. They also get a constant TTL, so that probes do not create new
+        // versions of the zone.
         let given = |id: ServiceId| {
             let Given { service, audience, .. } = decided.given(id);
             let last_resort = if id.position() < services { traffic.last_resort(id) } else { &[] };
@@ -242,7 +246,7 @@ impl Publisher {
 
     /// Signs records for which no signature was made with the zone: those of regions that serve together, and those
     /// of services with alias targets.
-    fn unite(&mut self, decided: &Decided<'_>, anew: bool) {
+    fn unite(&mut self, decided: &Decided<'_>, recompile_all: bool) {
         let Some(signed) = self.signed.as_ref() else {
             self.united = Vec::new();
             return;
@@ -251,14 +255,14 @@ impl Publisher {
         let (answers, unions) = (&self.answers, &mut self.unions);
         let mut united = |id: ServiceId| {
             let Given { service, audience, .. } = decided.given(id);
-            // Also the records of regions that are not answered now, so that a flip signs nothing.
+            // Regions that are not served now are signed too, so that a flip needs no signing.
             for region in service.regions.iter().filter(|_| !service.aliases.is_empty()) {
                 let alone = Answers::compile(service, audience, &Choice::of(Pick::certain(*region), 0));
                 unions.compile(image, signed, service, &alone);
             }
             unions.compile(image, signed, service, &answers[id.position()])
         };
-        if anew || self.united.len() != answers.len() {
+        if recompile_all || self.united.len() != answers.len() {
             self.united = (0..answers.len()).map(ServiceId::from_position).map(united).collect();
         } else {
             for id in decided.moved.answers.iter() {

@@ -1,5 +1,4 @@
-//! Plans what each workflow would do if it started now, so that it can be tried whether that is possible, and keeps
-//! the results.
+//! Plans what each workflow would do if it started now, for readiness tests, and keeps the results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,15 +46,16 @@ impl Daemon {
             // Region health and open executions are shown elsewhere, and change too often for a test.
             let lasting = objections
                 .filter(|it| matches!(it.kind, Obstacle::Guard(Guard::Standby | Guard::Contradictory)));
-            let findings =
-                lasting.map(|it| of_trigger(Finding::advice(format!("it would not start now: {}", it.why))));
+            let findings = lasting.map(|it| {
+                of_trigger(Finding::advice(format!("the workflow would not start now: {}", it.why)))
+            });
             let findings = findings.collect();
             Prospect { workflow: workflow.name.clone(), plans, targets, findings }
         });
         each.collect()
     }
 
-    /// The present basis of readiness tests.
+    /// The current basis of readiness tests.
     pub fn readiness_basis(&self) -> ReadinessBasis {
         let moving = self.watched_databases().filter_map(|cluster| self.engine.holder(cluster));
         ReadinessBasis {
@@ -136,7 +136,7 @@ impl Daemon {
         Ok(objections.chain(untested).chain(found).collect())
     }
 
-    /// The newest results for the workflows of the present configuration.
+    /// The newest results for the workflows of the current configuration.
     pub fn readiness(&self) -> impl Iterator<Item = Readiness> {
         self.setup.workflows.iter().zip(&self.setup.config.workflows).filter_map(|(workflow, use_)| {
             let tested = self.bulletin.tested(&workflow.name)?.clone();
@@ -145,7 +145,7 @@ impl Daemon {
         })
     }
 
-    /// What the present state of the sites means for a workflow's triggers.
+    /// What the current state of the sites means for a workflow's triggers.
     fn findings_about_sites(&self, use_: &WorkflowUse) -> Vec<Finding> {
         let Some(sites) = &self.sites else { return Vec::new() };
         let cut_off =
@@ -154,7 +154,7 @@ impl Daemon {
         let voters = regions.into_iter().filter_map(|region| {
             let never = self
                 .view()
-                .lacks_judges(region)
+                .too_few_voting_sites(region)
                 .map(|why| Finding::advice(format!("an operator must start it: {why}")));
             never.or_else(|| sites.lacks_voters(&self.setup.config, region).map(Finding::stops))
         });
@@ -162,7 +162,7 @@ impl Daemon {
     }
 }
 
-/// Marks a finding as one about the start, which no stage has.
+/// Marks a finding as concerning the start of the workflow, not a stage.
 fn of_trigger(finding: Finding) -> Finding {
     Finding { stage: "(start)".to_owned(), ..finding }
 }

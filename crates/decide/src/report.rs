@@ -1,5 +1,5 @@
-//! The story of an execution, put together from the journal: when something broke, when that was known, what was done
-//! about it and why, and what it cost.
+//! Builds the report on an execution from the journal: when the failure began, when it was detected, what was done and
+//! why, and what was lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,22 +11,22 @@ use serde::{Deserialize, Serialize};
 
 use super::Event;
 
-/// How long before its start the reason for an execution is looked for.
+/// How far before the start of an execution its cause is searched for.
 const BEFORE: Duration = Duration::from_secs(15 * 60);
-/// How long after its end what follows from it is still told.
+/// How long after the end of an execution its consequences are still included.
 const AFTER: Duration = Duration::from_secs(60);
-/// Most steps that are told. A check that flaps makes one each time.
-const STEPS_MAX: usize = 2000;
+/// Maximum number of entries in the timeline. A flapping check adds one with each change.
+const ENTRIES_MAX: usize = 2000;
 
 /// What happened in and around an execution.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Report {
     /// The execution itself.
     pub execution: ExecutionView,
-    /// When the first check failed that led to it; `None` if a person started it.
+    /// When the first check of the outage failed; `None` if an operator started the execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broke: Option<Timestamp>,
-    /// When the region's health turned; `None` if a person started it.
+    /// When the region's health changed; `None` if an operator started the execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<Timestamp>,
     /// When the last of its services was sent to the region that is moved to; `None` while one is not.
@@ -42,16 +42,16 @@ pub struct Report {
     pub steps: Vec<Step>,
 }
 
-/// Something that happened.
+/// An entry in the timeline of a report.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Step {
-    /// When.
+    /// When it happened.
     pub at: Timestamp,
     /// What it is about: a check, a region, a service, a stage, an operator.
     pub about: String,
     /// What happened, and why.
     pub what: String,
-    /// A person decided it.
+    /// An operator decided it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_person: bool,
 }
@@ -59,43 +59,43 @@ pub struct Step {
 /// A record of the journal: when it was written, its kind and its content.
 pub type Written<'a> = (Timestamp, &'a str, &'a str);
 
-/// The moment from which on the journal's records belong to the report on an execution.
+/// The time from which journal records belong to the report on an execution.
 pub fn report_begins(execution: &ExecutionView) -> Timestamp {
     execution.started.checked_sub(BEFORE).unwrap_or(Timestamp::MIN)
 }
 
-/// Tells the story of an execution. `records`: those of the journal around it, in order.
+/// Builds the report on an execution. `records`: the journal records around it, in order.
 pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Written<'a>>) -> Report {
     let from = report_begins(&execution);
     let to = execution.ended.and_then(|ended| ended.checked_add(AFTER).ok()).unwrap_or(Timestamp::MAX);
-    let mut story = Story::new(&execution);
+    let mut timeline = Timeline::new(&execution);
     for (at, kind, body) in records.filter(|(at, ..)| (from..=to).contains(at)) {
         match Record::read(kind, body) {
-            Some(Ok(record)) => story.record(at, &record),
+            Some(Ok(record)) => timeline.record(at, &record),
             Some(Err(_)) => {}
             None => {
                 if let Ok(event) = serde_json::from_str::<Event>(body) {
-                    story.event(at, &event);
+                    timeline.event(at, &event);
                 }
             }
         }
     }
-    if !story.has_stages {
-        story.stages();
+    if !timeline.has_stages {
+        timeline.stages();
     }
     for loss in &execution.losses {
-        story.tell(loss.at, &loss.cluster, format!("{}: {}", loss.summary(), loss.detail));
+        timeline.add_entry(loss.at, &loss.cluster, format!("{}: {}", loss.summary(), loss.detail));
     }
-    let Story { broke, known, ttl, mut steps, .. } = story;
+    let Timeline { broke, known, ttl, mut steps, .. } = timeline;
     let moves = execution.moves.iter().filter(|moved| matches!(moved.what, Moved::Service(_)));
     let moved =
         moves.map(|moved| moved.done).collect::<Option<Vec<_>>>().and_then(|done| done.into_iter().max());
     let ttl = ttl.filter(|_| moved.is_some());
     steps.sort_by_key(|step| step.at);
-    // What led to nothing is no part of the story: it begins with the first failure that was not over.
+    // The timeline begins with the first failure that persisted. Earlier, transient failures are left out.
     let begins = broke.map_or(execution.started, |broke| broke.min(execution.started));
     steps.retain(|step| step.at >= begins);
-    steps.truncate(STEPS_MAX);
+    steps.truncate(ENTRIES_MAX);
     let figures = [
         "seconds_without_writer",
         "lost_bytes_at_least",
@@ -112,7 +112,7 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Writte
     Report { execution, broke, known, moved, ttl, measured, steps }
 }
 
-struct Story<'e> {
+struct Timeline<'e> {
     execution: &'e ExecutionView,
     /// The services that it moves.
     services: BTreeSet<&'e str>,
@@ -124,11 +124,11 @@ struct Story<'e> {
     known: Option<Timestamp>,
     ttl: Option<u32>,
     steps: Vec<Step>,
-    /// The journal has told of the stages' calls. It does not where several sites share a store.
+    /// The journal has records of the stages' calls. It has none if the sites share a store.
     has_stages: bool,
 }
 
-impl<'e> Story<'e> {
+impl<'e> Timeline<'e> {
     fn new(execution: &'e ExecutionView) -> Self {
         let moves = || execution.moves.iter().map(|moved| &moved.what);
         let services = moves().filter_map(|what| match what {
@@ -158,14 +158,14 @@ impl<'e> Story<'e> {
         }
     }
 
-    /// Tells what the execution itself knows of its stages.
+    /// Adds the start and end of each stage, as recorded in the execution.
     fn stages(&mut self) {
         for stage in &self.execution.stages {
             if let Some(began) = stage.began {
-                self.tell(began, &stage.name, "begins".to_owned());
+                self.add_entry(began, &stage.name, "begins".to_owned());
             }
             if let Some(ended) = stage.ended {
-                self.tell(
+                self.add_entry(
                     ended,
                     &stage.name,
                     format!("{}: {}", stage.state.as_str().replace('_', " "), stage.why),
@@ -174,7 +174,7 @@ impl<'e> Story<'e> {
         }
     }
 
-    fn tell(&mut self, at: Timestamp, about: &str, what: String) {
+    fn add_entry(&mut self, at: Timestamp, about: &str, what: String) {
         self.steps.push(Step { at, about: about.to_owned(), what, by_person: false });
     }
 
@@ -206,7 +206,7 @@ impl<'e> Story<'e> {
                 if self.reason().is_some_and(|(lost, _)| lost == region) {
                     self.fails(at, check, *to == Verdict::Fail);
                 }
-                self.tell(at, check, format!("{}: {reason}", to.word()));
+                self.add_entry(at, check, format!("{}: {reason}", to.word()));
             }
             Event::Standing { group, to, reason, .. } => {
                 let cluster = group.split('/').next().unwrap_or_default();
@@ -214,27 +214,27 @@ impl<'e> Story<'e> {
                     return;
                 }
                 self.fails(at, group, !matches!(to.word(), "quorum" | "degraded" | "unknown"));
-                self.tell(at, group, format!("{}: {reason}", to.word()));
+                self.add_entry(at, group, format!("{}: {reason}", to.word()));
             }
             Event::Flip { region, from, to, generation, why } if ours.contains(&region.as_str()) => {
                 if self.reason() == Some((region.as_str(), *generation)) {
                     self.known = Some(at);
                     self.broke = self.failing.values().min().copied().or(Some(at));
                 }
-                self.tell(at, region, format!("{from} → {to}: {why}"));
+                self.add_entry(at, region, format!("{from} → {to}: {why}"));
                 if *to == Health::Healthy {
                     self.failing.clear();
                 }
             }
             Event::Trigger { workflow, state, words } if *workflow == self.execution.workflow => {
-                self.tell(at, workflow, format!("{state}: {words}"));
+                self.add_entry(at, workflow, format!("{state}: {words}"));
             }
             Event::Dialled { service, shares, by, reason }
                 if by.starts_with(&format!("{}/", self.execution.id)) =>
             {
                 let shares: Vec<_> =
                     shares.iter().map(|(region, share)| format!("{region} {share} %")).collect();
-                self.tell(at, service, format!("clients are sent to {}: {reason}", shares.join(", ")));
+                self.add_entry(at, service, format!("clients are sent to {}: {reason}", shares.join(", ")));
             }
             Event::Answers { services, .. } => {
                 for answer in services.iter().filter(|answer| self.services.contains(answer.service.as_str()))
@@ -247,7 +247,7 @@ impl<'e> Story<'e> {
                     self.steps.push(Step {
                         at,
                         about: answer.service.clone(),
-                        what: format!("answers {} for {} s: {rule}", regions.join(" + "), answer.ttl),
+                        what: format!("answers {} with TTL {} s: {rule}", regions.join(" + "), answer.ttl),
                         by_person: false,
                     });
                 }
@@ -259,9 +259,9 @@ impl<'e> Story<'e> {
                 let state = if *enabled { "on" } else { "off" };
                 self.order(at, owner, format!("automation {state}: {reason}"));
             }
-            Event::Blind { words, .. } => self.tell(at, "this site", words.clone()),
+            Event::Blind { words, .. } => self.add_entry(at, "this site", words.clone()),
             Event::Leader { leads: true, site, .. } => {
-                self.tell(at, site, "leads the sites from now on".to_owned())
+                self.add_entry(at, site, "becomes the leader site".to_owned())
             }
             _ => {}
         }
@@ -279,22 +279,22 @@ impl<'e> Story<'e> {
                 self.has_stages = true;
                 let what = match intent.act {
                     Act::Apply => format!("attempt {} begins", intent.attempt),
-                    Act::Observe => "is looked at, because its outcome is unknown".to_owned(),
+                    Act::Observe => "its outcome is unknown, so its target is checked".to_owned(),
                 };
-                self.tell(at, &stage, what);
+                self.add_entry(at, &stage, what);
             }
             Record::Answer(answer) => {
                 let Some(stage) = stage(&answer.of) else { return };
                 let (kind, words) = answer.outcome.words();
                 let then = match &answer.then {
                     Then::Done | Then::Ask => String::new(),
-                    Then::Again { after } => format!("; again in {}", show_span(*after)),
-                    Then::Look { .. } => "; its target is looked at".to_owned(),
+                    Then::Again { after } => format!("; retry in {}", show_span(*after)),
+                    Then::Look { .. } => "; its target will be checked".to_owned(),
                     Then::Unresolved | Then::Fenced => "; an operator has to decide".to_owned(),
-                    Then::Fail { .. } => "; it is not tried again".to_owned(),
-                    Then::Defer(_) => "; it remains owed".to_owned(),
+                    Then::Fail { .. } => "; it will not be retried".to_owned(),
+                    Then::Defer(_) => "; it becomes an obligation".to_owned(),
                 };
-                self.tell(at, &stage, format!("{}: {words}{then}", kind.replace('_', " ")));
+                self.add_entry(at, &stage, format!("{}: {words}{then}", kind.replace('_', " ")));
             }
             Record::Order(Order { of, what, by }) => {
                 let Some(stage) = stage(of) else { return };
@@ -302,11 +302,11 @@ impl<'e> Story<'e> {
             }
             Record::Expired(expired) => {
                 let Some(stage) = stage(&expired.of) else { return };
-                self.tell(at, &stage, "its time is up".to_owned());
+                self.add_entry(at, &stage, "has timed out".to_owned());
             }
             Record::Settled(view) if view.id == self.execution.id => {
                 let why = view.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
-                self.tell(at, &self.execution.id.0, format!("is over, {}{why}", view.state.words()));
+                self.add_entry(at, &self.execution.id.0, format!("has ended, {}{why}", view.state.words()));
             }
             _ => {}
         }
@@ -321,7 +321,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_begins_with_what_broke_and_tells_each_decision() {
+    fn a_report_begins_with_the_first_failure_and_lists_each_decision() {
         let at = |seconds: i64| Timestamp::from_second(1_800_000_000 + seconds).unwrap();
         let why =
             |words: &str| Why { layer: None, check: None, words: words.to_owned(), cluster_loss: false };
@@ -379,7 +379,7 @@ mod tests {
             by: By { who: "alice".to_owned(), why: "eu is gone".to_owned() },
         });
         let events = [
-            // A failure that was over before: no part of this story.
+            // A transient failure, which the report leaves out.
             (at(0), verdict(Verdict::Fail)),
             (at(5), verdict(Verdict::Pass)),
             (at(20), verdict(Verdict::Fail)),

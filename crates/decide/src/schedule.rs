@@ -1,5 +1,5 @@
-//! Which workflows are due by a schedule, at the end of a drill or because the writer has moved, and who is told if
-//! one is refused.
+//! Finds the workflows that are due because of a schedule, the end of a drill or a moved writer, and notifies the
+//! channels if one is refused.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::daemon::Daemon;
 use super::text::moment;
 use super::{EvenIf, Order, OrderKind};
 
-/// How late something may still begin, for example because the machine was suspended.
+/// How late a scheduled run may still begin, for example after the machine was suspended.
 const LATE_MAX: Duration = Duration::from_secs(300);
 
 /// The owner of the orders that schedules give.
@@ -41,21 +41,19 @@ impl Daemon {
         due
     }
 
-    /// Tells the channels why an order of the clock was refused: nobody waits for its answer. An order that is given
-    /// again and again is told of once.
-    pub(super) fn tell_refusal(&mut self, order: &Order, why: Option<&String>) {
+    /// Notifies the channels that an automatic order was refused, because no client waits for its reply. An order that
+    /// is retried is reported only once.
+    pub(super) fn notify_refusal(&mut self, order: &Order, why: Option<&String>) {
         let Some(why) = why else { return };
         let (workflow, what, once) = match (&order.what, order.owner.as_str()) {
             (OrderKind::EndDrill { execution, workflow, .. }, _) => {
-                (workflow, "does not run back after its drill, and is tried again", Some(&execution.0))
+                (workflow, "cannot move back after its drill, and will be retried", Some(&execution.0))
             }
-            (OrderKind::Run { workflow, .. }, PATRONI) => (
-                workflow,
-                "does not send clients after their writer, and is tried again",
-                Some(&order.reason),
-            ),
+            (OrderKind::Run { workflow, .. }, PATRONI) => {
+                (workflow, "cannot send clients to the new writer, and will be retried", Some(&order.reason))
+            }
             (OrderKind::Run { workflow, .. } | OrderKind::Drill { workflow, .. }, SCHEDULE) => {
-                (workflow, "was due by its schedule, and did not start", None)
+                (workflow, "was scheduled to run, but did not start", None)
             }
             _ => return,
         };
@@ -69,7 +67,7 @@ impl Daemon {
         }
     }
 
-    /// What starts a workflow beside flips and operators, for people.
+    /// Describes what starts a workflow other than flips and operators.
     pub(super) fn other_starts(use_: &WorkflowUse, now: Timestamp) -> impl Iterator<Item = String> {
         let schedules = use_.schedules.iter().map(move |scheduled| {
             let what = if scheduled.drill.is_some() { "a drill " } else { "" };
@@ -96,7 +94,7 @@ impl Daemon {
     }
 }
 
-/// Whether one of the moments that follow each other from a first one on lies between two others.
+/// Whether any of the times `first + n * every` is after `after` and not after `now`.
 pub(super) fn is_due(first: Timestamp, every: Duration, after: Timestamp, now: Timestamp) -> bool {
     let passed = |at: Timestamp| {
         let span = Duration::try_from(at.duration_since(first)).ok()?;
@@ -113,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_way_back_that_was_refused_is_due_again_after_a_while() {
+    fn a_refused_order_is_due_again_at_each_interval() {
         let at = |seconds: i64| Timestamp::from_second(seconds).unwrap();
         let due = |after, now| is_due(at(100), Duration::from_secs(60), at(after), at(now));
         let seconds: Vec<i64> = (0..300).filter(|second| due(second - 1, *second)).collect();

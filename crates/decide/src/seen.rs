@@ -32,7 +32,7 @@ impl Nodes {
         Self { databases: kept.collect(), doubtful: BTreeMap::new() }
     }
 
-    /// Takes in a round of a database over regions; returns what must be stored, and under which key.
+    /// Processes a round of a database over regions; returns what must be stored, and under which key.
     pub(super) fn take(
         &mut self,
         config: &Config,

@@ -31,7 +31,7 @@ pub struct HealthTracker {
     pub groups: Named<GroupId, GroupState>,
     /// Health of each region.
     pub regions: Named<RegionId, RegionState>,
-    /// Whether this site is cut off, and which silences count.
+    /// Whether this site is cut off, and which timeouts count as failures.
     pub self_check: SelfCheckState,
     /// Whether this machine's clock can be trusted with the dates of certificates.
     dates: Dates,
@@ -53,11 +53,11 @@ pub struct HealthTracker {
 #[derive(Debug, Default, Clone)]
 pub struct GroupState {
     memory: Memory,
-    /// The store has, or is being handed, the endpoints under which the group was seen to work.
+    /// The endpoints with which the group was seen to work are stored or queued.
     kept: bool,
     /// The newest judgement, and when it was made.
     pub judgement: Option<(Judgement, Now)>,
-    /// The round behind that judgement, for those who need what each member answered.
+    /// The round behind that judgement, with each member's response.
     pub(super) round: Option<Round>,
     /// Since when the group cannot be measured; `None` if it can.
     pub unknown_since: Option<Mono>,
@@ -78,9 +78,8 @@ pub struct Turns {
     pub places: Vec<(ServiceId, Flip)>,
 }
 
-/// What operators are told if the members of a group answer, but the read or write that needs a quorum cannot be
-/// measured.
-const NO_PROOF: &str = "its members answer, and the read or write that would prove a quorum says nothing";
+/// The message if the members of a group respond, but the quorum probe gives no result.
+const NO_PROOF: &str = "its members respond, but the quorum probe is inconclusive";
 
 /// A verdict or standing that has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -106,8 +105,8 @@ pub enum Change {
 }
 
 impl GroupState {
-    /// Starts from the endpoints under which an earlier process has seen the group work. If they have changed, the
-    /// new ones may be mistyped, so the group starts anew.
+    /// Starts from the endpoints under which an earlier process has seen the group work. If they have changed, the new
+    /// ones may be mistyped, so the group starts without history.
     fn restored(group: &Group, well: Option<Vec<String>>) -> Self {
         match well.is_some_and(|well| well == endpoints(group)) {
             true => Self { memory: Memory::well(), kept: true, ..Self::default() },
@@ -116,13 +115,13 @@ impl GroupState {
     }
 
     /// The endpoints under which the group was seen to work, if the store does not have them yet.
-    pub(super) fn take_well(&mut self, group: &Group) -> Option<Vec<String>> {
+    pub(super) fn take_working_endpoints(&mut self, group: &Group) -> Option<Vec<String>> {
         let news = self.memory.seen_well() && !std::mem::replace(&mut self.kept, self.memory.seen_well());
         news.then(|| endpoints(group))
     }
 
-    /// Takes in the newest proof of a quorum. Members are asked in turn, and not all can give one, so an unmeasured
-    /// result counts only once no member has given a proof for a whole turn.
+    /// Records the newest quorum probe. Members are probed in rotation, and not all can prove a quorum, so an
+    /// inconclusive result counts only after a whole rotation without a proof.
     fn proven(&mut self, newest: Option<&Linearizable>, turn: Duration, now: Mono) {
         let says = |proof: &Linearizable| !matches!(proof.result, LinearizableResult::Unmeasured(_));
         let stands = |known: &Linearizable| says(known) && now.since(known.at) <= turn;
@@ -131,7 +130,7 @@ impl GroupState {
         }
     }
 
-    /// The same state under another configuration, in which regions may have other ids.
+    /// A copy of the state under another configuration, in which regions may have other ids.
     fn renumbered(&self, id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
         let judgement = self.judgement.as_ref().map(|(judgement, at)| {
             let regions = judgement.regions.iter();
@@ -202,8 +201,8 @@ impl HealthTracker {
         }
     }
 
-    /// Goes on under a new configuration; what has the same name keeps its state. `known` and `placed`: the stored
-    /// health of regions and places that the old configuration did not have.
+    /// Applies a new configuration. Checks, groups and regions with the same name keep their state. `known` and
+    /// `placed`: the stored health of regions and places that the old configuration did not have.
     pub(crate) fn reconfigured(
         &self,
         old: &Config,
@@ -266,7 +265,7 @@ impl HealthTracker {
         senses
     }
 
-    /// Takes in the result of one probe. One that may come from a loss of this site's own waits until
+    /// Records the result of one probe. A failure that may be caused by this site's own network is pending until
     /// [`Self::settle`] decides whether it counts.
     pub fn sample(&mut self, sample: &Sample, now: Now) -> Option<Change> {
         self.dates.look(now);
@@ -346,16 +345,16 @@ impl HealthTracker {
         self.self_check.pending().map(|(_, pending)| pending).sum()
     }
 
-    /// Whether this site itself may be cut off: a target was silent twice in a row, and nothing shows yet whether that
-    /// counts. A check outside this region that has failed before says nothing: it may be silent for ever.
-    pub(crate) fn may_be_deaf(&self, region: RegionId) -> bool {
+    /// Whether this site itself may be cut off: a target has timed out twice in a row, and it is not yet known whether
+    /// that counts. An already failed check outside this region is ignored, because it may never respond again.
+    pub(crate) fn may_be_cut_off(&self, region: RegionId) -> bool {
         self.self_check.pending().any(|(check, pending)| {
             let counts = self.owners[check] == Some(region) || self.checks[check].verdict() != Verdict::Fail;
             counts && pending > 1
         })
     }
 
-    /// Takes in one round of a group: judges the group, then hands each region's standing to the checks of that
+    /// Processes one round of a group: judges the group, then hands each region's standing to the checks of that
     /// cluster.
     pub fn round(&mut self, config: &Config, round: &Round, now: Now) -> Vec<Change> {
         let mut changes = Vec::new();
@@ -379,7 +378,7 @@ impl HealthTracker {
             cluster.schedule.interval * (group.members.len() as u32 + 1),
             now.mono,
         );
-        // While the group is lost, it is no news that its members refuse such a read.
+        // While the group is lost, its members are expected to refuse such a read.
         let unproven = state.proof.as_ref().filter(|proof| {
             judgement.verdict <= Standing::Degraded
                 && matches!(proof.result, LinearizableResult::Unmeasured(_))
@@ -471,7 +470,7 @@ impl HealthTracker {
     }
 
     /// Whether a region may be recovering: the newest results of one of its failed checks contradict the failure.
-    pub(crate) fn mends(&self, config: &Config, region: RegionId) -> bool {
+    pub(crate) fn may_be_recovering(&self, config: &Config, region: RegionId) -> bool {
         let mut checks = config.regions[region].layers.values().flat_map(LayerChecks::deciding);
         checks.any(|check| {
             let check = &self.checks[check];
@@ -509,7 +508,7 @@ impl HealthTracker {
         self.spans[region]
     }
 
-    /// The same for a service's own layers in a region; `None` if it has none there.
+    /// Like [`Self::could_change_in`], for a service's own layers in a region; `None` if it has none there.
     pub(crate) fn place_could_change_in(
         &self,
         config: &Config,
@@ -527,8 +526,8 @@ impl HealthTracker {
             // While the region serves, any layer can break it; otherwise all its broken layers must pass again.
             true => layers.values().map(|layer| breaks_in(layer, verdict, span)).min(),
             false => {
-                let mending = layers.values().map(|layer| mends_in(layer, verdict, span));
-                mending.filter(|span| !span.is_zero()).max()
+                let recovery_times = layers.values().map(|layer| mends_in(layer, verdict, span));
+                recovery_times.filter(|span| !span.is_zero()).max()
             }
         }
         .unwrap_or(Duration::MAX)
@@ -544,7 +543,7 @@ fn is_settled(check: &CheckState, blind: bool) -> bool {
     }
 }
 
-/// A loss that may be due to the way there, and not to the group, counts as unknown.
+/// Treats a loss as unknown if it may be caused by the network path and not by the group.
 fn hold_back(judgement: &mut Judgement, why: &str) {
     let all = std::iter::once((&mut judgement.verdict, &mut judgement.reason));
     for (standing, reason) in

@@ -36,28 +36,28 @@ pub struct Setup {
     pub changes: Vec<Change>,
     /// See [`Setup::digest`].
     digests: Vec<u64>,
-    /// Data on where clients are.
+    /// Geolocation data.
     pub world: Arc<World>,
     /// Which clients see views of zones; `None`: none do.
     pub viewers: Option<Arc<Viewers>>,
     /// The keys of signed zones at the time when this setup was made; they are rolled while it is in use.
     pub keys: Vec<Arc<ZoneKeys>>,
-    /// Zones whose files or keys have mistakes. They are served as before, or are vacant.
+    /// Zones whose files or keys have errors. They are served as before, or are vacant.
     pub refused: BTreeMap<Name, Diagnostics>,
     pub(super) evaluate_update: Evaluate,
     names: HashMap<Name, ServiceId>,
 }
 
-/// What is served in place of a refused zone, as text that is followed by its mistakes.
+/// What is served in place of a refused zone, as text that precedes its errors.
 pub fn in_place_of_refused(vacant: bool) -> &'static str {
     match vacant {
-        true => "cannot be loaded, and whoever asks gets SERVFAIL",
-        false => "is served as it was before, its file has mistakes",
+        true => "cannot be loaded, and queries for it get SERVFAIL",
+        false => "is served as it was before, because its file has errors",
     }
 }
 
 impl Setup {
-    /// Where the token is kept with which other programs start a workflow; `None` if they may not.
+    /// Where the webhook token of a workflow is kept; `None` if webhooks may not start it.
     pub fn token_to_start(&self, workflow: &str) -> Option<SecretRef> {
         let mut uses = self.workflows.iter().zip(&self.config.workflows);
         uses.find(|(known, _)| known.name == workflow)?.1.token.clone()
@@ -78,8 +78,7 @@ impl Setup {
         workflow.admit(given, use_, &self.config)
     }
 
-    /// Puts the parts together, with one workflow for each that the configuration names, and without data on where
-    /// clients are.
+    /// Puts the parts together, with one workflow for each that the configuration names, and without geolocation data.
     pub fn new(
         config: Arc<Config>,
         image: Arc<Image>,
@@ -112,8 +111,8 @@ impl Setup {
         })
     }
 
-    /// The same setup with TSIG keys, and with each zone's changes since `before`. This reads every record, so it may
-    /// take long.
+    /// A copy of the setup with TSIG keys, and with each zone's changes since `before`. This reads every record, so it
+    /// may take long.
     #[must_use]
     pub fn armed(&self, tsig: Arc<TsigKeys>, before: Option<&Setup>) -> Arc<Self> {
         let compared = |zone: &ZoneFile| {
@@ -168,31 +167,31 @@ impl Setup {
         changed.map(|(zone, _)| zone.name.to_string()).collect()
     }
 
-    /// The same setup with another image of its zones.
+    /// A copy of the setup with another image of its zones.
     #[must_use]
     pub fn with_image(&self, image: Arc<Image>) -> Self {
         Self { image, ..self.clone() }
     }
 
-    /// The same setup with these signing keys.
+    /// A copy of the setup with these signing keys.
     #[must_use]
     pub fn with_keys(&self, keys: Vec<Arc<ZoneKeys>>) -> Arc<Self> {
         Arc::new(Self { keys, ..self.clone() })
     }
 
-    /// The same setup, with these zones marked as refused.
+    /// A copy of the setup, with these zones marked as refused.
     #[must_use]
     pub fn with_refused(&self, refused: BTreeMap<Name, Diagnostics>) -> Arc<Self> {
         Arc::new(Self { refused, ..self.clone() })
     }
 
-    /// The same setup with these DNS options.
+    /// A copy of the setup with these DNS options.
     #[must_use]
     pub fn with_dns_runtime(&self, dns_runtime: DnsRuntime) -> Arc<Self> {
         Arc::new(Self { dns_runtime: Arc::new(dns_runtime), ..self.clone() })
     }
 
-    /// The same setup with these data on where clients are.
+    /// A copy of the setup with this geolocation data.
     ///
     /// # Errors
     /// A service or a view has too many classes of clients.
@@ -278,14 +277,14 @@ impl Setup {
                     .error(
                         &service.place,
                         format!(
-                            "`{}` promises an rto of {}, and a client may stay in a broken region for {}",
+                            "`{}` promises an rto of {}, but a client may stay in a broken region for {}",
                             guarantee.service,
                             show_span(rto),
                             show_span(guarantee.staleness_max)
                         ),
                     )
                     .help(format!(
-                        "{} to detect (slowest: {slowest}), {} hold-down, {} TTL: shorten one of them, or promise less",
+                        "{} to detect (slowest: {slowest}), {} hold-down, {} TTL: shorten one of them, or raise `rto`",
                         show_span(guarantee.detection_max),
                         show_span(guarantee.hold.unwrap_or_default()),
                         show_span(guarantee.ttl)

@@ -50,7 +50,7 @@ impl Daemon {
         self.publisher.generation
     }
 
-    /// Whether workflows may start and go on, and what prevents it.
+    /// Whether workflows may start and continue, and what prevents it.
     pub fn automation(&self) -> view::Automation {
         if let Some(elsewhere) = self.sites.as_ref().and_then(|sites| sites.held_by_leader()) {
             return view::Automation { enabled: elsewhere.is_empty(), because: elsewhere };
@@ -96,11 +96,11 @@ impl Daemon {
         views.reverse();
         let owner = self.sites.as_ref().and_then(|sites| sites.leader());
         views.extend(self.engine.executions(now).map(|view| ExecutionView { owner: owner.clone(), ..view }));
-        self.show_what_is_so(&mut views);
+        self.add_headlines(&mut views);
         views
     }
 
-    /// Whether a call is a wait that may be broken off.
+    /// Whether a call is a wait that may be cancelled.
     pub fn waits_in_vain(&self, call: &Call) -> bool {
         self.engine.waits_in_vain(call)
     }
@@ -111,7 +111,7 @@ impl Daemon {
         if !view.state.is_over() {
             view.owner = self.sites.as_ref().and_then(|sites| sites.leader());
         }
-        self.show_what_is_so(std::slice::from_mut(&mut view));
+        self.add_headlines(std::slice::from_mut(&mut view));
         Some(view)
     }
 
@@ -123,7 +123,7 @@ impl Daemon {
     /// The state of a workflow's triggers: that of the most urgent one, and a text about all. A failover that this site
     /// sees stalled counts as blocked, whatever the leader says.
     pub fn trigger_words(&self, workflow: usize, now: Mono) -> (String, String) {
-        let (state, words) = self.leaders_trigger_words(workflow, now);
+        let (state, words) = self.describe_leader_triggers(workflow, now);
         match self.watches_of(workflow).iter().find(|watch| watch.stalled_since().is_some()) {
             Some(watch) if state != "blocked" && (state != "ran" || !self.view().has_leader()) => {
                 ("blocked".to_owned(), self.stall_cause(watch, now))
@@ -132,23 +132,23 @@ impl Daemon {
         }
     }
 
-    /// The same as the site that runs the workflows sees it.
-    pub(super) fn leaders_trigger_words(&self, workflow: usize, now: Mono) -> (String, String) {
+    /// The state and description of a workflow's triggers, as the leader sees them.
+    pub(super) fn describe_leader_triggers(&self, workflow: usize, now: Mono) -> (String, String) {
         let sites = self.sites.as_ref().filter(|_| !self.watches_of(workflow).is_empty());
         let elsewhere = sites.and_then(|sites| sites.trigger_elsewhere(&self.setup.workflows[workflow].name));
-        elsewhere.unwrap_or_else(|| self.own_trigger_words(workflow, now))
+        elsewhere.unwrap_or_else(|| self.describe_own_triggers(workflow, now))
     }
 
-    /// The same by this site's own triggers.
-    pub(super) fn own_trigger_words(&self, workflow: usize, now: Mono) -> (String, String) {
-        let watches = self.watches_of(workflow).iter().map(|watch| self.watch_words(watch, now));
+    /// The state and description of this site's own triggers for a workflow.
+    pub(super) fn describe_own_triggers(&self, workflow: usize, now: Mono) -> (String, String) {
+        let watches = self.watches_of(workflow).iter().map(|watch| self.describe_watch(watch, now));
         let mut watches: Vec<_> = watches.collect();
         let pressing = ["blocked", "holding", "ran", "idle"];
         watches.sort_by_key(|(state, _)| pressing.iter().position(|word| word == state));
         let Some((state, _)) = watches.first().cloned() else {
             let use_ = &self.setup.config.workflows[workflow];
             let by_hand = use_.schedules.is_empty() && use_.token.is_none();
-            return ("manual".to_owned(), if by_hand { "started by a person" } else { "" }.to_owned());
+            return ("manual".to_owned(), if by_hand { "started by an operator" } else { "" }.to_owned());
         };
         let words: Vec<_> =
             watches.into_iter().map(|(_, words)| words).filter(|words| !words.is_empty()).collect();
@@ -156,26 +156,37 @@ impl Daemon {
     }
 
     /// The state of one trigger, and a text about it.
-    pub(super) fn watch_words(&self, watch: &Watch, now: Mono) -> (String, String) {
+    pub(super) fn describe_watch(&self, watch: &Watch, now: Mono) -> (String, String) {
         let (trigger, state) = (watch.trigger(&self.setup), &watch.state);
         let region = self.setup.config.regions.name(trigger.region);
         let words = match state {
             TriggerState::Idle => String::new(),
-            TriggerState::Left { from, .. } => format!("nothing of what it moves is in {from}"),
-            TriggerState::Holding { .. } if watch.starting.is_some() => format!("{region} turned; it starts"),
+            TriggerState::Left { from, .. } => format!("nothing to move out of {from}"),
+            TriggerState::Holding { .. } if watch.starting.is_some() => {
+                format!("{region} changed health; the workflow is starting")
+            }
             TriggerState::Holding { .. } if watch.not_before.is_some() => {
                 let at = watch.not_before.map_or(String::new(), moment);
-                format!("{region} turned, and what it moves to was left not long ago; it starts at {at}")
+                format!(
+                    "{region} changed health, but the target region is in its cooldown; the workflow starts at {at}"
+                )
             }
             TriggerState::Holding { .. } => {
                 let left = state.due_in(trigger, now).unwrap_or_default();
                 match left.is_zero() {
-                    true => format!("{region} turned; it starts as soon as {region} can be measured"),
-                    false => format!("{region} turned; it starts in {}", show_span(round_up(left))),
+                    true => format!(
+                        "{region} changed health; the workflow starts as soon as {region} can be measured"
+                    ),
+                    false => format!(
+                        "{region} changed health; the workflow starts in {}",
+                        show_span(round_up(left))
+                    ),
                 }
             }
             TriggerState::Blocked { why, .. } => why.clone(),
-            TriggerState::Ran { .. } => format!("it has run for this turn of {region}"),
+            TriggerState::Ran { .. } => {
+                format!("the workflow has already run for this health change of {region}")
+            }
         };
         (state.word().to_owned(), words)
     }
@@ -277,7 +288,7 @@ impl Daemon {
         self.aliases.views(&self.setup, None)
     }
 
-    /// The alias targets that a resolver is to be asked for now, and the time until the next one is due, if any is.
+    /// The alias targets to resolve now, and the time until the next one is due, if any.
     pub fn due_aliases(&self, now: Mono) -> (Vec<Name>, Option<Duration>) {
         (self.aliases.due(now), self.aliases.next_due(now))
     }
@@ -287,7 +298,7 @@ impl Daemon {
         self.aliases.unknown_in(new)
     }
 
-    /// Whether each alias target was asked for, or has addresses from an earlier process.
+    /// Whether each alias target has been looked up, or has addresses from an earlier process.
     pub fn has_asked_for_aliases(&self) -> bool {
         self.aliases.are_settled()
     }
@@ -325,17 +336,17 @@ impl Daemon {
             return None;
         }
         let dial = self.traffic.dial(id).filter(|dial| !dial.shares.is_empty());
-        let reach = if self.sites.is_some() { "all sites" } else { "this site alone" };
+        let reach = if self.sites.is_some() { "all sites" } else { "this site only" };
         Some(match (dial, config.services[id].switched_by) {
             (Some(dial), _) => format!("{}, for {reach}: {}", dial.by, dial.reason),
             (None, SwitchedBy::Workflow) => format!("workflows and operators, for {reach}"),
             (None, SwitchedBy::Health) => {
-                format!("{}, by its own checks: other sites may answer otherwise", config.site.name)
+                format!("{}, by its own checks: other sites may answer differently", config.site.name)
             }
         })
     }
 
-    /// The present state of one service for a client. `name`: a DNS name of the service, its own name, or a name with
+    /// The current state of one service for a client. `name`: a DNS name of the service, its own name, or a name with
     /// an ALIAS record.
     pub fn explain(&self, name: &str, client: Option<&Prefix>, now: Now) -> Option<view::ServiceView> {
         let parsed = Name::parse(name).ok();
@@ -356,7 +367,7 @@ impl Daemon {
 }
 
 impl Daemon {
-    /// What is answered for a name with an ALIAS record. There are no regions to tell of.
+    /// Explains the answer for a name with an ALIAS record, which has no regions.
     fn explain_alias(&self, name: &Name) -> Option<view::ServiceView> {
         let id = self.image().service(name)?;
         let aliases = self.aliases.views(&self.setup, Some(id));
@@ -379,8 +390,10 @@ impl Daemon {
             return Some(without_regions(name, rule, node.map_or(0, ttl)));
         }
         let target = image.alias_target_in_view(labels, &node?)?;
-        let rule =
-            format!("its ALIAS record leads to {}, as this client's view has it", ShowName(target.name()));
+        let rule = format!(
+            "its ALIAS record leads to {}, as defined in this client's view",
+            ShowName(target.name())
+        );
         Some(without_regions(name, rule, ttl(target)))
     }
 

@@ -1,7 +1,7 @@
 //! Notices a failover that does not start.
 //!
 //! Each site watches the outcome, whatever the cause: it sees a trigger's region lost, the hold-down is over, and no
-//! execution runs. It needs neither a leader nor a store for that. The cause is looked for only to explain it.
+//! execution runs. It needs neither a leader nor a store for that. The cause is determined only for the message.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::objection::{Obstacle, overriding_all};
 use super::sites::trigger_name;
 use super::trigger::TriggerState;
 use super::view::StallView;
-use super::watch::{Outage, TOLD_AFTER, Watch};
+use super::watch::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
 use super::{Daemon, EvenIf, Event, OrderKind, command};
 
 /// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within 10 s.
@@ -84,7 +84,7 @@ impl Daemon {
             && self.engine.ran(&workflow.name, self.setup.config.regions.name(region)) >= episode
     }
 
-    /// The newest ended execution of a workflow, if it belongs to the present loss of a region.
+    /// The newest ended execution of a workflow, if it belongs to the current loss of a region.
     fn run_for_outage(&self, workflow: &Workflow, region: RegionId) -> Option<&ExecutionView> {
         let newest = self.engine.settled().rev().find(|view| view.workflow == workflow.name)?;
         let is_since = self.senses.regions[region].known().is_some_and(|known| newest.started >= known.since);
@@ -110,11 +110,11 @@ impl Daemon {
         let reporter = Some(self.epoch).filter(|_| self.is_reported_by_leader(&watch));
         let age = now.mono.since(since.mono);
         // The leader has sent its notification once the trigger has been blocked for long enough.
-        if !was_stalled || (reporter != outage.reporter && age < TOLD_AFTER) {
+        if !was_stalled || (reporter != outage.reporter && age < NOTIFY_BLOCKED_AFTER) {
             outage.reporter = reporter.filter(|_| !was_stalled);
         }
         // A trigger that ceases to be blocked is about to start.
-        let is_starting = watch.starting.is_some() && age < TOLD_AFTER;
+        let is_starting = watch.starting.is_some() && age < NOTIFY_BLOCKED_AFTER;
         let is_due = !outage.notified
             && age >= NOTIFY_AFTER
             && !is_starting
@@ -145,7 +145,7 @@ impl Daemon {
         let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup).region);
         let is_blocked = match self.decides() {
             true => matches!(watch.state, TriggerState::Blocked { .. }),
-            false => self.leaders_trigger_words(watch.workflow, Mono::default()).0 == "blocked",
+            false => self.describe_leader_triggers(watch.workflow, Mono::default()).0 == "blocked",
         };
         let has_failed =
             self.run_for_outage(workflow, region).is_some_and(|view| view.state == State::Failed);
@@ -179,7 +179,7 @@ impl Daemon {
         let remark = match order {
             _ if !is_possible => "; the command is refused until that is repaired",
             OrderKind::Dial { .. } if self.sites.as_ref().is_some_and(|sites| sites.cut_off().is_some()) => {
-                "; give the command at every site, because it holds only where it is given"
+                "; give the command at every site, because it applies only where it is given"
             }
             _ => "",
         };
@@ -204,11 +204,15 @@ impl Daemon {
             );
         }
         let words = match self.decides() {
-            true => self.watch_words(watch, now).1,
-            false => self.leaders_trigger_words(watch.workflow, now).1,
+            true => self.describe_watch(watch, now).1,
+            false => self.describe_leader_triggers(watch.workflow, now).1,
         };
         let health = self.view().turned(trigger.region).known_health().unwrap_or(Health::Unknown);
-        if words.is_empty() { format!("the region counts as {health}, which starts nothing") } else { words }
+        if words.is_empty() {
+            format!("the region counts as {health}, which does not trigger the workflow")
+        } else {
+            words
+        }
     }
 
     /// The order that comes first in getting clients out of the region, and whether it would be accepted now.

@@ -1,7 +1,7 @@
 //! The part of the daemon's state that guards, admission and advice to operators may read.
 //!
-//! Code that takes a [`StateView`] can change nothing and cannot see triggers, notifications or the journal's queue. So
-//! asking what an order would meet gives the same answer as giving it.
+//! Code that takes a [`StateView`] can change nothing and cannot see triggers, notifications or the journal's queue. An
+//! inquiry about an order therefore finds the same objections as the order itself.
 
 use pointsman_base::{RegionId, listed};
 use pointsman_config::Mode;

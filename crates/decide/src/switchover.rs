@@ -1,4 +1,4 @@
-//! Sends clients after a writer that Patroni has moved to another region by itself.
+//! Sends clients to a writer that Patroni has moved to another region on its own.
 //!
 //! Patroni may be faster than a trigger: with a new writer elsewhere, the region that lost the old one counts as
 //! degraded, and nothing would start. So the workflow that would leave that region runs, towards the writer.
@@ -51,7 +51,7 @@ impl Daemon {
         let (from, to) =
             (config.regions.name(trigger.region), config.regions.name(self.view().writer_of(cluster)?));
         let moved = self.view().writer_moved(cluster).filter(|_| from != to)?;
-        // Whoever has dialled clients away from the writer since then has meant it.
+        // A later dial away from the writer is deliberate, and is respected.
         let stranded = workflow.services().into_iter().any(|service| {
             self.traffic.is_dialled_to(config, service, trigger.region)
                 && self.traffic.left(service, to).is_none_or(|left| left < moved)

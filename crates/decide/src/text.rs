@@ -9,7 +9,7 @@ pub(super) fn moment(at: Timestamp) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-pub(super) fn shares_words(shares: &BTreeMap<String, u32>) -> String {
+pub(super) fn describe_shares(shares: &BTreeMap<String, u32>) -> String {
     let parts: Vec<_> = shares.iter().map(|(region, share)| format!("{region} {share}")).collect();
     parts.join(", ")
 }

@@ -21,7 +21,7 @@ pub struct Traffic {
     services: Named<ServiceId, ServiceState>,
     overrides: BTreeMap<RegionId, Override>,
     eligibility: Named<RegionId, Eligibility>,
-    /// The same for each service that has layers of its own.
+    /// Like `eligibility`, for each service that has its own layers.
     own_eligibility: BTreeMap<ServiceId, Named<RegionId, Eligibility>>,
     /// At least one dial has an expiry.
     dials_end: bool,
@@ -37,7 +37,7 @@ struct ServiceState {
     members: BTreeMap<RegionId, Membership>,
     dial: Option<Dial>,
     chosen: Option<Choice>,
-    /// The regions that were answered under the previous configuration, or before clients were classed anew.
+    /// The regions that were answered under the previous configuration, or before clients were reclassified.
     before: Vec<RegionId>,
     /// Names of regions that lost their place in the service and are not in its policy now.
     elsewhere: BTreeSet<String>,
@@ -60,7 +60,7 @@ pub struct Moved {
     pub picks: IdSet<ServiceId>,
     /// What is unusual about them has changed, though their answers may be the same.
     pub notes: IdSet<ServiceId>,
-    /// A region has lost its place in them, or got it back.
+    /// A region was withdrawn from them, or has returned.
     pub places: IdSet<ServiceId>,
 }
 
@@ -80,7 +80,7 @@ pub struct ServiceMemory {
     /// The dial; kept without shares after its release, for its token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dial: Option<Dial>,
-    /// Names of regions that lost their place and are not back.
+    /// Names of regions that were withdrawn and have not returned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub out: Vec<String>,
     /// Regions that the service was dialled away from, and when. Only for services that a workflow switches.
@@ -103,7 +103,7 @@ pub struct Outside {
 }
 
 impl Traffic {
-    /// Goes on from the state that an earlier process has stored.
+    /// Resumes from the state that an earlier process has stored.
     pub fn new(
         config: &Config,
         overrides: BTreeMap<RegionId, Override>,
@@ -124,13 +124,13 @@ impl Traffic {
         }
     }
 
-    /// Goes on under a new configuration: dials, places and overrides are kept by name. `words` and `memory`: the
+    /// Applies a new configuration: dials, places and overrides are kept by name. `stored_override` and `memory`: the
     /// stored overrides of regions, and the stored state of services, that the old configuration did not have.
     pub(crate) fn reconfigured(
         &self,
         old: &Config,
         new: &Config,
-        mut words: impl FnMut(&str) -> Option<Override>,
+        mut stored_override: impl FnMut(&str) -> Option<Override>,
         mut memory: impl FnMut(&str) -> Option<ServiceMemory>,
     ) -> Self {
         let services = new.services.map(|id, service| {
@@ -152,11 +152,11 @@ impl Traffic {
         });
         let overrides = new.regions.ids().filter_map(|id| {
             let name = new.regions.name(id);
-            let word = match old.regions.id(name) {
+            let order = match old.regions.id(name) {
                 Some(before) => self.overrides.get(&before).cloned(),
-                None => words(name),
+                None => stored_override(name),
             };
-            Some((id, word?))
+            Some((id, order?))
         });
         let dials_end = services.values().any(ServiceState::dial_ends);
         Self {
@@ -170,7 +170,7 @@ impl Traffic {
         }
     }
 
-    /// Takes in that clients are sorted into other classes now.
+    /// Records that clients are classified differently, after new geolocation data was loaded.
     pub(crate) fn relocated(&mut self, config: &Config) {
         for (id, state) in self.services.iter_mut() {
             if config.services[id].policy.asks_where()
@@ -182,7 +182,7 @@ impl Traffic {
         self.touched = true;
     }
 
-    /// Decides anew, and returns what has changed. `audiences`: the classes of each service's clients.
+    /// Recomputes the choices, and returns what has changed. `audiences`: the classes of each service's clients.
     pub fn step(
         &mut self,
         config: &Config,
@@ -243,13 +243,13 @@ impl Traffic {
 
     fn eligibility(&self, senses: &HealthTracker, outside: &Outside, region: RegionId) -> Eligibility {
         let state = &senses.regions[region];
-        let word = self.overrides.get(&region).map(|word| word.kind);
+        let order = self.overrides.get(&region).map(|order| order.kind);
         Eligibility {
             known: state.known_health(),
             unmeasured: state.unknown_since().is_some() || !state.measured(),
-            drained: word == Some(OverrideKind::Drain),
-            forced: word == Some(OverrideKind::Force),
-            held: word == Some(OverrideKind::Hold),
+            drained: order == Some(OverrideKind::Drain),
+            forced: order == Some(OverrideKind::Force),
+            held: order == Some(OverrideKind::Hold),
             quarantined: outside.quarantined.contains(&region),
             could_change_in: senses.could_change_in(region),
         }
@@ -260,7 +260,7 @@ impl Traffic {
         (region.0 as usize).lt(&self.eligibility.len()).then(|| &self.eligibility[region])
     }
 
-    /// The same for one service, with the service's own layers.
+    /// Like [`Self::eligibility_of`], for one service with its own layers.
     pub fn place_of(&self, service: ServiceId, region: RegionId) -> Option<&Eligibility> {
         let eligibility = self.eligibility_in(service);
         (region.0 as usize).lt(&eligibility.len()).then(|| &eligibility[region])
@@ -291,7 +291,7 @@ impl Traffic {
         self.services[service].dial()
     }
 
-    /// The present dial of a service, if its token is higher than this one.
+    /// The current dial of a service, if its token is higher than this one.
     pub(crate) fn newer_dial(&self, service: ServiceId, token: Token) -> Option<&Dial> {
         self.services[service].dial.as_ref().filter(|before| before.token > token)
     }
@@ -299,7 +299,7 @@ impl Traffic {
     /// Sets the shares of a service.
     ///
     /// # Errors
-    /// The present dial, if its token is higher than that of the new one.
+    /// The current dial, if its token is higher than that of the new one.
     pub(crate) fn set_dial(
         &mut self,
         config: &Config,
@@ -337,8 +337,8 @@ impl Traffic {
         out.map(|(region, _)| *region)
     }
 
-    /// Gives a service back what a dial has changed beside its shares: the regions that had lost their place, and get
-    /// it back by the rules of failback; and when it had left regions.
+    /// Restores what a dial has changed besides the shares: which regions were withdrawn and wait for failback, and
+    /// when the service left each region.
     pub fn restore(
         &mut self,
         service: ServiceId,
@@ -354,8 +354,8 @@ impl Traffic {
         self.touched = true;
     }
 
-    /// Takes over what the leading site says of a service: its dial, and the regions that it was dialled away from.
-    /// Returns whether that is new.
+    /// Applies the leader's state of a service: its dial, and the regions that it was dialled away from. Returns
+    /// whether anything changed.
     pub fn take_over(
         &mut self,
         config: &Config,
@@ -384,8 +384,8 @@ impl Traffic {
         (state.dial.as_ref(), &state.left)
     }
 
-    /// Has [`Self::take_ordered`] report that everything may have changed.
-    pub(crate) fn order_anew(&mut self) {
+    /// Makes [`Self::take_ordered`] report that everything may have changed.
+    pub(crate) fn mark_all_ordered(&mut self) {
         self.ordered = true;
     }
 
@@ -410,7 +410,7 @@ impl Traffic {
     }
 
     /// Forgets that services were dialled away from a region. Returns which services, and when that was.
-    pub(crate) fn forget_leaving(&mut self, region: &str) -> Vec<(ServiceId, Timestamp)> {
+    pub(crate) fn end_cooldown(&mut self, region: &str) -> Vec<(ServiceId, Timestamp)> {
         self.ordered = true;
         self.services.iter_mut().filter_map(|(id, state)| Some((id, state.left.remove(region)?))).collect()
     }
@@ -421,12 +421,12 @@ impl Traffic {
     }
 
     /// Sets the operator's order for a region, in place of an older one.
-    pub(crate) fn set_override(&mut self, region: RegionId, word: Override) {
-        self.overrides.insert(region, word);
+    pub(crate) fn set_override(&mut self, region: RegionId, order: Override) {
+        self.overrides.insert(region, order);
         (self.touched, self.ordered) = (true, true);
     }
 
-    /// Removes the operator's order for a region. Services that wait for failback go on waiting.
+    /// Removes the operator's order for a region. Services that wait for failback keep waiting.
     pub(crate) fn end_override(&mut self, region: RegionId) -> Option<Override> {
         (self.touched, self.ordered) = (true, true);
         self.overrides.remove(&region)
@@ -451,9 +451,9 @@ impl Traffic {
 
     /// Removes the overrides that have expired, and returns them. `now`: the time by the clock of an override's site.
     pub fn expire(&mut self, now: impl Fn(RegionId) -> Now) -> Vec<(RegionId, Override)> {
-        let words = self.overrides.iter_mut();
+        let overrides = self.overrides.iter_mut();
         let over: Vec<RegionId> =
-            words.filter_map(|(id, word)| word.expires.is_over(now(*id)).then_some(*id)).collect();
+            overrides.filter_map(|(id, order)| order.expires.is_over(now(*id)).then_some(*id)).collect();
         self.touched |= !over.is_empty();
         self.ordered |= !over.is_empty();
         over.into_iter().filter_map(|region| Some((region, self.overrides.remove(&region)?))).collect()
@@ -518,8 +518,9 @@ impl Traffic {
         region: RegionId,
     ) -> Vec<ServiceId> {
         // Drains since the last step count too.
-        let drained =
-            |other: RegionId| self.overrides.get(&other).is_some_and(|word| word.kind == OverrideKind::Drain);
+        let drained = |other: RegionId| {
+            self.overrides.get(&other).is_some_and(|order| order.kind == OverrideKind::Drain)
+        };
         let stays = |service: ServiceId, other: RegionId| {
             let eligibility = self.eligibility_in(service);
             let is_known = (other.0 as usize) < eligibility.len();
@@ -589,7 +590,7 @@ fn own_eligibility(
     for (&(service, region), state) in &senses.places {
         let eligibility = own.entry(service).or_insert_with(|| eligibility.clone());
         let eligibility = &mut eligibility[region];
-        // A region without checks of its own is as well as the service's find it.
+        // A region without checks of its own has the health that the service's checks report.
         let unchecked = config.regions[region].layers.is_empty();
         // If only one of the two is known, it counts if it is bad.
         eligibility.known = match (eligibility.known, state.known_health()) {

@@ -1,4 +1,4 @@
-//! Decides when a workflow starts by itself.
+//! Decides when a workflow starts automatically.
 //!
 //! ```text
 //!   idle ──the region turns──► holding ──hold over──► due ──engine takes it──► ran
@@ -9,8 +9,8 @@
 //! If an operator must decide, the trigger is blocked at once, and not only when the hold-down is over. If nothing
 //! that the workflow moves is in the region that it would leave, the trigger is idle (`Left`).
 //!
-//! The trigger depends on the region's present state, not on the moment of its change. After a restart in the middle
-//! of an outage it finds the region as it is, and waits for the whole hold-down again; the journal says whether the
+//! The trigger depends on the region's current state, not on the moment of its change. After a restart in the middle of
+//! an outage it finds the region as it is, and waits for the whole hold-down again; the journal says whether the
 //! workflow has already run for this turn.
 //!
 //! A *turn* is a change of the region to a health that the trigger waits for. Its number (`occasion`) is that of the
@@ -79,7 +79,7 @@ impl TriggerState {
         matches!(self, Self::Holding { occasion: 0, .. } | Self::Blocked { occasion: 0, .. })
     }
 
-    /// Takes in the region's present health; returns the turn if the workflow is due. `wavers`: the region's newest
+    /// Processes the region's current health; returns the turn if the workflow is due. `wavers`: the region's newest
     /// results contradict its known health.
     pub fn step(&mut self, trigger: &Trigger, region: &RegionState, wavers: bool, now: Mono) -> Option<u64> {
         let Some(occasion) = region.known().and_then(|known| occasion(trigger, known)) else {
@@ -126,14 +126,14 @@ impl TriggerState {
         }
     }
 
-    /// Notes that for this turn there is nothing to move out of the region `from`.
+    /// Records that for this turn there is nothing to move out of the region `from`.
     pub fn leave(&mut self, from: &str) {
         if let Self::Holding { occasion, .. } | Self::Blocked { occasion, .. } = *self {
             *self = Self::Left { occasion, from: from.to_owned() };
         }
     }
 
-    /// The present turn, unless the workflow has started for it.
+    /// The current turn, unless the workflow has started for it.
     pub fn turn(&self) -> Option<u64> {
         match self {
             Self::Holding { occasion, .. } | Self::Blocked { occasion, .. } | Self::Left { occasion, .. } => {
@@ -143,8 +143,7 @@ impl TriggerState {
         }
     }
 
-    /// Notes that the workflow has started for this turn. If the region is at another turn by now, that one is not
-    /// affected.
+    /// Records that the workflow has started for this turn. A later turn of the region is not affected.
     pub fn ran(&mut self, occasion: u64) {
         if let Self::Holding { occasion: held, .. } | Self::Blocked { occasion: held, .. } = self
             && *held == occasion
@@ -162,7 +161,7 @@ impl TriggerState {
     }
 }
 
-/// The number of the region's present turn; `None` if the region does not have a health that the trigger waits for.
+/// The number of the region's current turn; `None` if the region does not have a health that the trigger waits for.
 ///
 /// A region that never flipped has no turn. One that was bad when first measured starts nothing either (see
 /// [`objection`]), but is shown: its turn is 0, which is never due.
@@ -191,15 +190,15 @@ pub(crate) fn objection(config: &Config, trigger: &Trigger, region: &RegionState
     }
     if known.why.cluster_loss {
         return Some(format!(
-            "the loss is that of a whole cluster ({}), not of {flipped}: moving roles would not mend it",
+            "a whole cluster is lost ({}), not just {flipped}: a failover would not fix it",
             known.why
         ));
     }
     None
 }
 
-/// Why nothing may be moved to a region; `None` if it may. The region must be known to serve at present. A degraded
-/// one will do if no healthy one is left.
+/// Why nothing may be moved to a region; `None` if it may. The region must be known to serve now. A degraded region is
+/// acceptable if no healthy one is left.
 pub(crate) fn target_objection(
     config: &Config,
     target: RegionId,
@@ -274,7 +273,7 @@ mod tests {
             self.run_if(healths, |_| None)
         }
 
-        /// The same; `against` may return a reason to block the start.
+        /// Like `run`; `against` may return a reason to block the start.
         fn run_if(&mut self, healths: &str, against: impl Fn(&Self) -> Option<String>) -> String {
             let mut seen = String::new();
             for letter in healths.chars() {
@@ -323,14 +322,14 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_back_within_the_hold_down_starts_nothing() {
+    fn recovery_within_the_hold_down_triggers_nothing() {
         assert_eq!(Bench::new().run("hnnhnnhnn"), ".hh.hh.hh");
         // Each turn has a hold-down of its own: times are not added up.
         assert_eq!(Bench::new().run("hnnhnnn"), ".hh.hh!");
     }
 
     #[test]
-    fn unknown_and_mending_keep_the_turn_and_start_nothing() {
+    fn unknown_and_recovering_regions_keep_holding() {
         assert_eq!(Bench::new().run("h????"), ".....");
         assert_eq!(Bench::new().run("hn????n"), ".hhhhh!", "due as soon as it can be measured");
         assert_eq!(Bench::new().run("h??nnn"), "...hh!");
@@ -341,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_found_bad_at_first_starts_nothing() {
+    fn a_region_that_is_unhealthy_from_the_start_triggers_nothing() {
         assert_eq!(Bench::new().run("nnnnn"), "hhhhh", "it shows, and is never due");
         assert_eq!(Bench::new().run("?nnnn"), ".hhhh");
         // Nor does it start when the region is bad in another way later: it never served.
@@ -377,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn blocked_for_as_long_as_something_stands_against_it() {
+    fn stays_blocked_while_there_is_an_objection() {
         let mut bench = Bench::new();
         let against = |_: &Bench| Some("the store fails".to_owned());
         assert_eq!(bench.run_if("hnnnn", against), ".hhbb");
@@ -449,13 +448,13 @@ store: {embedded: {path: state}}
         let mut bench = Bench::new();
         assert_eq!(bench.run_if("hNNNN", object), ".hhbb");
         let TriggerState::Blocked { why, .. } = &bench.state else { panic!("{:?}", bench.state) };
-        assert!(why.starts_with("the loss is that of a whole cluster (seen), not of eu-west"), "{why}");
+        assert!(why.starts_with("a whole cluster is lost (seen), not just eu-west"), "{why}");
         // Once the other regions are back, the loss is the region's own.
         assert_eq!(bench.run_if("n", object), "!");
     }
 
     #[test]
-    fn moves_only_to_where_it_is_known_to_be_served() {
+    fn the_target_must_be_known_to_serve() {
         let config = config();
         let good = Eligibility {
             known: Some(Health::Healthy),
@@ -487,13 +486,13 @@ store: {embedded: {path: state}}
         assert_eq!(why(Eligibility { quarantined: true, forced: true, ..good }), not("quarantined"));
     }
 
-    /// A region mends if the newest results of a failed check pass, or could not be measured.
+    /// A region may be recovering if the newest results of a failed check pass, or are unknown.
     #[test]
-    fn a_region_mends_while_the_newest_results_speak_against_its_loss() {
+    fn a_region_may_be_recovering_while_new_results_contradict_its_loss() {
         let config = config();
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
         let mut now = Now { mono: Mono(100 * SECOND), wall: Timestamp::UNIX_EPOCH };
-        let mut mends = |letters: &str| {
+        let mut may_be_recovering = |letters: &str| {
             letters
                 .chars()
                 .map(|letter| {
@@ -508,16 +507,19 @@ store: {embedded: {path: state}}
                         &Sample { check: CheckId(0), finding, heard: true, dated: false, took: SECOND },
                         now,
                     );
-                    assert!(!senses.mends(&config, RegionId(1)), "nothing was heard of the other region");
-                    if senses.mends(&config, REGION) { 'm' } else { '.' }
+                    assert!(
+                        !senses.may_be_recovering(&config, RegionId(1)),
+                        "nothing was heard of the other region"
+                    );
+                    if senses.may_be_recovering(&config, REGION) { 'm' } else { '.' }
                 })
                 .collect::<String>()
         };
-        assert_eq!(mends("pppf"), "....", "it serves: what wavers is not its loss");
-        assert_eq!(mends("ff"), "..");
-        assert_eq!(mends("pp"), "mm", "three passes make it healthy");
-        assert_eq!(mends("f"), ".", "and one failure takes that back");
-        assert_eq!(mends("?f"), "m.");
-        assert_eq!(mends("ppp"), "mm.", "it is back");
+        assert_eq!(may_be_recovering("pppf"), "....", "it serves: what wavers is not its loss");
+        assert_eq!(may_be_recovering("ff"), "..");
+        assert_eq!(may_be_recovering("pp"), "mm", "three passes make it healthy");
+        assert_eq!(may_be_recovering("f"), ".", "and one failure takes that back");
+        assert_eq!(may_be_recovering("?f"), "m.");
+        assert_eq!(may_be_recovering("ppp"), "mm.", "it is back");
     }
 }

@@ -1,4 +1,4 @@
-//! Dials that can be undone: a plan keeps what its services had before, and a failed execution gives that back.
+//! Undoes dials. A plan records the earlier dials of its services, and a failed execution restores them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use pointsman_workflow::{Act, Call, DialOp, Dialled, Op, Outcome, Plan, Retry, U
 use super::Event;
 use super::daemon::Daemon;
 use super::dials::applied;
-use super::text::shares_words;
+use super::text::describe_shares;
 use super::trigger::target_objection;
 
 impl Daemon {
-    /// Completes a plan by what is known at present, which it keeps: how far databases have got, the state of the
-    /// region that is left, and how the services are dialled that it dials.
+    /// Adds the current state to a plan: the log positions of databases, the health of the source region, and the dials
+    /// of the services that the plan moves.
     pub(super) fn informed(&self, plan: Plan) -> Plan {
         let mut plan = self.positions.informed(plan);
         for database in plan.databases_mut() {
@@ -26,7 +26,7 @@ impl Daemon {
         let region = self.setup.config.regions.id(&plan.deactivate);
         let known = region.and_then(|region| self.senses.regions[region].known());
         plan.note_health(known.map_or(Health::Unknown, |known| known.health));
-        // No execution begins against an objection, unless an operator has overridden that.
+        // An execution that starts despite an objection was overridden by an operator, so its dials may proceed too.
         for stage in &mut plan.stages {
             if let Op::Dial(dial) = &mut stage.op {
                 dial.even_if_unfit = self.worsens(dial).is_some();
@@ -43,7 +43,7 @@ impl Daemon {
         plan
     }
 
-    /// How a service is dialled at present.
+    /// How a service is dialled now.
     fn dialled_at_present(&self, service: &str) -> Option<Dialled> {
         let config = &self.setup.config;
         let id = config.services.id(service)?;
@@ -64,8 +64,8 @@ impl Daemon {
         Some(Dialled { shares, expires: None, out, left })
     }
 
-    /// Gives services back what they had before a stage of the same execution dialled them. What somebody else has
-    /// dialled since stays.
+    /// Restores the dials that services had before a stage of the same execution changed them. A dial that was set by
+    /// someone else since is kept.
     pub(super) fn undo_dial(&mut self, call: &Call, op: &DialOp, undone: &UndoneDial, now: Now) -> Outcome {
         let key = call.idempotency_key();
         let dialled_by = format!("{}/{}", call.execution, undone.stage);
@@ -78,10 +78,13 @@ impl Daemon {
         let ours: Vec<(&str, ServiceId, Dial)> = dials.collect();
         let services: Vec<&str> = op.services().collect();
         if ours.is_empty() {
-            return applied(format!("{} as before, or as somebody has dialled since", listed(&services)));
+            return applied(format!(
+                "nothing to undo for {}: the dial is unchanged, or was replaced since",
+                listed(&services)
+            ));
         }
         if call.act == Act::Observe {
-            let reason = format!("{} not yet as before", listed(&services));
+            let reason = format!("the dial of {} is not restored yet", listed(&services));
             return Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
         }
         let before = |service: &str| undone.before.get(service).cloned().unwrap_or_default();
@@ -91,12 +94,12 @@ impl Daemon {
             let question = format!("{why}. Send the clients of {} back all the same?", listed(&services));
             return Outcome::Ask { question, hazards: Vec::new(), shut: None };
         }
-        let mut words = Vec::new();
+        let mut details = Vec::new();
         for (service, id, dial) in ours {
             let Dialled { shares, expires, out, left } = before(service);
-            words.push(match shares.is_empty() {
+            details.push(match shares.is_empty() {
                 true => format!("the policy of {service} decides again"),
-                false => format!("{service} is dialled as before: {}", shares_words(&shares)),
+                false => format!("{service} is dialled as before: {}", describe_shares(&shares)),
             });
             let (by, reason) = (key.clone(), format!("`{}` was undone", undone.stage));
             self.events.push(match shares.is_empty() {
@@ -108,12 +111,13 @@ impl Daemon {
             if let Err(newer) = self.traffic.set_dial(&config, id, dial, now.wall) {
                 return Outcome::Stale { reason: format!("{service} was dialled meanwhile by {}", newer.by) };
             }
-            // Clients that were sent to a region have given it its place back, and their return would begin a cooldown.
+            // The dial has ended the region's wait for failback, and dialling back would begin a cooldown. Both are
+            // undone.
             let out = out.iter().filter_map(|name| config.regions.id(name));
             self.traffic.restore(id, out, left);
             self.keep_service(id);
         }
-        applied(words.join("; "))
+        applied(details.join("; "))
     }
 
     /// Why clients of a service cannot return to where they were.

@@ -41,7 +41,7 @@ pub struct Status {
     /// The anchors that show whether this site is cut off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anchors: Vec<CheckView>,
-    /// Whether workflows may start and go on.
+    /// Whether workflows may start and continue.
     pub automation: Automation,
     /// Why the state directory prevents role changes, and which command ends that; `None` if it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -50,7 +50,7 @@ pub struct Status {
     /// before that time are not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_new_since: Option<Timestamp>,
-    /// Reloads that were refused; what ran before goes on.
+    /// Reloads that were refused. The previous configuration or zone stays in use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_reloads: Vec<RefusedReload>,
     /// Alerts about the databases that workflows move.
@@ -76,7 +76,7 @@ pub struct Status {
     pub aliases: Vec<AliasView>,
     /// Workflows and what starts them.
     pub workflows: Vec<WorkflowView>,
-    /// Whether the workflows could be carried out now, as last tried.
+    /// The result of each workflow's last readiness test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readiness: Vec<Readiness>,
     /// Zones, as secondary servers see them.
@@ -85,7 +85,7 @@ pub struct Status {
     /// Signed zones and their keys.
     #[serde(default)]
     pub signed_zones: Vec<ZoneView>,
-    /// Data on where clients are; `None` without any.
+    /// Geolocation data; `None` without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub geo: Option<GeoView>,
 }
@@ -97,14 +97,14 @@ pub struct SiteView {
     pub name: String,
     /// It is the one that answers this request.
     pub here: bool,
-    /// It leads: it runs the workflows, and carries out the orders of all.
+    /// It is the leader: it runs the workflows, and carries out the orders of all sites.
     pub leads: bool,
-    /// The region that it lies in.
+    /// The region that it is in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     /// It reaches the store.
     pub connected: bool,
-    /// Since when this site has not heard of it.
+    /// Since when it has been disconnected, as this site sees it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub away_since: Option<Timestamp>,
     /// It serves DNS, as it last said.
@@ -129,7 +129,7 @@ pub struct SiteView {
     /// What its copy of the shared state has, while the store is behind a site's copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<String>,
-    /// What is otherwise there than here.
+    /// How it differs from this site.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differs: Vec<String>,
 }
@@ -159,7 +159,7 @@ pub struct ServedZone {
     pub steps: usize,
     /// Other servers may fetch it.
     pub transfers: bool,
-    /// Why no server may fetch it at present; `None` if they may.
+    /// Why no server may fetch it now; `None` if they may.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withheld: Option<String>,
     /// How many record sets dynamic updates have changed.
@@ -179,20 +179,20 @@ pub struct ServedZone {
     pub vacant: bool,
 }
 
-/// The data on where clients are.
+/// The geolocation data.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GeoView {
     /// The files; later ones override earlier ones.
     pub databases: Vec<Database>,
-    /// Why newer files on disk cannot be taken over; `None` if they were.
+    /// Why newer files on disk cannot be loaded; `None` if they were.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
 }
 
-/// Whether workflows may start and go on.
+/// Whether workflows may start and continue.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Automation {
-    /// Workflows may start and go on.
+    /// Workflows may start and continue.
     pub enabled: bool,
     /// All reasons why they may not.
     pub because: Vec<String>,
@@ -206,12 +206,12 @@ pub struct RegionView {
     /// Where it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<Location>,
-    /// Its present health.
+    /// Its current health.
     pub health: Health,
     /// The last known health; set only while the region cannot be measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_known: Option<Health>,
-    /// When its present health began; `None` before it was first measured.
+    /// When its current health began; `None` before it was first measured.
     pub since: Option<Timestamp>,
     /// Reason for this health.
     pub why: String,
@@ -310,7 +310,7 @@ impl ProofView {
         let (result, reason) = match &proof.result {
             LinearizableResult::Passed => ("passed", ""),
             LinearizableResult::NoQuorum(why) => ("no_quorum", why.as_str()),
-            LinearizableResult::Hung => ("hung", "no answer within its budget"),
+            LinearizableResult::Hung => ("hung", "no response within its time limit"),
             LinearizableResult::Unmeasured(why) => ("unmeasured", why.as_str()),
         };
         let (result, reason) = (result.to_owned(), legible(reason).into_owned());

@@ -1,4 +1,4 @@
-//! Runs the triggers of all workflows: works out which workflows start by themselves, and what prevents others from
+//! Runs the triggers of all workflows: determines which workflows start automatically, and what prevents others from
 //! starting.
 
 mod daemon;
@@ -21,7 +21,7 @@ pub(super) struct Triggers {
     /// Starts that are not written yet: the trigger's position, and the occasion.
     asked: BTreeMap<Receipt, (usize, u64)>,
     /// For each workflow, the last scheduled order whose refusal the channels were notified of.
-    refusals_told: BTreeMap<String, String>,
+    notified_refusals: BTreeMap<String, String>,
 }
 
 impl Triggers {
@@ -57,7 +57,7 @@ impl Triggers {
         &mut self.watches[position]
     }
 
-    /// Takes in that a request is written or refused. Returns whether it was a trigger's.
+    /// Records that a request is written or refused. Returns whether it was a trigger's.
     pub(super) fn settle(&mut self, receipt: Receipt, result: Result<(), &Refusal>) -> bool {
         let Some((position, occasion)) = self.asked.remove(&receipt) else { return false };
         if let Some(watch) = self.watches.get_mut(position) {
@@ -78,7 +78,7 @@ impl Triggers {
 
     /// Whether the refusal of a repeated order is the first one about this subject.
     pub(super) fn is_new_refusal(&mut self, workflow: &str, about: &str) -> bool {
-        self.refusals_told.insert(workflow.to_owned(), about.to_owned()).as_deref() != Some(about)
+        self.notified_refusals.insert(workflow.to_owned(), about.to_owned()).as_deref() != Some(about)
     }
 }
 
@@ -92,21 +92,21 @@ pub(super) struct Watch {
     pub(super) state: TriggerState,
     pub(super) starting: Option<Receipt>,
     /// The turn for which the forecast was last made, when that was, and whether the workflow may start.
-    looked: Option<(u64, Mono, bool)>,
+    last_forecast: Option<(u64, Mono, bool)>,
     /// It is blocked only because an operator must decide.
     asks: bool,
     /// When the cooldown of the region to move to is over; `None` if it has none.
     pub(super) not_before: Option<Timestamp>,
-    /// Since when it is blocked; reset once the channels were told.
+    /// Since when it is blocked; reset once the channels were notified.
     blocked: Option<Mono>,
-    /// The subject under which the channels were told that it is blocked; `None` if they were not.
-    told: Option<String>,
+    /// The subject under which the channels were notified that it is blocked; `None` if they were not.
+    notified_as: Option<String>,
     /// Set while this site sees the trigger's region lost.
     pub(super) outage: Option<Outage>,
 }
 
-/// After this long, channels are told about a blocked trigger, as the alert `PointsmanWorkflowBlocked` does.
-pub(super) const TOLD_AFTER: Duration = Duration::from_secs(60);
+/// The channels are notified of a blocked trigger after this long, which matches the alert `PointsmanWorkflowBlocked`.
+pub(super) const NOTIFY_BLOCKED_AFTER: Duration = Duration::from_secs(60);
 
 impl Watch {
     /// A watch for each trigger, in the order of the configuration.
@@ -118,11 +118,11 @@ impl Watch {
             trigger,
             state: TriggerState::default(),
             starting: None,
-            looked: None,
+            last_forecast: None,
             asks: false,
             not_before: None,
             blocked: None,
-            told: None,
+            notified_as: None,
             outage: None,
         };
         triggers.map(new).collect()
@@ -137,7 +137,7 @@ impl Watch {
         (&setup.workflows[self.workflow].name, setup.config.regions.name(self.trigger(setup).region))
     }
 
-    /// Goes on with the state of the trigger that waited for the same under another configuration.
+    /// Resumes from the state of the equivalent trigger in the previous configuration.
     fn resume(&mut self, before: &Self) {
         *self = Self { workflow: self.workflow, trigger: self.trigger, ..before.clone() };
     }

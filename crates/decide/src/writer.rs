@@ -33,7 +33,7 @@ pub(super) struct Writers {
     promoted: Vec<(String, String)>,
     /// Clusters whose servers have not been asked since a promotion, each with the time of that promotion.
     unasked: BTreeMap<String, Mono>,
-    /// See [`Daemon::clusters_of`].
+    /// See `StateView::clusters_of`.
     clusters: BTreeMap<ServiceId, BTreeSet<ClusterId>>,
 }
 
@@ -57,7 +57,7 @@ impl Writers {
         }
     }
 
-    /// Notes that a stage has made a region the writer of a cluster.
+    /// Records that a stage has made a region the writer of a cluster.
     pub(super) fn promoted(&mut self, cluster: &str, region: &str) {
         self.promoted.push((cluster.to_owned(), region.to_owned()));
     }

@@ -1,9 +1,9 @@
 //! Keeps the versions of zones for secondary servers: their serials, and the differences between them.
 //!
-//! If a zone counts its own versions (`serial: increment` or `unixtime`, or once it has accepted a dynamic update), the count is kept over restarts. A
-//! secondary must never see two contents under one serial, nor newer contents under a lower serial. So each process
-//! reserves serials ahead in the store. The next one starts above the reserved ones, unless the process before it
-//! ended in order and nothing has changed.
+//! If a zone counts its own versions (`serial: increment` or `unixtime`, or once it has accepted a dynamic update), the
+//! count is kept across restarts. A secondary must never see two contents under one serial, nor newer contents under a
+//! lower serial. So each process reserves serials ahead in the store. The next one starts above the reserved ones,
+//! unless the process before it shut down cleanly and nothing has changed.
 //!
 //! Sites that share a store count together instead ([`together`]).
 //!
@@ -42,7 +42,7 @@ const SERIALS_RESERVED: u32 = 64;
 
 /// The versions of a zone that other servers may have fetched. Kept in the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct ToldVersions {
+pub(super) struct PublishedVersions {
     serial: Serial,
     /// No serial above this one was ever published.
     ceiling: Serial,
@@ -60,7 +60,7 @@ fn key(zone: &Name) -> String {
 /// Who counts a zone's versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Count {
-    /// Whoever writes its file, or another site.
+    /// The author of the zone file, or another site.
     Elsewhere,
     /// This site.
     Here,
@@ -70,12 +70,12 @@ enum Count {
 
 /// One zone, with the version that is published.
 #[derive(Clone, Debug)]
-struct Life {
+struct VersionedZone {
     state: Arc<ZoneState>,
     count: Count,
     /// What is needed for [`Count::Together`].
     together: Together,
-    told: ToldVersions,
+    published: PublishedVersions,
     policy: SerialPolicy,
     /// The serial of the SOA record in the image.
     image_serial: Serial,
@@ -104,19 +104,19 @@ struct Pending {
 /// All zones, with their versions over flips and reloads.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ZoneKeeper {
-    lives: Vec<Life>,
+    zones_by_number: Vec<VersionedZone>,
     keys: Arc<TsigKeys>,
     /// The newest stored versions by state key, also of zones that are gone: the next reload may bring them back.
-    kept: BTreeMap<String, ToldVersions>,
+    kept: BTreeMap<String, PublishedVersions>,
     /// The versions that the sites share, by state key.
     shared: BTreeMap<String, SharedVersion>,
     /// The state keys of those that have changed since the last conclusion.
-    shared_anew: BTreeSet<String>,
-    /// The zones that are looked at in the next conclusion: their records have changed, or follow services.
+    shared_changed: BTreeSet<String>,
+    /// The zones that are checked in the next conclusion: their records have changed, or follow services.
     due: BTreeSet<u16>,
     /// The zones that the sites count together and whose shared version this site does not publish.
     disagreeing: BTreeSet<u16>,
-    /// The versions in the present table.
+    /// The versions in the current table.
     published: Arc<Zones>,
     moved: bool,
 }
@@ -134,34 +134,35 @@ struct Loaded<'l> {
 impl ZoneKeeper {
     /// Starts from the versions that an earlier process has stored.
     pub(super) fn new(state: &BTreeMap<String, Value>) -> Self {
-        let told = |value: &Value| serde_json::from_value(value.clone()).ok();
+        let parse = |value: &Value| serde_json::from_value(value.clone()).ok();
         let zones = state.range(ZONES.to_owned()..).take_while(|(key, _)| key.starts_with(ZONES));
-        let kept = zones.filter_map(|(key, value)| Some((key.clone(), told(value)?))).collect();
+        let kept = zones.filter_map(|(key, value)| Some((key.clone(), parse(value)?))).collect();
         Self { kept, ..Self::default() }
     }
 
-    /// Takes over the zones of a setup; those that were there before keep their versions. `image`: the zones with their
-    /// updates, which replaces `before`. `storeless`: nothing can be stored.
+    /// Applies the zones of a setup. Existing zones keep their versions. `image`: the zones with their updates, which
+    /// replaces `before`. `storeless`: nothing can be stored.
     pub(super) fn take_over(&mut self, setup: &Setup, image: &Image, before: &Image, storeless: bool) {
-        let mut lives: Vec<Option<Life>> = std::mem::take(&mut self.lives).into_iter().map(Some).collect();
+        let mut zones_by_number: Vec<Option<VersionedZone>> =
+            std::mem::take(&mut self.zones_by_number).into_iter().map(Some).collect();
         let numbered =
             setup.config.zones.iter().filter_map(|zone| Some((zone, image.zone(zone.name.as_wire())?)));
         for (zone, number) in numbered {
             let old_number = before.zone(zone.name.as_wire());
-            let old = old_number.and_then(|old| lives.get_mut(usize::from(old))?.take());
+            let old = old_number.and_then(|old| zones_by_number.get_mut(usize::from(old))?.take());
             let file = setup.changes.get(usize::from(number)).unwrap_or(&Change::Whole);
             let change =
                 old_number.map_or(Change::Whole, |old| image.changed_with_file(number, before, old, file));
-            let life = self.renewed(old, Loaded { setup, image, number, storeless }, change, false);
-            self.lives.push(life);
+            let versioned = self.renewed(old, Loaded { setup, image, number, storeless }, change, false);
+            self.zones_by_number.push(versioned);
         }
-        self.due = (0..self.lives.len() as u16).collect();
+        self.due = (0..self.zones_by_number.len() as u16).collect();
         self.disagreeing.clear();
         self.keys = Arc::clone(&setup.tsig);
         self.moved = true;
     }
 
-    /// Takes over a zone of `image` that updates have changed since `before`.
+    /// Applies a zone of `image` that updates have changed since `before`.
     pub(super) fn amended(
         &mut self,
         setup: &Setup,
@@ -170,21 +171,27 @@ impl ZoneKeeper {
         before: &Image,
         storeless: bool,
     ) {
-        let Some(old) = self.lives.get(usize::from(number)).cloned() else { return };
+        let Some(old) = self.zones_by_number.get(usize::from(number)).cloned() else { return };
         let change = image.changed_since(number, before, number);
-        self.lives[usize::from(number)] =
+        self.zones_by_number[usize::from(number)] =
             self.renewed(Some(old), Loaded { setup, image, number, storeless }, change, true);
         self.due.insert(number);
         self.moved = true;
     }
 
     /// A zone with newer records. It keeps the versions of `old` if its serial is still counted in the same way.
-    fn renewed(&self, old: Option<Life>, loaded: Loaded<'_>, change: Change, by_update: bool) -> Life {
+    fn renewed(
+        &self,
+        old: Option<VersionedZone>,
+        loaded: Loaded<'_>,
+        change: Change,
+        by_update: bool,
+    ) -> VersionedZone {
         let Loaded { setup, image, number, storeless } = loaded;
         let (config, zone) = (&setup.config, &setup.config.zones[usize::from(number)]);
         let (updates, is_vacant) = (image.updates_of(number), image.is_vacant(zone.name.as_wire()));
         let counter = counter(config, zone, updates);
-        // A vacant zone has no version to go on from; the server that served it last knows its count.
+        // A vacant zone has no version to continue from; the server that served it last knows its count.
         let count = match counter {
             _ if is_vacant => Count::Elsewhere,
             Count::Here if storeless => Count::Elsewhere,
@@ -194,27 +201,28 @@ impl ZoneKeeper {
         let image_serial = serial_of(&image_soa).unwrap_or_default();
         let serials = serial_of(&file_soa).into_iter().chain(updates.map(|updates| updates.serial));
         let soa = soa_with_serial(&image_soa, serials.reduce(Serial::newest).unwrap_or_default());
-        let is_first_update = |old: &Life| by_update && old.count == Count::Elsewhere;
-        // If the serial policy has changed, the zone starts anew for its secondaries.
+        let is_first_update = |old: &VersionedZone| by_update && old.count == Count::Elsewhere;
+        // If the serial policy has changed, the zone's history for secondary servers starts again.
         let old = old.filter(|old| {
             old.has_version() && old.policy == zone.serial && (old.count == count || is_first_update(old))
         });
         // Secondary servers may have different records under a serial of the file.
-        let is_unsure = old.as_ref().is_some_and(|old| old.count != count && !old.told.sealed);
+        let is_unsure = old.as_ref().is_some_and(|old| old.count != count && !old.published.sealed);
         let is_new = old.is_none();
-        let mut life = old.unwrap_or_else(|| {
+        let mut versioned = old.unwrap_or_else(|| {
             let state = ZoneState::new(zone.name.clone(), Arc::clone(&zone.transfer), soa.clone());
             // Another server may have published this serial with other records.
-            let strange =
-                ToldVersions { serial: state.serial, ceiling: state.serial, digest: 0, sealed: false };
-            let mut told = self.kept.get(&key(&zone.name)).copied().unwrap_or(strange);
-            told.ceiling = updates.map_or(told.ceiling, |updates| told.ceiling.newest(updates.serial));
+            let unknown =
+                PublishedVersions { serial: state.serial, ceiling: state.serial, digest: 0, sealed: false };
+            let mut published = self.kept.get(&key(&zone.name)).copied().unwrap_or(unknown);
+            published.ceiling =
+                updates.map_or(published.ceiling, |updates| published.ceiling.newest(updates.serial));
             let (state, together) = (Arc::new(state), Together::default());
-            Life {
+            VersionedZone {
                 state,
                 count,
                 together,
-                told,
+                published,
                 policy: zone.serial,
                 image_serial,
                 barred: None,
@@ -234,7 +242,7 @@ impl ZoneKeeper {
             None => Basis { digest, soa: soa.clone(), updates: None },
         };
         let change = if is_unsure { Change::Whole } else { change };
-        life.pending = Some(match life.pending.take() {
+        versioned.pending = Some(match versioned.pending.take() {
             Some(Pending { change: earlier, new, by_update: was, .. }) => Pending {
                 change: together::joined(earlier, change),
                 soa,
@@ -245,28 +253,28 @@ impl ZoneKeeper {
             },
             None => Pending { change, soa, digest, basis, by_update, new: is_new },
         });
-        (life.count, life.image_serial) = (count, image_serial);
-        life.barred = match is_vacant {
+        (versioned.count, versioned.image_serial) = (count, image_serial);
+        versioned.barred = match is_vacant {
             true => Some("it cannot be loaded".to_owned()),
             false => withheld(config, zone, counter, storeless),
         };
-        let state = Arc::make_mut(&mut life.state);
+        let state = Arc::make_mut(&mut versioned.state);
         state.rules = Arc::clone(&zone.transfer);
         state.takes_updates = !zone.updates.is_empty();
-        state.withheld.clone_from(&life.barred);
-        life
+        state.withheld.clone_from(&versioned.barred);
+        versioned
     }
 
     /// The serial that is published for a zone, or will be with the next conclusion at least.
     pub(super) fn serial(&self, zone: u16) -> Option<Serial> {
-        let life = self.lives.get(usize::from(zone))?;
-        let pending = life.pending.as_ref().and_then(|pending| serial_of(&pending.soa));
-        Some(pending.map_or(life.state.serial, |pending| life.state.serial.newest(pending)))
+        let versioned = self.zones_by_number.get(usize::from(zone))?;
+        let pending = versioned.pending.as_ref().and_then(|pending| serial_of(&pending.soa));
+        Some(pending.map_or(versioned.state.serial, |pending| versioned.state.serial.newest(pending)))
     }
 
     /// The serial of a zone that follows on `last`. `wanted`: the one that an update asks for.
     pub(super) fn next_serial(&self, zone: u16, wanted: Serial, last: Serial, now: Now) -> Serial {
-        let policy = self.lives.get(usize::from(zone)).map(|life| life.policy);
+        let policy = self.zones_by_number.get(usize::from(zone)).map(|versioned| versioned.policy);
         next_serial(policy.unwrap_or_default(), wanted, last, now)
     }
 
@@ -280,38 +288,42 @@ impl ZoneKeeper {
         outbox: &mut Outbox,
         events: &mut Vec<Event>,
     ) -> Arc<Zones> {
-        let anew = std::mem::take(&mut self.shared_anew);
-        let shared_anew =
-            anew.iter().filter_map(|key| image.zone(Name::parse(key.strip_prefix(ZONES)?).ok()?.as_wire()));
+        let shared_has_changed = std::mem::take(&mut self.shared_changed);
+        let shared_changed = shared_has_changed
+            .iter()
+            .filter_map(|key| image.zone(Name::parse(key.strip_prefix(ZONES)?).ok()?.as_wire()));
         let mut due = std::mem::take(&mut self.due);
-        due.extend(shared_anew);
+        due.extend(shared_changed);
         for number in due {
-            let Some(life) = self.lives.get_mut(usize::from(number)) else { continue };
-            let key = key(&life.state.name);
-            let (shared, before) = (self.shared.get(&key).copied(), life.told);
-            if life.settle(image, given, shared, anew.contains(&key), now, events) {
+            let Some(versioned) = self.zones_by_number.get_mut(usize::from(number)) else { continue };
+            let key = key(&versioned.state.name);
+            let (shared, before) = (self.shared.get(&key).copied(), versioned.published);
+            if versioned.settle(image, given, shared, shared_has_changed.contains(&key), now, events) {
                 self.moved = true;
                 // Until a count is sealed only its ceiling is relied on, so most updates need no second write.
-                let is_needed = life.count != Count::Here
+                let is_needed = versioned.count != Count::Here
                     || before.sealed
-                    || self.kept.get(&key).is_none_or(|kept| kept.ceiling != life.told.ceiling);
-                if life.told.digest != 0 && self.kept.get(&key) != Some(&life.told) && is_needed {
-                    outbox.put(key.clone(), &life.told);
-                    self.kept.insert(key, life.told);
+                    || self.kept.get(&key).is_none_or(|kept| kept.ceiling != versioned.published.ceiling);
+                if versioned.published.digest != 0
+                    && self.kept.get(&key) != Some(&versioned.published)
+                    && is_needed
+                {
+                    outbox.put(key.clone(), &versioned.published);
+                    self.kept.insert(key, versioned.published);
                 }
             }
-            if life.state.moved != (life.state.serial != life.image_serial) {
-                Arc::make_mut(&mut life.state).moved ^= true;
+            if versioned.state.moved != (versioned.state.serial != versioned.image_serial) {
+                Arc::make_mut(&mut versioned.state).moved ^= true;
                 self.moved = true;
             }
-            self.due.extend(life.follows_services().then_some(number));
-            match life.count == Count::Together && !life.together.is_agreed {
+            self.due.extend(versioned.follows_services().then_some(number));
+            match versioned.count == Count::Together && !versioned.together.is_agreed {
                 true => self.disagreeing.insert(number),
                 false => self.disagreeing.remove(&number),
             };
         }
         if std::mem::take(&mut self.moved) {
-            let list = self.lives.iter().map(|life| Arc::clone(&life.state)).collect();
+            let list = self.zones_by_number.iter().map(|versioned| Arc::clone(&versioned.state)).collect();
             self.published = Arc::new(Zones::new(list, Arc::clone(&self.keys)));
         }
         Arc::clone(&self.published)
@@ -326,29 +338,32 @@ impl ZoneKeeper {
             if zone.transfer.allow.is_empty() {
                 return None;
             }
-            let life = self.lives.iter().find(|life| life.state.name == zone.name && life.has_version())?;
+            let versioned = self
+                .zones_by_number
+                .iter()
+                .find(|versioned| versioned.state.name == zone.name && versioned.has_version())?;
             let soa = setup.image.soa(setup.image.zone(zone.name.as_wire())?);
-            let (serial, told) = (serial_of(&soa)?, life.state.serial);
-            let goes_on = life.count == Count::Elsewhere && life.policy == zone.serial;
-            let same = soa == life.state.soa && *change == Change::None;
-            (goes_on && !same && !serial.is_newer_than(told))
-                .then(|| format!("{}: {}", zone.name, stale(serial, told)))
+            let (serial, published) = (serial_of(&soa)?, versioned.state.serial);
+            let continues = versioned.count == Count::Elsewhere && versioned.policy == zone.serial;
+            let same = soa == versioned.state.soa && *change == Change::None;
+            (continues && !same && !serial.is_newer_than(published))
+                .then(|| format!("{}: {}", zone.name, stale(serial, published)))
         })
     }
 
-    /// Marks the counts so that the next process can go on from them. This process must publish no new version
+    /// Marks the counts so that the next process can continue from them. This process must publish no new version
     /// afterwards.
     pub(super) fn seal(&mut self, outbox: &mut Outbox) {
-        for life in self.lives.iter_mut().filter(|life| life.count == Count::Here) {
-            life.told.sealed = true;
-            outbox.put(key(&life.state.name), &life.told);
+        for versioned in self.zones_by_number.iter_mut().filter(|versioned| versioned.count == Count::Here) {
+            versioned.published.sealed = true;
+            outbox.put(key(&versioned.state.name), &versioned.published);
         }
     }
 }
 
-fn stale(serial: Serial, told: Serial) -> String {
+fn stale(serial: Serial, published: Serial) -> String {
     format!(
-        "the serial in its file is {serial}, which is not newer than {told}: secondary servers keep what they have"
+        "the serial in its file is {serial}, which is not newer than {published}: secondary servers will not fetch the change"
     )
 }
 
@@ -370,8 +385,8 @@ fn counter(config: &Config, zone: &ZoneFile, updates: Option<&ZoneUpdates>) -> C
 /// Why no server may fetch a zone here; `None` if they may.
 fn withheld(config: &Config, zone: &ZoneFile, counter: Count, storeless: bool) -> Option<String> {
     if zone.dnssec.is_some() && !zone.transfer.unsigned {
-        let why = "it is signed as it is answered, and has no chain of NSEC records to hand out: \
-                   `unsigned: true` gives it unsigned to a server that signs it";
+        let why = "it is signed online, and has no NSEC chain to transfer: \
+                   set `unsigned: true` to transfer it unsigned to a server that signs it";
         return Some(why.to_owned());
     }
     if zone.serial == SerialPolicy::Keep {
@@ -428,7 +443,7 @@ fn change_counts(change: &Change) -> Option<(usize, usize)> {
     }
 }
 
-fn told(
+fn version_event(
     state: &ZoneState,
     from: Option<Serial>,
     records: Option<(usize, usize)>,

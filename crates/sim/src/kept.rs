@@ -20,7 +20,7 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Takes in a write as a whole. Returns the index of its first record.
+    /// Processes a write as a whole. Returns the index of its first record.
     pub fn write(&mut self, write: Write) -> u64 {
         let first = self.written + 1;
         for entry in write.entries {
@@ -51,7 +51,7 @@ impl Kept {
         self.epoch == 0
     }
 
-    /// Starts a process that goes on from the store. `seed`: for its random numbers, which differ in each process.
+    /// Starts a process that continues from the store. `seed`: for its random numbers, which differ in each process.
     pub fn begin(&mut self, setup: &Arc<Setup>, seed: u64, now: Now) -> Daemon {
         self.epoch += 1;
         let closed: BTreeSet<u64> = self
@@ -84,7 +84,7 @@ impl Kept {
             needed.then_some(Replayed { stamp: Stamp { token: *token, at: entry.at }, record, open })
         });
         let replayed: Vec<Replayed> = replayed.collect();
-        // Tokens go on above those that an operator has adopted from the databases.
+        // Tokens continue above those that an operator has adopted from the databases.
         let epoch = self.epoch + Ahead::read(&self.state).by;
         let engine = Engine::restore(epoch, marks, replayed.clone(), now.mono);
         let engine = engine.expect("what we wrote makes sense");

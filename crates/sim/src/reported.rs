@@ -1,4 +1,4 @@
-//! What simulated agents report beside their success: outputs, and fences that they leave owed.
+//! What simulated agents report in addition to success: outputs, and obligations to fence.
 
 use std::collections::BTreeMap;
 

@@ -23,7 +23,7 @@ use super::world::{World, show};
 const SYNC_TAKES: Duration = Duration::from_millis(5);
 /// Time between two ticks, as in the daemon.
 const TICK: Duration = Duration::from_secs(1);
-/// Most events of one run; a run with more is taken for an endless loop.
+/// Maximum number of events of one run; a run with more is treated as an endless loop.
 const EVENTS_MAX: usize = 2_000_000;
 
 /// Loads the configuration at a path that the script names.
@@ -47,7 +47,7 @@ enum Due {
     Probe(Target),
     Outcome(Box<Call>, Box<Outcome>),
     /// A channel has accepted a message, or has failed.
-    Told(Box<Call>, Box<Outcome>),
+    NoticeEnded(Box<Call>, Box<Outcome>),
     Stored(Write),
     /// The daemon's regular tick.
     Tick,
@@ -113,7 +113,7 @@ impl<'a> Run<'a> {
             decides |= !matches!(due, Due::Probe(Target::Check(_)));
             self.take(due)?;
             decides |= self.daemon.has_news();
-            // Everything else that is due at the same time is taken in before a decision.
+            // Everything else that is due at the same time is processed before a decision.
             let more = self.queue.first_key_value().is_some_and(|(&(next, _), _)| next == at);
             if !more && std::mem::take(&mut decides) {
                 self.decide();
@@ -170,10 +170,10 @@ impl<'a> Run<'a> {
                 self.probe(target, self.now.mono + schedule.interval);
             }
             Due::Outcome(call, outcome) => {
-                self.line("outcome", &format!("{}: {}", call.stage, outcome_words(&outcome)));
+                self.line("outcome", &format!("{}: {}", call.stage, describe_outcome(&outcome)));
                 self.daemon.outcome(&call, *outcome);
             }
-            Due::Told(call, outcome) => self.daemon.notice_ended(&call, &outcome, self.now),
+            Due::NoticeEnded(call, outcome) => self.daemon.notice_ended(&call, &outcome, self.now),
             Due::Stored(write) => self.store(write),
             Due::Tick => {
                 self.plan(self.now.mono + TICK, Due::Tick);
@@ -220,7 +220,7 @@ impl<'a> Run<'a> {
         for event in
             aftermath.events.into_iter().filter(|it| shows_all || !matches!(it, Event::Database { .. }))
         {
-            if let Some((what, words)) = event_words(&event) {
+            if let Some((what, words)) = describe_event(&event) {
                 self.line(what, &words);
             }
         }
@@ -234,7 +234,7 @@ impl<'a> Run<'a> {
             let Op::Notify(op) = &notice.op else { continue };
             self.line("tell", &format!("{}: {}", op.channel, op.message.lines().next().unwrap_or_default()));
             if let Some((takes, outcome)) = self.world.channel(&op.channel) {
-                self.plan(self.now.mono + takes, Due::Told(Box::new(notice), Box::new(outcome)));
+                self.plan(self.now.mono + takes, Due::NoticeEnded(Box::new(notice), Box::new(outcome)));
             }
         }
         if let Some(write) = aftermath.write {
@@ -283,7 +283,7 @@ impl<'a> Run<'a> {
             self.store_fails = (!why.is_empty()).then(|| why.clone());
             self.line(
                 "world",
-                if why.is_empty() { "the store takes writes again" } else { "the store fails" },
+                if why.is_empty() { "the store accepts writes again" } else { "the store fails" },
             );
         }
         let offered = act.reload.as_ref().map(|path| (self.load)(path)).transpose()?;
@@ -346,8 +346,8 @@ impl<'a> Run<'a> {
 
     fn reload(&mut self, setup: Arc<Setup>, path: &Path) {
         self.setup = setup;
-        self.line("world", &format!("{} is taken over", path.display()));
-        // Probes start anew; writes to the store and calls to agents continue.
+        self.line("world", &format!("{} is applied", path.display()));
+        // Probes restart; writes to the store and calls to agents continue.
         self.queue.retain(|_, due| !matches!(due, Due::Probe(_) | Due::Tick));
         self.daemon.reconfigure(Arc::clone(&self.setup), String::new());
         // A status request before the next round of checks must be answered too.
@@ -410,7 +410,7 @@ impl<'a> Run<'a> {
                 whole: *percent == "whole",
                 percent: match *percent {
                     "whole" => 1,
-                    percent => percent.parse().map_err(|_| format!("`{percent}` is no number"))?,
+                    percent => percent.parse().map_err(|_| format!("`{percent}` is not a number"))?,
                 },
                 expires: expires(span)?,
             },
@@ -452,7 +452,7 @@ impl<'a> Run<'a> {
     }
 }
 
-fn outcome_words(outcome: &Outcome) -> String {
+fn describe_outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Applied { detail, .. } => format!("applied, {detail}"),
         Outcome::NotApplied { reason, .. } => format!("not applied, {reason}"),
@@ -464,7 +464,7 @@ fn outcome_words(outcome: &Outcome) -> String {
 }
 
 /// Regions with their shares, as a trace shows them.
-fn region_words(regions: &[(String, Option<u32>)]) -> String {
+fn describe_regions(regions: &[(String, Option<u32>)]) -> String {
     let words = regions.iter().map(|(region, share)| match share {
         Some(share) if regions.len() > 1 => format!("{region} {share}"),
         _ => region.clone(),
@@ -473,7 +473,7 @@ fn region_words(regions: &[(String, Option<u32>)]) -> String {
 }
 
 /// The kind and text of an event in the trace; `None` if a trace does not show it.
-fn event_words(event: &Event) -> Option<(&'static str, String)> {
+fn describe_event(event: &Event) -> Option<(&'static str, String)> {
     Some(match event {
         Event::Flip { region, from, to, generation, why } => {
             ("flip", format!("{region} {from} -> {to} (generation {generation}): {why}"))
@@ -486,9 +486,9 @@ fn event_words(event: &Event) -> Option<(&'static str, String)> {
         Event::Duty { region, from, to } => ("duty", format!("{region} {} -> {}", from.word(), to.word())),
         Event::Answers { table, services } => {
             let each = services.iter().map(|answer| {
-                let regions = region_words(&answer.regions);
+                let regions = describe_regions(&answer.regions);
                 let elsewhere: Vec<_> =
-                    answer.elsewhere.iter().map(|regions| region_words(regions)).collect();
+                    answer.elsewhere.iter().map(|regions| describe_regions(regions)).collect();
                 let elsewhere = match elsewhere.is_empty() {
                     true => String::new(),
                     false => format!(", elsewhere {}", elsewhere.join(" or ")),
@@ -506,8 +506,8 @@ fn event_words(event: &Event) -> Option<(&'static str, String)> {
         Event::Database { what: DatabaseEvent::Loss, .. } => return None,
         Event::Sites { words, .. } => ("stalled", words.replace('\n', " ")),
         Event::Database { words, .. } => ("database", words.clone()),
-        Event::Store { healthy: true, .. } => ("store", "takes everything again".to_owned()),
-        Event::Store { healthy: false, reason } => ("store", format!("takes nothing: {reason}")),
+        Event::Store { healthy: true, .. } => ("store", "accepts writes again".to_owned()),
+        Event::Store { healthy: false, reason } => ("store", format!("fails: {reason}")),
         // The simulated world has no secondary servers and no resolvers.
         Event::Alias { .. }
         | Event::Zone { .. }

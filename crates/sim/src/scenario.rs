@@ -87,7 +87,7 @@ pub struct Act {
 /// Reads a scenario.
 ///
 /// # Errors
-/// Every mistake in it.
+/// All errors in the file.
 pub fn parse(source: &Arc<SourceText>) -> Result<Scenario, Diagnostics> {
     let tree = yaml::parse(source)?;
     let mut diagnostics = Diagnostics::default();

@@ -72,7 +72,7 @@ impl World {
             _ => ("L", "f"),
         };
         let well = || match family {
-            SystemFamily::Sentinel => redis_well(group),
+            SystemFamily::Sentinel => healthy_redis_letters(group),
             _ => format!("{first}{}", others.repeat(group.members.len() - 1)),
         };
         let letters = self.voters.get(&**config.groups.name(id)).cloned().unwrap_or_else(well);
@@ -365,7 +365,7 @@ fn component_view(letters: &str, member: usize, letter: char) -> NodeView {
 }
 
 /// Letters for a healthy group: all Sentinels are fine, and the first server is the master.
-fn redis_well(group: &Group) -> String {
+fn healthy_redis_letters(group: &Group) -> String {
     let mut master = true;
     let letter = |member: &Member| match &member.endpoint {
         Endpoint::Redis(target) if target.sentinel => 's',

@@ -21,14 +21,14 @@ impl Batch {
         kind: impl Into<String>,
         body: &impl serde::Serialize,
     ) -> &mut Self {
-        let body = serde_json::to_string(body).expect("what is journaled has texts for keys");
+        let body = serde_json::to_string(body).expect("journal records have string keys");
         self.entries.push(Entry { at, kind: kind.into(), body, threads: Vec::new() });
         self
     }
 
     /// Sets a key of the state.
     pub(crate) fn put(&mut self, key: impl Into<String>, value: &impl serde::Serialize) -> &mut Self {
-        let value = serde_json::to_string(value).expect("what is kept has texts for keys");
+        let value = serde_json::to_string(value).expect("stored values have string keys");
         self.puts.push((key.into(), Some(value)));
         self
     }

@@ -1,10 +1,9 @@
 //! Repairs the file after a failed sync, when its content can no longer be trusted.
 //!
-//! When writeback fails, Linux reports it once and marks the pages clean: they still read as they
-//! were written, the next sync succeeds, and their content is lost with the next power cut.
-//! (PostgreSQL found this in 2018, "fsyncgate"; it now crashes and writes everything again from its
-//! log.) This store keeps everything written since the last successful sync in memory, and writes
-//! it once more before the file is used again.
+//! When writeback fails, Linux reports it once and marks the pages clean: they still read as they were written, the
+//! next sync succeeds, and their content is lost with the next power cut. (PostgreSQL found this in 2018, "fsyncgate";
+//! it now crashes and writes everything again from its log.) This store keeps everything written since the last
+//! successful sync in memory, and rewrites it before the file is used again.
 //!
 //! A failed write needs no repair: the database aborts its transaction, so whatever part of it
 //! reached the file does not matter.
@@ -16,7 +15,7 @@ use redb::StorageBackend;
 
 /// A file, with its unsynced writes. Clones share both.
 #[derive(Clone, Debug)]
-pub(super) struct Careful {
+pub(super) struct RecoverableFile {
     inner: Arc<dyn StorageBackend>,
     unsynced: Arc<Mutex<Unsynced>>,
 }
@@ -36,13 +35,13 @@ enum Change {
     SetLen(u64),
 }
 
-impl Careful {
+impl RecoverableFile {
     pub fn new(inner: impl StorageBackend) -> Self {
         Self { inner: Arc::new(inner), unsynced: Arc::default() }
     }
 
     /// If a sync has failed, writes everything since the last successful one again, and syncs.
-    pub fn heal(&self) -> io::Result<()> {
+    pub fn repair(&self) -> io::Result<()> {
         let mut unsynced = self.lock();
         if !unsynced.suspect {
             return Ok(());
@@ -65,7 +64,7 @@ impl Careful {
     }
 
     /// Remembers an error that the system reports.
-    fn heard<T>(&self, done: io::Result<T>) -> io::Result<T> {
+    fn record_error<T>(&self, done: io::Result<T>) -> io::Result<T> {
         done.inspect_err(|why| {
             let copy = || io::Error::new(why.kind(), why.to_string());
             let why = why.raw_os_error().map_or_else(copy, io::Error::from_raw_os_error);
@@ -79,7 +78,7 @@ impl Careful {
     }
 }
 
-impl StorageBackend for Careful {
+impl StorageBackend for RecoverableFile {
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }
@@ -89,13 +88,13 @@ impl StorageBackend for Careful {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.heard(self.inner.set_len(len))?;
+        self.record_error(self.inner.set_len(len))?;
         self.lock().changes.push(Change::SetLen(len));
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let synced = self.heard(self.inner.sync_data());
+        let synced = self.record_error(self.inner.sync_data());
         let mut unsynced = self.lock();
         match synced {
             // After a failed sync, a later success says nothing about what was written before.
@@ -112,7 +111,7 @@ impl StorageBackend for Careful {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.heard(self.inner.write(offset, data))?;
+        self.record_error(self.inner.write(offset, data))?;
         self.lock().changes.push(Change::Write(offset, data.to_vec()));
         Ok(())
     }

@@ -10,9 +10,9 @@ const CACHE_BYTES: usize = 32 << 20;
 
 /// A database whose panics are caught.
 ///
-/// Damaged pages on disk can make redb panic when it reads them. The daemon must answer DNS all the
-/// same, so panics end here. After a panic the database is not even closed: closing reads pages as
-/// well, and may wait for a lock that the panic has left behind.
+/// Damaged pages on disk can make redb panic when it reads them. The daemon must still answer DNS, so panics are caught
+/// here. After a panic the database is not even closed: closing reads pages as well, and may wait for a lock that the
+/// panic has left behind.
 pub(super) struct Base {
     database: Option<Database>,
     panicked: AtomicBool,

@@ -1,4 +1,4 @@
-//! What can go wrong with a store, and what to do about it.
+//! Errors of the embedded store.
 
 use std::path::PathBuf;
 
@@ -14,9 +14,9 @@ pub enum StoreError {
         holder: Option<String>,
     },
     /// The directory has no store.
-    #[error("there is no store at {}; the daemon makes one when it starts", .0.display())]
+    #[error("there is no store at {}; the daemon creates one when it starts", .0.display())]
     Missing(PathBuf),
-    /// The operating system refuses.
+    /// An I/O operation has failed.
     #[error("cannot {doing} {}: {why}", file.display())]
     Io {
         /// The operation that failed.
@@ -48,7 +48,7 @@ pub enum StoreError {
     #[error("the store is closed")]
     Closed,
     /// Too many batches are waiting to be written.
-    #[error("the store has {0} batches to write already")]
+    #[error("the store's queue is full: {0} batches are waiting to be written")]
     Full(usize),
 }
 

@@ -1,6 +1,6 @@
 //! What the writer thread reports about batches.
 
-/// Identifies a batch that was handed in.
+/// Identifies a batch that was submitted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ticket(pub u64);
 
@@ -23,8 +23,8 @@ pub enum Event {
         /// Reason shown to operators.
         why: String,
     },
-    /// The file cannot be opened again to find out whether a batch was stored. The writer keeps
-    /// trying; until it succeeds there is no answer.
+    /// The file cannot be reopened to find out whether a batch was stored. The writer keeps trying; until it succeeds
+    /// there is no answer.
     Trouble {
         /// Reason shown to operators.
         why: String,

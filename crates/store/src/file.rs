@@ -14,9 +14,9 @@ use super::StoreError;
 const NAME: &str = "pointsman.redb";
 /// Name of a new store until it is complete.
 const NEW: &str = "pointsman.redb.new";
-/// A lock that another process holds is tried this many times …
+/// How many times a lock that another process holds is tried.
 const LOCK_TRIES: u32 = 20;
-/// … with this pause between two tries.
+/// Pause between two attempts to take the lock.
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 /// How many times an owner starts over while only readers hold the lock, which comes to about half a minute.
 const READER_WAITS: u32 = 150;
@@ -25,7 +25,7 @@ const LOCK: &str = "pointsman.lock";
 /// The journal records who did what and why, so only the owner may read it.
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o750;
-/// Most bytes that are read of the lock file, which another program may have written.
+/// Maximum number of bytes that are read of the lock file, which another program may have written.
 const HOLDER_MAX: u64 = 200;
 
 /// Path of a directory's store.
@@ -55,7 +55,7 @@ impl Disk {
             .recursive(true)
             .mode(DIRECTORY_MODE)
             .create(directory)
-            .map_err(io("make the directory", directory))?;
+            .map_err(io("create the directory", directory))?;
         let lock_path = directory.join(LOCK);
         let mut lock = writable(&lock_path)?;
         own(&lock, after_readers(&lock), directory)?;
@@ -79,7 +79,7 @@ impl Disk {
     }
 
     /// Opens the store's file for reading, while no daemon owns it.
-    pub fn look(directory: &Path) -> Result<(Self, Option<Lock>), StoreError> {
+    pub fn open_read_only(directory: &Path) -> Result<(Self, Option<Lock>), StoreError> {
         let path = path(directory);
         let file = match File::open(&path) {
             Ok(file) => file,
@@ -89,12 +89,12 @@ impl Disk {
         // A copy of a store has no lock file, and needs none.
         let lock = File::open(directory.join(LOCK)).ok();
         if let Some(lock) = &lock {
-            own(lock, patiently(|| lock.try_lock_shared()), directory)?;
+            own(lock, retry_lock(|| lock.try_lock_shared()), directory)?;
         }
         Ok((Self { file, path }, lock.map(Lock)))
     }
 
-    /// Fails if the file was deleted or replaced. This process would then go on writing to a file that no other process
+    /// Fails if the file was deleted or replaced. This process would then keep writing to a file that no other process
     /// can find, and those writes would be lost.
     fn still_there(&self) -> io::Result<()> {
         let (ours, named) = (self.file.metadata()?, std::fs::metadata(&self.path));
@@ -103,7 +103,7 @@ impl Disk {
             false => Err(io::Error::new(
                 ErrorKind::NotFound,
                 format!(
-                    "{} was deleted or replaced while it was in use: put it back, or start the daemon again",
+                    "{} was deleted or replaced while it was in use: put it back, or restart the daemon",
                     self.path.display()
                 ),
             )),
@@ -124,7 +124,7 @@ fn writable(path: &Path) -> Result<File, StoreError> {
 
 /// Tries for a moment. A lock that was released can still be held by a program that this process has just started:
 /// until that program has replaced its process image, it has a copy of every open file.
-fn patiently(mut lock: impl FnMut() -> Result<(), TryLockError>) -> Result<(), TryLockError> {
+fn retry_lock(mut lock: impl FnMut() -> Result<(), TryLockError>) -> Result<(), TryLockError> {
     for _ in 1..LOCK_TRIES {
         match lock() {
             Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_PAUSE),
@@ -138,7 +138,7 @@ fn patiently(mut lock: impl FnMut() -> Result<(), TryLockError>) -> Result<(), T
 /// a daemon fail, so they are waited for. Another owner is not.
 fn after_readers(lock: &File) -> Result<(), TryLockError> {
     for _ in 1..READER_WAITS {
-        match patiently(|| lock.try_lock()) {
+        match retry_lock(|| lock.try_lock()) {
             Err(TryLockError::WouldBlock) => {
                 lock.try_lock_shared()?;
                 lock.unlock().map_err(TryLockError::Error)?;

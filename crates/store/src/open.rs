@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use redb::{Database, StorageBackend};
 
 use super::batch::{Batch, Replayed};
-use super::careful::Careful;
+use super::careful::RecoverableFile;
 use super::database::database;
 use super::event::{Event, Ticket};
 use super::file::{Disk, Lock};
@@ -19,7 +19,7 @@ use super::tables::{Fault, Limits, RECORDS_MAX, Tables};
 use super::writer::{Job, Writer};
 use super::{StoreError, file};
 
-/// Most batches that may wait to be written.
+/// Maximum number of batches that may wait to be written.
 const QUEUE_MAX: usize = 4096;
 /// How often the file is tried when the store is opened, without a pause.
 const OPEN_TRIES: u32 = 3;
@@ -35,8 +35,7 @@ pub struct Opened {
     pub state: Vec<(String, String)>,
 }
 
-/// The store, owned by this process alone. Dropping it writes everything that was handed in, then
-/// closes the file.
+/// The store, owned by this process alone. Dropping it writes everything that was submitted, then closes the file.
 #[derive(Debug)]
 pub struct Store {
     jobs: Option<SyncSender<Job>>,
@@ -51,13 +50,13 @@ pub struct Store {
 
 impl Store {
     /// Opens a directory's store for writing, creates it if there is none, and takes a new epoch,
-    /// which is durable when this returns. `tell` is called from the writer's thread and must not block.
+    /// which is durable when this returns. `notify` is called from the writer's thread and must not block.
     ///
     /// # Errors
     /// [`StoreError::InUse`] if another process has it open; otherwise why it cannot be used. The
     /// daemon can answer DNS without it.
-    pub fn open(directory: &Path, tell: impl FnMut(Event) + Send + 'static) -> Result<Opened, StoreError> {
-        Self::open_with(directory, tell, |_| None)
+    pub fn open(directory: &Path, notify: impl FnMut(Event) + Send + 'static) -> Result<Opened, StoreError> {
+        Self::open_with(directory, notify, |_| None)
     }
 
     /// Like [`Store::open`], but first applies the import that `plan` derives from the store's contents.
@@ -66,12 +65,12 @@ impl Store {
     /// As for [`Store::open`]. After an error the file holds either all of the import or nothing of it.
     pub fn open_with(
         directory: &Path,
-        tell: impl FnMut(Event) + Send + 'static,
+        notify: impl FnMut(Event) + Send + 'static,
         plan: impl FnOnce(Contents<'_>) -> Option<Import>,
     ) -> Result<Opened, StoreError> {
         let path = file::path(directory);
         let (disk, lock) = Disk::own(directory, |disk| make(disk, &path))?;
-        Self::open_on_with(disk, Some(lock), &path, RECORDS_MAX, Box::new(tell), plan)
+        Self::open_on_with(disk, Some(lock), &path, RECORDS_MAX, Box::new(notify), plan)
     }
 
     pub(super) fn open_on_with(
@@ -79,7 +78,7 @@ impl Store {
         lock: Option<Lock>,
         path: &Path,
         limits: impl Into<Limits>,
-        tell: Box<dyn FnMut(Event) + Send>,
+        notify: Box<dyn FnMut(Event) + Send>,
         plan: impl FnOnce(Contents<'_>) -> Option<Import>,
     ) -> Result<Opened, StoreError> {
         let limits = limits.into();
@@ -90,16 +89,16 @@ impl Store {
         }
         let reader = Reader { shared: Arc::default(), path: path.to_owned(), _lock: None };
         let closing = Arc::new(AtomicBool::new(false));
-        let medium = Careful::new(medium);
+        let medium = RecoverableFile::new(medium);
         let refused = |error| unwritten(&medium, path).unwrap_or(error);
-        let mut writer = Writer::new(reader.shared.clone(), medium.clone(), limits, tell, closing.clone());
+        let mut writer = Writer::new(reader.shared.clone(), medium.clone(), limits, notify, closing.clone());
         let mut tries = 0;
         let mut epoch = loop {
             tries += 1;
             match writer.reopen_now().and_then(|_| writer.take_epoch()) {
                 Ok(Ok(epoch)) => break epoch,
-                // One failure of a disk should not cost a restart. Besides, writes that it has lost
-                // can be repeated only while this process remembers them.
+                // One failure of a disk should not cost a restart. Also, lost writes can be repeated only while this
+                // process has them in memory.
                 _ if tries < OPEN_TRIES => {}
                 Ok(Err(fault)) => return Err(refused(reader.error(fault))),
                 Err(why) => return Err(refused(unreadable(why))),
@@ -121,8 +120,8 @@ impl Store {
         Ok(Opened { store, replay, state })
     }
 
-    /// Hands in a batch. Its answer comes as an [`Event`] with this ticket. An empty batch tests
-    /// whether the store can be written to.
+    /// Submits a batch. Its answer comes as an [`Event`] with this ticket. An empty batch tests whether the store can
+    /// be written to.
     ///
     /// # Errors
     /// [`StoreError::Full`] or [`StoreError::Closed`]: it was not taken.
@@ -154,7 +153,7 @@ impl Store {
         self.epoch
     }
 
-    /// A reader that can be used beside the store.
+    /// A reader that can be used in parallel with the writer.
     pub fn reader(&self) -> Reader {
         self.reader.clone()
     }
@@ -179,16 +178,15 @@ pub(super) fn make(medium: impl StorageBackend, path: &Path) -> Result<(), Store
         Tables::make(&transaction)?;
         Ok(transaction.commit()?)
     };
-    let medium = Careful::new(medium);
+    let medium = RecoverableFile::new(medium);
     let made = database(medium.clone()).and_then(|base| base.with(fill)?.map_err(|fault| fault.to_string()));
     made.map_err(|why| {
         unwritten(&medium, path).unwrap_or_else(|| StoreError::Unreadable { file: path.to_owned(), why })
     })
 }
 
-/// The system's error, if there was one: on a full disk, for example, nobody should move the store
-/// away as damaged.
-fn unwritten(medium: &Careful, path: &Path) -> Option<StoreError> {
+/// The system's error, if there was one. It takes precedence, so that a full disk is not reported as a damaged store.
+fn unwritten(medium: &RecoverableFile, path: &Path) -> Option<StoreError> {
     let why = medium.take_refusal()?;
     Some(StoreError::Io { doing: "write to", file: path.to_owned(), why })
 }

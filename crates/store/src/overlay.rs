@@ -1,8 +1,7 @@
 //! A file that is only read: whatever the database wants to write stays in memory.
 //!
-//! The file of a process that was killed must be repaired before it can be read, and a repair
-//! writes. Somebody who only wants to read must not change the file: it may be evidence, or lie on
-//! a disk that is full or read-only.
+//! The file of a process that was killed must be repaired before it can be read, and a repair writes. Somebody who only
+//! wants to read must not change the file: it may be evidence, or is on a disk that is full or read-only.
 
 use std::collections::BTreeMap;
 use std::io;

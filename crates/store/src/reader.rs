@@ -1,4 +1,4 @@
-//! Reads the store: beside the daemon that owns it, or while no daemon runs.
+//! Reads the store, either inside the daemon that owns it or while no daemon runs.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -46,13 +46,13 @@ pub struct Verified {
 }
 
 impl Reader {
-    /// Reads a store that no daemon owns at present, without changing it. This also works if the
-    /// daemon was killed: the repair that the database then needs stays in memory.
+    /// Reads a store that no daemon owns now, without changing it. This also works if the daemon was killed: the repair
+    /// that the database then needs stays in memory.
     ///
     /// # Errors
     /// [`StoreError::Missing`], [`StoreError::InUse`] (ask the daemon instead), or why it cannot be read.
     pub fn open(directory: &Path) -> Result<Self, StoreError> {
-        let (disk, lock) = Disk::look(directory)?;
+        let (disk, lock) = Disk::open_read_only(directory)?;
         let path = file::path(directory);
         let unreadable = |why: String| StoreError::Unreadable { file: path.clone(), why };
         let overlay =
@@ -124,7 +124,7 @@ impl Reader {
     fn with<T>(&self, work: impl FnOnce(&Database) -> Result<T, Fault>) -> Result<T, StoreError> {
         let guard = self.shared.read().unwrap_or_else(PoisonError::into_inner);
         let Some(base) = guard.as_ref() else {
-            return Err(self.unreadable("it is being opened anew after a failure".to_owned()));
+            return Err(self.unreadable("it is being reopened after a failure".to_owned()));
         };
         match base.with(work) {
             Ok(Ok(value)) => Ok(value),

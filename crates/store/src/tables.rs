@@ -18,11 +18,11 @@ use redb::{ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransacti
 use super::batch::{Batch, Entry, ImportedJournal, Record, Replayed};
 use super::chain::{Hash, Link, ROOT, plain_hash, state_hash};
 
-/// Most records that are kept, apart from those that a restart needs.
+/// Maximum number of records that are kept, apart from those that a restart needs.
 pub const RECORDS_MAX: u64 = 200_000;
-/// Most bytes that these records may take. The file itself is about twice as large.
+/// Maximum number of bytes that these records may take. The file itself is about twice as large.
 const OCTETS_MAX: u64 = 256 << 20;
-/// Most bytes of one record's JSON, and of one value of the state.
+/// Maximum number of bytes of one record's JSON, and of one value of the state.
 pub(super) const RECORD_BYTES_MAX: usize = 4 << 20;
 /// How many more records one transaction may prune than it adds: so a lowered limit is reached in time, and no single
 /// transaction takes long.
@@ -31,9 +31,9 @@ const PRUNE_EXTRA: u64 = 64;
 /// How much of the journal is kept.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// Most records.
+    /// Maximum number of records.
     pub records: u64,
-    /// Most bytes that these records take.
+    /// Maximum number of bytes that these records take.
     pub octets: u64,
 }
 
@@ -61,7 +61,7 @@ const SAMPLES: u64 = 200;
 const ROW_OCTETS: usize = 112;
 /// Version of the tables' format.
 const FORMAT: u64 = 1;
-const NOT_OURS: &str = "it is not a store of ours";
+const NOT_OURS: &str = "it is not a Pointsman store";
 
 /// Why something cannot be read or written.
 #[derive(Debug)]
@@ -271,7 +271,7 @@ impl<'t> Tables<'t> {
         };
         for index in own {
             let moved = self.journal.remove(index)?.map(|row| record(index, row.value()));
-            let moved = moved.ok_or_else(|| Fault::Broken { index, why: "it is gone".to_owned() })??;
+            let moved = moved.ok_or_else(|| Fault::Broken { index, why: "it is missing".to_owned() })??;
             if !is_imported(&moved) {
                 self.entry(&Entry { at: moved.at, kind: moved.kind, body: moved.body, threads: Vec::new() })?;
             }
@@ -321,7 +321,7 @@ impl<'t> Tables<'t> {
             let row = self.journal.get(index)?;
             let row = row.map(|row| (row_octets(row.value().2, row.value().3), *row.value().5));
             let Some((octets, hash)) = row else {
-                return Err(Fault::Broken { index, why: "it is gone".to_owned() });
+                return Err(Fault::Broken { index, why: "it is missing".to_owned() });
             };
             self.octets = self.octets.saturating_sub(octets);
             if self.held.get(index)?.is_none() {
@@ -442,7 +442,7 @@ impl View {
         let mut replayed = Vec::with_capacity(indices.len());
         for (index, open) in indices {
             let Some(row) = journal.get(index)? else {
-                return Err(Fault::Broken { index, why: "it is gone".to_owned() });
+                return Err(Fault::Broken { index, why: "it is missing".to_owned() });
             };
             replayed.push(Replayed { record: record(index, row.value())?, open });
         }
@@ -477,10 +477,10 @@ impl View {
             let held_back = index < meta.pruned;
             if !held_back {
                 if index != expected {
-                    return broken(expected, "it is gone");
+                    return broken(expected, "it is missing");
                 }
                 if *row.4 != previous {
-                    return broken(index, "it does not follow on the one before it");
+                    return broken(index, "it does not link to the previous record");
                 }
                 (expected, previous) = (index + 1, *row.5);
             }
@@ -490,10 +490,10 @@ impl View {
             epoch = row.0;
         }
         if expected != meta.next {
-            return broken(expected, "it is gone");
+            return broken(expected, "it is missing");
         }
         if previous != meta.head {
-            return broken(meta.next.saturating_sub(1), "it is not the one that was written last");
+            return broken(meta.next.saturating_sub(1), "it is not the record that was written last");
         }
         Ok(count)
     }
@@ -503,9 +503,9 @@ impl View {
 fn record(index: u64, row: Row<'_>) -> Result<Record, Fault> {
     let (epoch, at, kind, body, previous, hash) = row;
     if (Link { previous, index, epoch, at, kind, body }).hash() != *hash {
-        return Err(Fault::Broken { index, why: "its hash does not fit what it says".to_owned() });
+        return Err(Fault::Broken { index, why: "its hash does not match its content".to_owned() });
     }
     let at = Timestamp::from_microsecond(at)
-        .map_err(|why| Fault::Broken { index, why: format!("its time cannot be: {why}") })?;
+        .map_err(|why| Fault::Broken { index, why: format!("its timestamp is invalid: {why}") })?;
     Ok(Record { index, epoch, at, kind: kind.to_owned(), body: body.to_owned() })
 }

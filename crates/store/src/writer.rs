@@ -8,12 +8,12 @@
 //!           ▲  ▲                     │                         │
 //!           │  └─────────────────────┼───────── resume ────────┘
 //!           │                        │
-//!           └──── opens again ─── Trouble   the file does not open: tries by itself
+//!           └──── opens again ─── Trouble   the file does not open: keeps retrying
 //! ```
 //! After the database has panicked over damaged pages, the writer stays in `Refusing` until the process ends.
 //!
-//! A commit that fails may have reached the file all the same. So the file is repaired and opened
-//! again, and its content decides: the answer is always certain.
+//! A commit that fails may still have reached the file. So the file is repaired and opened again, and its content
+//! decides: the answer is always certain.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, TryRecvError};
@@ -23,13 +23,13 @@ use std::time::Duration;
 use redb::{Database, Durability, ReadableDatabase};
 
 use super::batch::Batch;
-use super::careful::Careful;
+use super::careful::RecoverableFile;
 use super::database;
 use super::event::{Event, Ticket};
 use super::reader::Shared;
 use super::tables::{Fault, Limits, RECORD_BYTES_MAX, Tables, View};
 
-/// Most records that share one sync: enough for thousands of executions at once.
+/// Maximum number of records that share one sync: enough for thousands of executions at once.
 const GROUP_RECORDS_MAX: usize = 8192;
 /// Wait between two tries to open the file again: at first, and at most.
 const TROUBLE_WAIT: Duration = Duration::from_millis(10);
@@ -47,9 +47,9 @@ pub(super) enum Job {
 
 pub(super) struct Writer {
     shared: Shared,
-    careful: Careful,
+    careful: RecoverableFile,
     limits: Limits,
-    tell: Box<dyn FnMut(Event) + Send>,
+    notify: Box<dyn FnMut(Event) + Send>,
     /// Whether the owner is about to drop the store.
     closing: Arc<AtomicBool>,
     /// Why batches are refused; `None` while they are accepted.
@@ -70,12 +70,12 @@ enum Written {
 impl Writer {
     pub fn new(
         shared: Shared,
-        careful: Careful,
+        careful: RecoverableFile,
         limits: Limits,
-        tell: Box<dyn FnMut(Event) + Send>,
+        notify: Box<dyn FnMut(Event) + Send>,
         closing: Arc<AtomicBool>,
     ) -> Self {
-        Self { shared, careful, limits, tell, closing, refusing: None, dead: false }
+        Self { shared, careful, limits, notify, closing, refusing: None, dead: false }
     }
 
     /// Takes a new epoch for this process, before anything else is written.
@@ -100,7 +100,7 @@ impl Writer {
         guard.as_ref().ok_or_else(|| "it is not open".to_owned())?.with(work)
     }
 
-    /// Runs until the owner is gone and everything that it handed in is answered.
+    /// Runs until the owner is gone and everything that it submitted is answered.
     pub fn run(mut self, queue: &Receiver<Job>) {
         let mut next = None;
         while let Some(job) = next.take().or_else(|| queue.recv().ok()) {
@@ -129,7 +129,7 @@ impl Writer {
     }
 
     fn group(&mut self, mut group: Vec<(Ticket, Batch)>) {
-        // A batch that is too large fails by itself, and all later ones with it, as after any failure.
+        // A batch that is too large fails on its own, and all later ones with it, as after any failure.
         let large = group.iter().position(|(_, batch)| too_large(batch).is_some());
         let rest = group.split_off(large.unwrap_or(group.len()));
         if !group.is_empty() && self.refusing.is_none() {
@@ -148,7 +148,7 @@ impl Writer {
     fn refuse(&mut self, tickets: impl Iterator<Item = Ticket>) {
         let why = self.refusing.clone().unwrap_or_default();
         for ticket in tickets {
-            (self.tell)(Event::Failed { ticket, why: why.clone() });
+            (self.notify)(Event::Failed { ticket, why: why.clone() });
         }
     }
 
@@ -188,7 +188,7 @@ impl Writer {
                 Err(why)
             }
             Written::No { why, aim } => match (self.reopen(), aim) {
-                // The owner is gone, and the next process finds out for itself.
+                // The owner is gone. The next process determines whether the commit succeeded.
                 (None, _) => return,
                 (Some(commits), Some((aim, firsts))) if commits == aim => Ok(firsts),
                 (Some(_), _) => Err(why),
@@ -197,7 +197,7 @@ impl Writer {
         match firsts {
             Ok(firsts) => {
                 for (ticket, first) in tickets.iter().zip(firsts) {
-                    (self.tell)(Event::Stored { ticket: *ticket, first });
+                    (self.notify)(Event::Stored { ticket: *ticket, first });
                 }
             }
             Err(why) => {
@@ -215,21 +215,21 @@ impl Writer {
     /// Opens the file again, and returns how many transactions it holds. Keeps trying until that
     /// succeeds, or until the owner is gone.
     fn reopen(&mut self) -> Option<u64> {
-        let (mut wait, mut farewell, mut told) = (TROUBLE_WAIT, 0, false);
+        let (mut wait, mut tries_after_close, mut has_reported_trouble) = (TROUBLE_WAIT, 0, false);
         loop {
             match self.reopen_now() {
                 Ok(commits) => {
-                    if told {
-                        (self.tell)(Event::Recovered);
+                    if has_reported_trouble {
+                        (self.notify)(Event::Recovered);
                     }
                     return Some(commits);
                 }
-                Err(why) => (self.tell)(Event::Trouble { why }),
+                Err(why) => (self.notify)(Event::Trouble { why }),
             }
-            told = true;
+            has_reported_trouble = true;
             if self.closing.load(Ordering::Acquire) {
-                farewell += 1;
-                if farewell == LAST_TRIES {
+                tries_after_close += 1;
+                if tries_after_close == LAST_TRIES {
                     return None;
                 }
             }
@@ -243,7 +243,7 @@ impl Writer {
     pub fn reopen_now(&self) -> Result<u64, String> {
         let mut guard = self.shared.write().unwrap_or_else(PoisonError::into_inner);
         *guard = None;
-        self.careful.heal().map_err(|why| why.to_string())?;
+        self.careful.repair().map_err(|why| why.to_string())?;
         let base = database::database(self.careful.clone())?;
         let commits = base.with(|database| Ok(View::new(database.begin_read()?)?.meta.commits))?;
         let commits = commits.map_err(|fault: Fault| fault.to_string())?;

@@ -127,7 +127,7 @@ impl Given {
     /// It is in force at all sites, and written down.
     fn is_confirmed(&self) -> bool {
         let said = self.answered.as_ref().and_then(|(_, said)| said.as_ref().ok());
-        said.is_some_and(|said| !said.contains(" alone: ") && !said.contains("a restart forgets it"))
+        said.is_some_and(|said| !said.contains("applies only at ") && !said.contains("a restart forgets it"))
     }
 
     /// It was promised to be kept, though perhaps at one site only.

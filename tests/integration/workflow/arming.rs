@@ -177,7 +177,7 @@ fn whoever_remembers_less_than_a_database_stays_disarmed_until_a_person_has_look
         assert!(!site.remembered(&[silent(), silent()]));
     }
     let words = site.adopt(&[fence(9, 900), silent()]).unwrap();
-    assert!(words.starts_with("role changes are armed; their tokens go on at 10"), "{words}");
+    assert!(words.starts_with("role changes are armed; fencing tokens continue at epoch 10"), "{words}");
     // The adopted token is known from now on, after a restart too, although its index is beyond the journal's.
     site.restart();
     assert!(site.remembered(&[fence(9, 900), silent()]));
@@ -201,7 +201,7 @@ fn a_turn_from_before_the_loss_is_not_run_for_again_and_a_new_one_is() {
         assert_eq!(site.minute(false), [""; 0], "no role is changed");
         let words = site.adopt(&[fence(7, 900), Ok(None)]).unwrap();
         assert_eq!(
-            words.contains("`flow` does not start for what region-b is now"),
+            words.contains("`flow` will not start for the current health of region-b"),
             !served_since,
             "{words}"
         );

@@ -41,7 +41,7 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
     world.sites[away].kill();
     until("the site to be missed", PATIENCE, || !world.sites[leader].status().sites[away].connected);
     let said = world.sites[leader].cli(&["region", "release", "eu", "--reason", "done"]);
-    assert!(said.out.contains(&format!("{} is away", SITES[away])), "{said}");
+    assert!(said.out.contains(&format!("{} is disconnected", SITES[away])), "{said}");
     world.start(away);
     assert_eq!(world.answers("shop"), ["eu"; 3]);
 }
@@ -81,7 +81,7 @@ async fn without_the_store_each_site_answers_and_none_starts_anything() {
     assert!(world.sites[1].status().sites.iter().all(|site| !site.connected), "old reports are not shown");
     let drain = ["region", "drain", "us", "--expires", "1h", "--reason", "alone", "--even-if-empty"];
     let said = world.sites[1].cli(&drain);
-    assert!(said.out.contains("it holds at fra1 alone"), "{said}");
+    assert!(said.out.contains("the order applies only at fra1"), "{said}");
     world.sites[1].cli(&["region", "release", "us", "--reason", "back"]);
     world.eu.set_healthy(false);
     until("every site to answer by its own checks", PATIENCE, || world.answers("shop") == ["us"; 3]);

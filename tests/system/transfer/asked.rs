@@ -180,11 +180,11 @@ fn a_zone_is_reloaded_by_itself() {
     let said = daemon.cli(&["reload", "--zone", "a.test"]);
     assert!(said.succeeded(), "{said}");
     let doubt =
-        "the serial in its file is 2, which is not newer than 2: secondary servers keep what they have";
+        "the serial in its file is 2, which is not newer than 2: secondary servers will not fetch the change";
     assert!(said.out.contains(doubt), "{said}");
     // Reading the unchanged file again gives no warning.
     let said = daemon.cli(&["reload", "--zone", "a.test"]);
     assert!(said.succeeded() && !said.out.contains("not newer"), "{said}");
     assert_eq!(daemon.addresses("host4.a.test"), ["198.18.0.4"]);
-    assert!(daemon.log().contains("secondary servers keep what they have"), "{}", daemon.log());
+    assert!(daemon.log().contains("secondary servers will not fetch the change"), "{}", daemon.log());
 }

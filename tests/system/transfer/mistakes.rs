@@ -48,7 +48,8 @@ async fn secondaries_find_back_to_what_we_have() {
         } else {
             reload(&daemon);
         }
-        let complaint = format!("which is not newer than {known}: secondary servers keep what they have");
+        let complaint =
+            format!("which is not newer than {known}: secondary servers will not fetch the change");
         assert!(daemon.log().contains(&complaint), "{}", daemon.log());
         daemon.write("a.zone", &zone("a.test", known + 1, 3, &format!("last{known} IN A 192.0.2.9\n")));
         reload(&daemon);

@@ -57,7 +57,7 @@ impl World {
         world
     }
 
-    /// Concludes after so many seconds.
+    /// Advances the clock by this many seconds, and concludes.
     fn after(&mut self, seconds: u64) {
         self.now = self.now.after(Duration::from_secs(seconds));
         self.daemon.conclude(self.now);
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// The resolver says this of a name; concludes.
+    /// Passes a lookup result to the daemon, and concludes.
     fn resolved(&mut self, name: &str, families: [Resolved; 2]) {
         self.daemon.resolved(vec![Lookup { target: host(name), families, via: Vec::new() }], self.now);
         self.after(0);
@@ -129,7 +129,7 @@ fn nothing() -> [Resolved; 2] {
     ["NXDOMAIN", "NXDOMAIN"].map(|why| Resolved::Nothing(why.to_owned()))
 }
 
-fn silence() -> [Resolved; 2] {
+fn timeout() -> [Resolved; 2] {
     ["silent", "silent"].map(|why| Resolved::Unknown(why.to_owned()))
 }
 
@@ -141,7 +141,7 @@ fn answers_follow_the_target_for_no_longer_than_its_ttl() {
     let mut world = World::new(ONE);
     assert_eq!(world.due(), ["east.cloud.test.", "shop.cloud.test."]);
     assert!(!world.daemon.has_asked_for_aliases());
-    // A region without any address gives nothing, so that clients get that of another one.
+    // A region without an address has no records, so clients get the address of another region.
     assert_eq!(world.answered("www.x.test"), Some(("192.0.2.2".to_owned(), 5)));
     assert_eq!(world.answered("x.test"), None);
     world.resolved("east.cloud.test", v4("192.0.2.9 192.0.2.8 192.0.2.9", 60));
@@ -149,7 +149,7 @@ fn answers_follow_the_target_for_no_longer_than_its_ttl() {
     assert!(world.daemon.has_asked_for_aliases() && world.due().is_empty());
     let (addresses, ttl) = world.answered("www.x.test").unwrap();
     assert_eq!(addresses, "192.0.2.8 192.0.2.9");
-    // It is asked for again after 30 s, and the last client that was answered before has forgotten it by 60 s.
+    // The target is resolved again after 30 s, and every answer given before then expires by 60 s.
     assert!((20..=30).contains(&ttl), "{ttl}");
     let (addresses, ttl) = world.answered("x.test").unwrap();
     assert_eq!((addresses.as_str(), ttl), ("192.0.2.7", 296));
@@ -176,7 +176,7 @@ fn one_family_may_be_missing_or_fail_alone() {
     assert_eq!(world.answered("www.x.test").unwrap().0, "192.0.2.9 2001:db8::9");
     // Some servers of load balancers do not answer for AAAA: what is known stays.
     world.after(70);
-    world.resolved("east.cloud.test", [one.clone(), silence()[1].clone()]);
+    world.resolved("east.cloud.test", [one.clone(), timeout()[1].clone()]);
     assert_eq!(world.answered("www.x.test").unwrap().0, "192.0.2.9 2001:db8::9");
     assert_eq!(world.state("east.cloud.test"), AliasState::Stale);
     world.resolved("east.cloud.test", [one, none]);
@@ -185,12 +185,12 @@ fn one_family_may_be_missing_or_fail_alone() {
 }
 
 #[test]
-fn while_nobody_can_be_asked_the_last_addresses_stay() {
+fn the_last_addresses_stay_while_lookups_fail() {
     let mut world = World::new(ONE);
     world.resolved("east.cloud.test", v4("192.0.2.9", 60));
     for seconds in [30, 20, 20, 3600, 86_400] {
         world.after(seconds);
-        world.resolved("east.cloud.test", silence());
+        world.resolved("east.cloud.test", timeout());
         let (addresses, ttl) = world.answered("www.x.test").unwrap();
         assert_eq!((addresses.as_str(), ttl <= 21), ("192.0.2.9", true), "{ttl}");
     }
@@ -205,7 +205,7 @@ fn while_nobody_can_be_asked_the_last_addresses_stay() {
 #[test]
 fn a_region_whose_target_is_gone_is_left_and_regained() {
     let mut world = World::new(BOTH);
-    // The text of a region without an address would tell clients that there is none.
+    // Serving only the TXT record of a region would tell clients that there is no address.
     assert_eq!(world.answered("www.x.test"), None);
     world.resolved("east.cloud.test", v4("192.0.2.1", 60));
     world.resolved("west.cloud.test", v4("192.0.2.2", 60));
@@ -216,7 +216,7 @@ fn a_region_whose_target_is_gone_is_left_and_regained() {
         assert_eq!(world.answered("www.x.test").unwrap().0, "192.0.2.1", "not believed yet");
         world.after(5);
     }
-    // To know that the resolver finds names at all, it was asked for another one.
+    // Another target is resolved to test whether the resolver works at all.
     assert!(world.due().contains(&"west.cloud.test.".to_owned()));
     world.resolved("east.cloud.test", nothing());
     assert_eq!(world.answered("www.x.test").unwrap().0, "192.0.2.1", "the resolver may find nothing at all");
@@ -224,8 +224,8 @@ fn a_region_whose_target_is_gone_is_left_and_regained() {
     world.resolved("west.cloud.test", v4("192.0.2.2", 60));
     world.resolved("east.cloud.test", nothing());
     assert_eq!(world.answered("www.x.test").unwrap().0, "192.0.2.2");
-    let told = |event: &Event| matches!(event, Event::Alias { target, state: AliasState::Gone, .. } if target == "east.cloud.test.");
-    assert!(world.events.iter().any(told), "{:?}", world.events);
+    let is_gone = |event: &Event| matches!(event, Event::Alias { target, state: AliasState::Gone, .. } if target == "east.cloud.test.");
+    assert!(world.events.iter().any(is_gone), "{:?}", world.events);
     // With the other one gone too, the last known addresses are better than none.
     world.now = world.now.after(Duration::from_secs(31));
     world.resolved("west.cloud.test", nothing());
@@ -240,7 +240,7 @@ fn a_region_whose_target_is_gone_is_left_and_regained() {
 }
 
 #[test]
-fn a_resolver_that_finds_nothing_at_all_moves_nobody() {
+fn a_resolver_that_finds_nothing_moves_no_clients() {
     let mut world = World::new(ONE);
     world.resolved("east.cloud.test", v4("192.0.2.1", 60));
     world.resolved("shop.cloud.test", v4("192.0.2.7", 60));
@@ -255,7 +255,7 @@ fn a_resolver_that_finds_nothing_at_all_moves_nobody() {
 }
 
 #[test]
-fn an_alias_that_leads_back_here_does_not_feed_on_itself() {
+fn an_alias_that_points_back_here_is_not_resolved() {
     let mut world = World::new(ONE);
     let mut back = Lookup { target: host("shop.cloud.test"), families: v4("192.0.2.7", 60), via: Vec::new() };
     back.via.push(host("www.x.test"));

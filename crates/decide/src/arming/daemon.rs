@@ -10,14 +10,14 @@ use crate::keys::StateKey;
 use crate::trigger::TriggerState;
 use crate::{Daemon, Event, Order, OrderResult};
 
-/// The command that ends it: it takes over what the databases remember.
+/// The command that arms role changes again, by adopting the fencing tokens of the databases.
 const ADOPT: &str = "pointsman store adopt --reason \"…\"";
 
 impl Daemon {
-    /// Notes that the databases' fencing tokens are about to be read; until then no role is changed. `new`: there was
+    /// Records that the databases' fencing tokens are about to be read; until then no role is changed. `new`: there was
     /// no state directory.
     pub fn reads_fences(&mut self, new: bool, now: Now) {
-        // Of many sites only the one that leads changes roles. It knows what the others did.
+        // Only the leader site changes roles, and it knows what earlier leaders have done.
         if !self.decides() || (self.storeless.is_some() && self.sites.is_none()) {
             return;
         }
@@ -28,7 +28,7 @@ impl Daemon {
             let why = "the state directory is new, and the databases have not been asked yet".to_owned();
             self.disarm(Disarmed { since: now.wall, behind: false, why });
         }
-        self.tell_engine();
+        self.sync_engine_arming();
     }
 
     /// Whether the databases' fencing tokens must be read.
@@ -39,7 +39,7 @@ impl Daemon {
         self.arming.reading || self.arming.disarmed.as_ref().is_some_and(|disarmed| !disarmed.behind)
     }
 
-    /// Takes in the fencing tokens that the databases remember.
+    /// Compares the fencing tokens that were read from the databases with the state.
     pub fn remembered(&mut self, found: &[Memory], now: Now) {
         if !self.decides() {
             return;
@@ -51,8 +51,9 @@ impl Daemon {
             Ok(Some(fence)) => is_new || self.is_ahead(fence),
             _ => false,
         });
-        let ahead: Vec<String> = ahead.map(words).collect();
-        let silent: Vec<String> = found.iter().filter(|memory| memory.says.is_err()).map(words).collect();
+        let ahead: Vec<String> = ahead.map(describe_memory).collect();
+        let silent: Vec<String> =
+            found.iter().filter(|memory| memory.says.is_err()).map(describe_memory).collect();
         let since = now.wall;
         if !ahead.is_empty() {
             let why = format!("the databases remember more than the state directory: {}", ahead.join("; "));
@@ -64,7 +65,7 @@ impl Daemon {
             self.arming.disarmed = None;
             self.remember(StateKey::Disarmed, None::<&()>);
         }
-        self.tell_engine();
+        self.sync_engine_arming();
     }
 
     fn mark_verified(&mut self) {
@@ -94,8 +95,8 @@ impl Daemon {
         self.arming.disarmed = Some(disarmed);
     }
 
-    /// Why no role is changed at present, and which command ends that; `None` if roles may be changed, or while the
-    /// databases are being read.
+    /// Why no role is changed now, and which command ends that; `None` if roles may be changed, or while the databases
+    /// are being read.
     pub fn disarmed(&self) -> Option<String> {
         // While the databases are being read, the reason may be gone in a moment.
         let disarmed = self.arming.disarmed.as_ref().filter(|_| !self.arming.reading)?;
@@ -110,15 +111,15 @@ impl Daemon {
         self.arming.new_since
     }
 
-    fn tell_engine(&mut self) {
-        let reading = || "what the databases remember is being read".to_owned();
+    fn sync_engine_arming(&mut self) {
+        let reading = || "the fencing tokens of the databases are being read".to_owned();
         let why = self.disarmed().or_else(|| self.arming.reading.then(reading));
         self.engine.disarm(why);
         self.notices.stale = true;
     }
 
-    /// Notes which regions serve while role changes are disarmed: their later turns are surely new.
-    pub(crate) fn note_who_serves(&mut self) {
+    /// Records which regions serve while role changes are disarmed: their later turns are certainly new.
+    pub(crate) fn record_serving_regions(&mut self) {
         if self.arming.disarmed.is_some() {
             let serving =
                 self.senses.regions.iter().filter(|(_, state)| state.measured() && state.health().serves());
@@ -126,11 +127,11 @@ impl Daemon {
         }
     }
 
-    /// Takes over what the databases remember, by an operator's order. Fencing tokens continue above the highest one,
-    /// and nothing starts again that this state takes for open.
+    /// Adopts the fencing tokens of the databases, on an operator's order. New tokens continue above the highest one,
+    /// and nothing that the outdated state records as open is started again.
     ///
     /// # Errors
-    /// There is nothing to take over, or the order has no owner or no reason.
+    /// There is nothing to adopt, or the order has no owner or no reason.
     pub fn adopt(&mut self, found: &[Memory], order: &Order, now: Now) -> Result<OrderResult, String> {
         let ticket = self.ticket(&order.what);
         if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
@@ -141,7 +142,7 @@ impl Daemon {
         let behind = self.arming.disarmed.as_ref().is_some_and(|disarmed| disarmed.behind);
         let is_ahead = |memory: &Memory| matches!(&memory.says, Ok(Some(fence)) if self.is_ahead(fence));
         if self.arming.disarmed.is_none() && !found.iter().any(is_ahead) {
-            return Err("role changes are armed: no database remembers more than this daemon".to_owned());
+            return Err("role changes are armed already: no database has a fencing token that this daemon does not know".to_owned());
         }
         let mut ahead = Ahead { adopted: highest, ..self.arming.ahead };
         if highest >= self.epoch {
@@ -153,12 +154,13 @@ impl Daemon {
         self.mark_verified();
         self.remember(StateKey::Ahead, Some(&ahead));
         self.remember(StateKey::Disarmed, None::<&()>);
-        let mut said = vec![format!("role changes are armed; their tokens go on at {}", self.epoch)];
-        said.extend(found.iter().map(words));
+        let mut lines =
+            vec![format!("role changes are armed; fencing tokens continue at epoch {}", self.epoch)];
+        lines.extend(found.iter().map(describe_memory));
         if behind {
-            said.extend(self.let_go(found, order));
-            said.extend(self.pass_over_old_turns());
-            said.extend(self.follow_writers(true, now));
+            lines.extend(self.cancel_outdated(found, order));
+            lines.extend(self.skip_old_flips());
+            lines.extend(self.follow_writers(true, now));
         }
         let Arming { head, new_since, forgot_dials, .. } = self.arming;
         self.arming = Arming { head, new_since, forgot_dials, ahead, ..Arming::default() };
@@ -166,28 +168,28 @@ impl Daemon {
             epoch: self.epoch,
             owner: order.owner.clone(),
             reason: order.reason.clone(),
-            words: said.join("; "),
+            words: lines.join("; "),
         });
-        self.tell_engine();
-        Ok(OrderResult::Done { words: said.join("\n"), ticket })
+        self.sync_engine_arming();
+        Ok(OrderResult::Done { words: lines.join("\n"), ticket })
     }
 
-    /// Has the databases read again: one has refused a token, so it may remember more than was read at the start.
-    pub(crate) fn doubt_fences(&mut self) {
+    /// Requests another read of the databases. One has refused a token, so it may have a newer one than at startup.
+    pub(crate) fn reread_fences(&mut self) {
         self.arming.reading = true;
-        self.tell_engine();
+        self.sync_engine_arming();
     }
 
     /// Cancels executions that were open in the restored state, and drops obligations to fence a region that has
     /// become the writer since. Returns what was done, for the operator.
-    fn let_go(&mut self, found: &[Memory], order: &Order) -> Vec<String> {
+    fn cancel_outdated(&mut self, found: &[Memory], order: &Order) -> Vec<String> {
         let why = format!("the state directory was behind the databases; {}", order.reason);
         let by = By { who: order.owner.clone(), why };
-        let mut said = Vec::new();
+        let mut lines = Vec::new();
         let head = self.arming.head;
         for execution in self.engine.open().into_iter().filter(|id| id.number().is_some_and(|id| id <= head))
         {
-            said.push(format!("{execution} is cancelled: it was open in a state that is behind"));
+            lines.push(format!("{execution} is cancelled: it was open in the outdated state directory"));
             // An execution that is ending refuses the order, which is fine.
             let _ = self.engine.order(Subject::Execution(execution), Word::Cancel, by.clone());
         }
@@ -198,20 +200,20 @@ impl Daemon {
         };
         for (id, cluster, region) in self.engine.owed_fences() {
             if writer(&cluster).as_ref() == Some(&region) {
-                said.push(format!(
+                lines.push(format!(
                     "obligation {id} is dropped: {region} has become the writer of `{cluster}` since"
                 ));
                 let _ = self.engine.order(Subject::Obligation(id), Word::Applied, by.clone());
             }
         }
-        said
+        lines
     }
 
-    /// Marks turns of regions as handled if the region was not seen to serve since: their workflows may have run
-    /// before the state was lost. Returns what was done, for the operator.
-    fn pass_over_old_turns(&mut self) -> Vec<String> {
+    /// Marks the current flip of each region as handled, unless the region has been seen to serve since. Its workflows
+    /// may have run before the state was lost. Returns what was done, for the operator.
+    fn skip_old_flips(&mut self) -> Vec<String> {
         let setup = std::sync::Arc::clone(&self.setup);
-        let mut said = Vec::new();
+        let mut lines = Vec::new();
         for position in 0..self.triggers.all().len() {
             let watch = &self.triggers.all()[position];
             let (trigger, workflow) = (watch.trigger(&setup), &setup.workflows[watch.workflow]);
@@ -228,15 +230,15 @@ impl Daemon {
             self.remember(mark.key(), Some(&mark.generation));
             self.engine.has_run(mark);
             self.triggers.get_mut(position).state.ran(occasion);
-            said.push(format!(
-                "`{workflow}` does not start for what {region} is now: it may have run for that already. If it has not, run it by hand"
+            lines.push(format!(
+                "`{workflow}` will not start for the current health of {region}, because it may have run already. If it has not, start it with `pointsman workflow run`"
             ));
         }
-        said
+        lines
     }
 }
 
-fn words(memory: &Memory) -> String {
+fn describe_memory(memory: &Memory) -> String {
     let Memory { cluster, region, says } = memory;
     match says {
         Ok(None) => format!("`{cluster}` in {region} remembers nobody"),

@@ -23,7 +23,7 @@ impl Daemon {
         &self.bulletin.signed_zones
     }
 
-    /// Notes the result of a reload: of one zone, or with `None` of the whole configuration. `trouble`: why it was
+    /// Records the result of a reload: of one zone, or with `None` of the whole configuration. `trouble`: why it was
     /// refused.
     pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, now: Now) {
         let refused = &mut self.bulletin.refused_reloads;
@@ -35,7 +35,7 @@ impl Daemon {
         }
     }
 
-    /// Reloads that were refused, so that what is on disk is not in use.
+    /// Reloads that were refused, so that the files on disk are not in use.
     pub fn refused_reloads(&self) -> impl Iterator<Item = view::RefusedReload> {
         self.bulletin.refused_reloads.iter().map(|(zone, (since, why))| view::RefusedReload {
             zone: zone.as_ref().map(ToString::to_string),
@@ -44,12 +44,12 @@ impl Daemon {
         })
     }
 
-    /// Notes why newer data on where clients are cannot be loaded; `None`: the newest are in use.
+    /// Records why newer geolocation data cannot be loaded; `None`: the newest is in use.
     pub fn geo_in_trouble(&mut self, why: Option<String>) {
         self.bulletin.geo_trouble = why;
     }
 
-    /// Why newer data on where clients are cannot be loaded; `None` if they were.
+    /// Why newer geolocation data cannot be loaded; `None` if it was.
     pub fn geo_trouble(&self) -> Option<&str> {
         self.bulletin.geo_trouble.as_deref()
     }

@@ -20,7 +20,7 @@ impl Daemon {
         displaced(&self.setup.config, new, |service| self.traffic.dial(service))
     }
 
-    /// Gives services the dials that were stored for their DNS names, and stores each dial with its present names.
+    /// Gives services the dials that were stored for their DNS names, and stores each dial with its current names.
     pub(super) fn inherit_dials(&mut self, dials: &DialBook) {
         let config = Arc::clone(&self.setup.config);
         for service in config.services.ids() {
@@ -43,7 +43,7 @@ impl Daemon {
         self.publisher.zones.stale(new).collect()
     }
 
-    /// Takes over another configuration. Regions, services, checks and triggers of the same name keep their state.
+    /// Applies a new configuration. Regions, services, checks and triggers of the same name keep their state.
     pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
         let image = Arc::clone(&setup.image);
         self.reconfigure_with(setup, &image, words);
@@ -94,7 +94,7 @@ impl Daemon {
         self.events.push(Event::Reloaded { words });
     }
 
-    /// Takes over new data on where clients are, under the same configuration. Only answers change.
+    /// Applies new geolocation data under the same configuration. Only answers change.
     pub fn relocate(&mut self, setup: Arc<Setup>, words: String) {
         debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
         self.setup = setup;
@@ -105,10 +105,10 @@ impl Daemon {
     }
 
     /// Keeps the state of regions and services that a new configuration does not have, as the store does. If a later
-    /// configuration brings them back, they must not begin anew.
+    /// configuration brings them back, they must resume from that state.
     fn park(&mut self, old: &Config, new: &Config) {
         let mut park = |key: StateKey<'_>, value: serde_json::Result<Value>| {
-            self.parked.insert(key.to_string(), value.expect("keys are texts and numbers are finite"));
+            self.parked.insert(key.to_string(), value.expect("keys are strings and numbers are finite"));
         };
         for region in old.regions.ids() {
             let name = old.regions.name(region);
@@ -118,8 +118,8 @@ impl Daemon {
             if let Some(known) = self.senses.regions[region].known() {
                 park(StateKey::Region(name), serde_json::to_value(known));
             }
-            if let Some(word) = self.traffic.override_of(region) {
-                park(StateKey::Override(name), serde_json::to_value(word));
+            if let Some(region_override) = self.traffic.override_of(region) {
+                park(StateKey::Override(name), serde_json::to_value(region_override));
             }
         }
         for (&(service, region), state) in &self.senses.places {

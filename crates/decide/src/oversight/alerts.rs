@@ -74,7 +74,7 @@ pub struct AlertView {
     pub kind: AlertKind,
     /// When the problem was first seen.
     pub since: Timestamp,
-    /// The impact, the cause, and what to do. It leads up to the command.
+    /// The impact, the cause, and what to do. The command follows this text.
     pub what: String,
     /// The command that fixes it, or the first of several; `None` if no command of Pointsman can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -118,7 +118,7 @@ pub(super) enum AlertChange {
 }
 
 impl Alerts {
-    /// Takes in the problems of one round of probes. `grace`: how long each kind may last without an alert.
+    /// Processes the problems of one round of probes. `grace`: how long each kind may last without an alert.
     pub(super) fn update(
         &mut self,
         problems: &[Problem],

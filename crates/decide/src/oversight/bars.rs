@@ -116,7 +116,8 @@ impl WriterHistory {
         Some(BarPlan { writer, by, barred, lift })
     }
 
-    /// The region of the last promotion, and what has made it. The servers know better if the daemon's state is behind.
+    /// The region of the last promotion, and the stage that made it. The servers' records take precedence if the
+    /// daemon's state is behind.
     fn last_writer(&self, servers: &[ObservedServer], memories: &[Memory]) -> Option<(String, String, Lift)> {
         let records = memories.iter().filter_map(|memory| memory.says.as_ref().ok()?.as_ref());
         let newest = records.filter_map(|it| Some((it.token, it.writer.as_ref()?, &it.by))).max();
@@ -177,8 +178,8 @@ mod tests {
 
     use super::*;
 
-    /// One word for each of the regions `a`, `b`, `c`, and one letter for each server: `w` writes, `f` is fenced, `s` is a
-    /// standby, `-` is silent.
+    /// One group of letters for each of the regions `a`, `b`, `c`, and one letter for each server: `w` writes, `f` is
+    /// fenced, `s` is a standby, `-` is silent.
     fn servers(letters: &str) -> Vec<ObservedServer> {
         let roles = [('w', Role::Writer), ('f', Role::Fenced), ('s', Role::Standby)];
         let role = move |letter| roles.iter().find(|(known, _)| *known == letter).map(|(_, role)| *role);

@@ -111,7 +111,7 @@ impl Database {
         self.last_call = Some(now);
     }
 
-    /// Takes in a round; `None` if it began before the last call ended.
+    /// Processes a round; `None` if it began before the last call ended.
     pub(super) fn take_round(&mut self, round: &Round, now: Mono) -> Option<RoundNews> {
         let nodes = &self.scope.op.nodes;
         if self.last_call.is_some_and(|call| now - round.took < call) || round.views.len() != nodes.len() {
@@ -174,8 +174,9 @@ impl Database {
     ) -> Vec<usize> {
         let timeline = self.successor(last).servers.iter().map(|at| self.probed[*at].progress.0).max();
         let probed = &self.probed;
-        let is_cured = |at: usize| matches!(probed[at].role, NodeRole::Fenced | NodeRole::Standby);
-        self.restored.retain(|at, _| assessment.may_restore && !is_cured(*at));
+        let is_fenced_or_standby =
+            |at: usize| matches!(probed[at].role, NodeRole::Fenced | NodeRole::Standby);
+        self.restored.retain(|at, _| assessment.may_restore && !is_fenced_or_standby(*at));
         // A server that has followed the successor and was then promoted by hand had no fence. Patroni also begins
         // timelines in a region that was replaced, so there only the agent can tell.
         let op = &self.scope.op;

@@ -17,10 +17,10 @@ use super::stored::{StateChange, Stored};
 
 /// Prefix of the state keys; the execution's id follows.
 pub(crate) const KEY: &str = "loss/";
-/// Most counts that are kept for one execution, and most executions with counts. The oldest are dropped.
+/// Maximum number of counts that are kept for one execution, and of executions with counts. The oldest are dropped.
 const COUNTS_MAX: usize = 32;
 const EXECUTIONS_MAX: usize = 1000;
-/// Most characters that are kept of an agent's text.
+/// Maximum number of characters that are kept of an agent's text.
 const DETAIL_MAX: usize = 2048;
 /// The outputs with which a promotion estimates its loss, and their units.
 const ESTIMATES: [(&str, &str); 3] = [
@@ -88,7 +88,7 @@ impl Losses {
         true
     }
 
-    /// Takes in one outcome, and says what to report about it.
+    /// Processes one outcome, and says what to report about it.
     fn take(&mut self, heard: &Heard, op: &DatabaseOp, at: Timestamp) -> Vec<Notice> {
         let Heard { call, detail, outputs } = heard;
         let (cluster, execution) = (&op.cluster, &call.execution);
@@ -123,7 +123,7 @@ impl Losses {
             at,
         };
         let message = format!("{} ({execution}).\n{detail}", loss.summary());
-        // A planned move loses nothing, which is no news. After an estimate it is.
+        // A count of zero is not reported for a planned move. It is reported after an estimate.
         let harmless = transactions == 0 && !loss.at_least;
         let is_news = !harmless || fence.is_some_and(|fence| !fence.undone);
         if self.keep(execution, loss) && is_news {

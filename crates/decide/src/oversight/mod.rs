@@ -5,7 +5,7 @@
 //!  journal ─► last promotion ───┘         └─► obligations that restore a fence
 //!  agents' outcomes ─► losses ─► reports, channels
 //! ```
-//! Every site assesses what it sees. Only the leading site notifies, opens obligations and writes the state.
+//! Every site assesses what it sees. Only the leader site notifies, opens obligations and writes the state.
 
 mod alerts;
 mod bars;
@@ -114,7 +114,7 @@ impl Oversight {
         self.notified = Stored::read(NOTIFIED, state);
     }
 
-    /// Applies a change of the shared state that the leading site has written.
+    /// Applies a change of the shared state that the leader site has written.
     pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
         self.history.follow(key, text);
         self.losses.follow(key, text);

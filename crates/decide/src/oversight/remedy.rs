@@ -1,5 +1,5 @@
 //! Finds the command that fixes a problem of a database. It passes the same guards as an operator's order, so the
-//! daemon accepts it in the present state.
+//! daemon accepts it in the current state.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::admit::Initiator;
 use crate::objection::{Obstacle, overriding_all};
 use crate::{Daemon, EvenIf, Guard, OrderKind, command};
 
-/// Most workflows that are tried for one move.
+/// Maximum number of workflows that are tried for one move.
 const WORKFLOWS_MAX: usize = 8;
 
 /// What an operator can do.
@@ -240,7 +240,7 @@ impl Daemon {
             .flatten()
             .filter(promotes)
             .min_by_key(|plan| self.view().admit(plan, Initiator::Inquiry, now).len());
-        best.ok_or_else(|| format!("none leads there from {from}"))
+        best.ok_or_else(|| format!("none moves it there from {from}"))
     }
 
     /// What to do with the open execution that holds the cluster: continue it if that fixes the problem, else end it.

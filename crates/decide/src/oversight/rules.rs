@@ -1,6 +1,6 @@
 //! Decides what is wrong with a database's writers, and which fences may be restored.
 //!
-//! [`assess`] looks at one moment. How long a problem must last before it is reported is decided in `alerts`.
+//! [`assess`] evaluates one moment. How long a problem must last before it is reported is decided in `alerts`.
 
 use pointsman_workflow::NodeRole;
 
@@ -154,9 +154,9 @@ mod tests {
     use super::Problem::*;
     use super::*;
 
-    /// One word for each of the regions `a`, `b`, `c`, and one letter for each server: `w` writes, `h` hangs,
-    /// `f` is fenced, `s` is a standby, `x` refuses, `-` is silent. A capital letter, or `=` for a silent server,
-    /// marks the successor.
+    /// One group of letters for each of the regions `a`, `b`, `c`, and one letter for each server: `w` writes, `h`
+    /// hangs, `f` is fenced, `s` is a standby, `x` refuses, `-` is silent. A capital letter, or `=` for a silent
+    /// server, marks the successor.
     fn cluster(letters: &str) -> Snapshot {
         let regions = letters.split(' ').zip(["a", "b", "c"]);
         let each: Vec<_> =

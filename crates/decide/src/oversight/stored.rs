@@ -39,7 +39,7 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
         self.changed.insert(name.to_owned());
     }
 
-    /// Applies a change that the leading site has written, if its key has this prefix.
+    /// Applies a change that the leader site has written, if its key has this prefix.
     pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
         if let Some(name) = key.strip_prefix(self.prefix) {
             self.replace(name, text.and_then(|text| serde_json::from_str(text).ok()));
@@ -48,7 +48,7 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
 
     /// The changes that the store has not been given yet.
     pub(super) fn take_changes(&mut self) -> Vec<StateChange> {
-        let json = |value| serde_json::to_value(value).expect("keys are texts and numbers are finite");
+        let json = |value| serde_json::to_value(value).expect("keys are strings and numbers are finite");
         let changed = std::mem::take(&mut self.changed).into_iter();
         changed.map(|name| (format!("{}{name}", self.prefix), self.values.get(&name).map(json))).collect()
     }

@@ -20,13 +20,13 @@ const OUTAGE_GRACE: Duration = Duration::from_secs(10);
 const MOVE_GRACE: Duration = Duration::from_secs(120);
 
 impl Daemon {
-    /// Takes in a round of probes, and retries the fences of servers that answer again.
+    /// Processes a round of probes, and retries the fences of servers that answer again.
     pub(crate) fn oversee_round(&mut self, round: &Round, now: Now) {
         let config = &self.setup.config;
         let name: &str = config.clusters.name(config.groups[round.group].cluster);
         let oversight = &mut self.oversight;
         let Some(database) = oversight.databases.get_mut(name) else { return };
-        // A site that assumes that its own network has failed would take all servers for silent.
+        // A blind site would wrongly record all servers as unreachable.
         if self.senses.self_check.blind().is_some() || oversight.called.contains(name) {
             return;
         }
@@ -90,7 +90,7 @@ impl Daemon {
             return;
         };
         let grace = |kind| match grace.iter().find(|(of, _)| *of == kind) {
-            // Operators must hear of an undone fence, however soon it is restored.
+            // Operators must be notified of an undone fence, however soon it is restored.
             Some((_, grace)) if !(restores && kind == AlertKind::SeveralWriters) => *grace,
             _ => Duration::ZERO,
         };
@@ -174,7 +174,7 @@ impl Daemon {
             }
             AlertKind::NoWriter => restart + OUTAGE_GRACE,
             AlertKind::MisdirectedClients if is_moving() => MOVE_GRACE,
-            // One of two writers has gone out of sight, which must not leave a time without any alert.
+            // One of two writers has become unreachable. The new alert must begin before the old one ends.
             AlertKind::ReplacedWriter if database.alerts.raised(AlertKind::SeveralWriters).is_some() => {
                 Duration::ZERO
             }

@@ -8,8 +8,8 @@ use crate::Daemon;
 
 impl Daemon {
     /// Hands the engine the facts that its executions wait for.
-    pub(crate) fn show_engine(&mut self, now: Now) {
-        self.note_who_serves();
+    pub(crate) fn pass_facts_to_engine(&mut self, now: Now) {
+        self.record_serving_regions();
         if self.engine.wants_to_see() {
             let services: Vec<String> = self.engine.dials().map(str::to_owned).collect();
             let seen = self.seen(services.iter().map(String::as_str));
@@ -17,8 +17,8 @@ impl Daemon {
         }
     }
 
-    /// Adds a headline to each execution that says how things are right now.
-    pub(crate) fn show_what_is_so(&self, views: &mut [ExecutionView]) {
+    /// Adds a headline with the current situation to each execution.
+    pub(crate) fn add_headlines(&self, views: &mut [ExecutionView]) {
         let moves = views.iter().flat_map(|view| &view.moves);
         let services = moves.filter_map(|each| match &each.what {
             Moved::Service(name) => Some(name.as_str()),
@@ -31,13 +31,13 @@ impl Daemon {
         self.show_losses(views);
     }
 
-    /// The present facts about every region, every database, and these services.
+    /// The current facts about every region, every database, and these services.
     pub(crate) fn seen<'a>(&self, services: impl IntoIterator<Item = &'a str>) -> Seen {
         let config = &self.setup.config;
         let regions = config.regions.ids().filter_map(|id| {
             let state = &self.senses.regions[id];
             let known = state.known().filter(|_| state.measured() && state.unknown_since().is_none())?;
-            let wavers = self.senses.mends(config, id) || self.senses.may_be_deaf(id);
+            let wavers = self.senses.may_be_recovering(config, id) || self.senses.may_be_cut_off(id);
             let (health, since, episode) = (known.health, known.since, known.episode);
             Some((config.regions.name(id).to_string(), SeenRegion { health, since, episode, wavers }))
         });

@@ -1,5 +1,5 @@
-//! Which targets are probed before their next turn: those whose newest results contradict their known state, and
-//! those whose answers decide whether a silence is the target's own.
+//! Decides which targets are probed ahead of schedule: those whose newest results contradict their known state, and
+//! those that show whether a timeout is caused by the target or by this site's network.
 
 use pointsman_base::{CheckId, Mono};
 use pointsman_cluster::{Judgement, Round, Standing};
@@ -10,16 +10,16 @@ use pointsman_region::Doubt;
 use super::HealthTracker;
 
 impl HealthTracker {
-    /// The early probes that were asked for since the last call. Targets whose schedule is not eager are left to
-    /// their turns.
+    /// The early probes that were asked for since the last call. Targets whose schedule is not eager keep their regular
+    /// interval.
     pub fn looks(&mut self, config: &Config) -> Vec<EarlyProbe> {
         let wanted = std::mem::take(&mut self.again.0).into_iter();
         let eager = wanted.filter(|(target, _)| schedule(config, *target).is_eager());
         eager.map(|(target, at)| EarlyProbe { target, at }).collect()
     }
 
-    /// Takes in that a check's failure is pending: the check is probed again soon, and so are the targets whose
-    /// answers decide whether it counts.
+    /// Records that a check's failure is pending: the check is probed again soon, and so are the targets whose answers
+    /// decide whether it counts.
     pub(super) fn doubted(&mut self, check: CheckId, doubt: Doubt, now: Mono) {
         self.again.ask(doubt.ask, now);
         if let Some(gap) = self.checks[check].window().doubted_in(doubt.pending) {
@@ -27,8 +27,8 @@ impl HealthTracker {
         }
     }
 
-    /// Has a group asked again after a round: soon if it has changed or a few more rounds would settle its verdict,
-    /// and right when its time to truth is over.
+    /// Schedules an early round of a group: soon if it has changed or a few more rounds would settle its verdict, and
+    /// exactly when its time to truth expires.
     pub(super) fn unsettled(&mut self, config: &Config, round: &Round, judgement: &Judgement, now: Mono) {
         let (state, group) = (&self.groups[round.group], &config.groups[round.group]);
         let of_group = |kind: &CheckKind| matches!(kind, CheckKind::Cluster(of) if *of == group.cluster);
@@ -53,7 +53,7 @@ impl HealthTracker {
     }
 }
 
-/// A round at the end of a time span is judged this much later, so that the span is surely over.
+/// A round at the end of a time span is judged this much later, so that the span is certainly over.
 const JUST_AFTER: std::time::Duration = std::time::Duration::from_millis(10);
 
 fn schedule(config: &Config, target: Target) -> Schedule {

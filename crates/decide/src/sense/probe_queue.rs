@@ -11,12 +11,12 @@ use pointsman_region::Source;
 pub(super) struct EarlyProbes(pub(super) BTreeMap<Target, Mono>);
 
 impl EarlyProbes {
-    /// Has a target probed at this time or sooner.
+    /// Schedules a probe of a target at this time or sooner.
     pub(super) fn want(&mut self, target: Target, at: Mono) {
         self.0.entry(target).and_modify(|known| *known = at.min(*known)).or_insert(at);
     }
 
-    /// Has these targets probed now: their answers decide what a doubtful result of another one means.
+    /// Schedules probes of these targets now. Their results decide what a doubtful result of another target means.
     pub(super) fn ask(&mut self, sources: Vec<Source>, now: Mono) {
         for source in sources {
             let target = match source {

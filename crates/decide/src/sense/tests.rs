@@ -14,10 +14,10 @@ fn config() -> Config {
     parse(&pointsman_base::SourceText::new("c.yaml", text.to_owned()), &around).expect("it is in order").0
 }
 
-/// Results that are no news may wait, and regions without new results need no assessment: assessing all regions after
-/// each result gives the same.
+/// Skipping the assessment after unremarkable results, and for regions without new results, gives the same health as
+/// assessing all regions after each result.
 #[test]
-fn what_is_no_news_changes_nothing() {
+fn skipped_assessments_change_nothing() {
     let config = config();
     let mut rng = fastrand::Rng::with_seed(11);
     let (mut quiet, mut loud) = (0, 0);
@@ -69,7 +69,7 @@ fn what_is_no_news_changes_nothing() {
 
 /// A certificate that has expired only by a clock that was just set has not expired.
 #[test]
-fn a_clock_that_was_set_withdraws_nobody() {
+fn a_clock_step_withdraws_no_region() {
     let config = config();
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let wall = |days: i64, seconds: i64| {
@@ -98,9 +98,9 @@ fn a_clock_that_was_set_withdraws_nobody() {
     assert_eq!(see(expired(), true, 0).0, Verdict::Fail);
 }
 
-/// Members that answer but refuse the read that would prove a quorum: the verdict stays, and operators are told.
+/// Members that answer but refuse the read that would prove a quorum: the verdict stays, and the problem is reported.
 #[test]
-fn a_proof_that_all_deny_counts_as_unknown() {
+fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
     use pointsman_cluster::{Facts, RaftFacts};
     use pointsman_config::{Environment, parse};
     let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\n\
@@ -135,19 +135,19 @@ fn a_proof_that_all_deny_counts_as_unknown() {
     assert_eq!(see(LinearizableResult::Passed), None);
     // A single member may refuse for a reason of its own.
     assert_eq!((see(denied()), see(denied()), see(LinearizableResult::Passed)), (None, None, None));
-    let told: Vec<_> = (0..16).map(|_| see(denied())).collect();
-    assert!(told[..4].iter().all(Option::is_none), "{told:?}");
-    let (span, words) = told[15].as_ref().expect("it has been denied for long");
+    let reports: Vec<_> = (0..16).map(|_| see(denied())).collect();
+    assert!(reports[..4].iter().all(Option::is_none), "{reports:?}");
+    let (span, words) = reports[15].as_ref().expect("it has been denied for long");
     assert!(
-        *span > Duration::from_secs(50) && words.ends_with("says nothing: authentication failed"),
-        "{told:?}"
+        *span > Duration::from_secs(50) && words.ends_with("is inconclusive: authentication failed"),
+        "{reports:?}"
     );
     assert_eq!(see(LinearizableResult::Passed), None);
 }
 
-/// A program's report on a canary is indirect: while no other region answers, a bad one withdraws no region.
+/// A program's report on a canary is indirect. While no other region responds, a failure withdraws no region.
 #[test]
-fn a_program_whose_canary_fails_may_have_lost_the_way_as_we_have() {
+fn a_failed_canary_program_counts_only_while_another_region_responds() {
     use pointsman_config::{Environment, parse};
     let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\n\
         defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\n\
@@ -190,7 +190,7 @@ fn a_program_whose_canary_fails_may_have_lost_the_way_as_we_have() {
 }
 
 /// A Prometheus without a result, or an Alertmanager in which an alert was silenced, does not show that this site's
-/// way out works.
+/// network works.
 #[test]
 fn a_reporter_without_data_does_not_end_blindness() {
     use pointsman_config::{Environment, parse};
@@ -301,7 +301,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                 seen.left
                     .extend(turns.iter().filter(|turn| turn.to.is_bad()).map(|turn| (turn.region, step)));
                 seen.news += usize::from(!ticks && step >= IS_DEAD);
-                seen.deaf += usize::from(ticks && step >= IS_DEAD && senses.may_be_deaf(eu));
+                seen.deaf += usize::from(ticks && step >= IS_DEAD && senses.may_be_cut_off(eu));
                 let failed =
                     senses.checks.values().take(CHECKS).filter(|check| check.verdict() == Verdict::Fail);
                 seen.failed = seen.failed.max(failed.count());
@@ -324,7 +324,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
     );
     let seen = run(&|_, step| step >= DIES);
     assert!(seen.left.is_empty() && seen.blind && seen.news < 100, "{:?}, {}", seen.left, seen.news);
-    // This site's way out fails again and again, for less time than a probe takes to fail.
+    // This site's network fails repeatedly, for less time than a probe takes to fail.
     let mut rng = fastrand::Rng::with_seed(3);
     let outages: Vec<usize> = (0..ENDS / 100).map(|_| rng.usize(0..70)).collect();
     let seen = run(&|_, step| step >= DIES && (step % 100).wrapping_sub(outages[step / 100]) < 30);

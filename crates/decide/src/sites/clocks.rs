@@ -70,7 +70,7 @@ impl Clocks {
         })
     }
 
-    /// Takes in a reading that another site has just published. Returns whether it shows a new skew.
+    /// Processes a reading that another site has just published. Returns whether it shows a new skew.
     pub(super) fn hear(&mut self, site: &str, reading: Reading, now: Now) -> bool {
         let offset = reading.at.duration_since(now.wall);
         let before = self.offset(site);
@@ -103,12 +103,12 @@ impl Clocks {
         self.offsets.get(site).map(|offset| SignedDuration::from_millis(*offset))
     }
 
-    /// The same, if it is too large to be an error of the measurement.
+    /// The offset of a site's clock, if it is too large to be a measurement error.
     pub(super) fn skew(&self, site: &str) -> Option<SignedDuration> {
         self.offset(site).filter(|offset| offset.abs() > TOLERATED)
     }
 
-    /// The present time by another site's clock. For a site that was never measured the slowest clock counts, so that
+    /// The current time by another site's clock. For a site that was never measured the slowest clock counts, so that
     /// nothing ends early.
     pub(super) fn now_at(&self, site: &str, now: Now) -> Now {
         let skew = match self.offsets.contains_key(site) {

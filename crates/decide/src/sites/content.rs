@@ -196,5 +196,5 @@ pub(super) fn read<T: DeserializeOwned>(text: &str) -> Option<T> {
 }
 
 pub(super) fn text(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("keys are texts and numbers are finite")
+    serde_json::to_string(value).expect("keys are strings and numbers are finite")
 }

@@ -1,8 +1,8 @@
 //! Which site should lead while the sites have different configurations.
 //!
-//! A site stands back for one that can run strictly more. That is a partial order, so the lead does not bounce. If
-//! each can run something that the other cannot, a site stands back only while the other has a failover to start and
-//! it has none itself.
+//! A site yields to one that can run strictly more workflows. That is a partial order, so leadership does not
+//! oscillate. If each can run something that the other cannot, a site yields only while the other has a failover to
+//! start and it has none itself.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! How sites judge a region together: one site's broken path to it starts nothing.
+//! Combines the sites' views of a region, so that one site's broken network path does not start a workflow.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use pointsman_region::{Assessment, Why};
 
 use super::site_report::{Sighting, SiteReport};
 
-/// How many sites have a say on a region, and how many of them must agree.
+/// How many sites vote on a region, and how many of them must agree.
 pub(super) fn needed(config: &Config, region: RegionId) -> (usize, usize) {
     let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region)).count();
     (outside, config.evidence)
@@ -57,7 +57,7 @@ pub(super) fn assess(
     }
     let silent = voters.iter().filter(|(_, sighting)| sighting.is_none());
     let silent: Vec<&str> = silent.map(|(site, _)| site.as_str()).collect();
-    let mut words = format!("{} of {needed} sites that are needed see it lost", lost.len());
+    let mut words = format!("{} of the {needed} required sites report the region as lost", lost.len());
     if !silent.is_empty() {
         words.push_str(&format!("; no report from {}", listed(&silent)));
     }

@@ -228,8 +228,8 @@ fn embedded_value(key: &str, text: &str, local: &Values) -> Result<Option<(Strin
     })
 }
 
-/// This site's view of a region, with flips numbered as the sites have numbered them together: the marks of handled turns
-/// refer to those numbers. If this site disagrees with the others, its view counts as one more flip.
+/// This site's view of a region, with flips numbered as the sites have numbered them together: the marks of handled
+/// flips refer to those numbers. If this site disagrees with the others, its view counts as one more flip.
 fn renumbered(shared: Known, own: Option<Known>) -> Known {
     let Some(own) = own else { return shared };
     let armed = shared.armed || own.armed;

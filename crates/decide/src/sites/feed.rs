@@ -1,8 +1,8 @@
-//! The decisions of a connection to the shared store: where its watch continues, whether this site leads, and which
-//! write is outstanding. `store::etcd` and the simulation both drive it.
+//! The decisions of a connection to the shared store: where its watch continues, whether this site is the leader, and
+//! which write is outstanding. `pointsman_store` and the simulation both drive it.
 //!
-//! The watch is the only source of truth. A lead begins and a write is complete when the watch reports it, so a site
-//! never acts on a write that its own copy lacks.
+//! The watch is the only source of truth. Leadership begins and a write is complete when the watch reports it, so a
+//! site never acts on a write that its own copy lacks.
 
 use super::Changes;
 use super::content::Key;
@@ -86,7 +86,7 @@ pub struct Feed {
     /// The key `leader`, with its value.
     leader: Option<(KeyChange, Leader)>,
     lead: Option<Lead>,
-    /// This process asked for the lead of an earlier process of the same state directory.
+    /// This process is taking over leadership from an earlier process with the same state directory.
     resumes: bool,
     /// The revision and lease of this process's claim to the site's name.
     claim: (u64, i64),
@@ -124,8 +124,8 @@ impl Feed {
         self.lead.is_some()
     }
 
-    /// Whether this process may take the site's name from a process with the same instance. It may not once the name
-    /// was taken from it: the other process is alive, and the two would take turns.
+    /// Whether this process may take the site's name from a process with the same instance. It may not after it has
+    /// lost the name itself, because the other process is alive and the two would keep displacing each other.
     pub fn may_replace_namesake(&self) -> bool {
         !self.displaced
     }
@@ -146,7 +146,7 @@ impl Feed {
         }
     }
 
-    /// Forgets the position and the lead. Returns whether this process led.
+    /// Forgets the position and leadership. Returns whether this process was the leader.
     pub fn reset(&mut self) -> bool {
         (self.position, self.head, self.newest, self.leader, self.resumes) = (None, None, None, None, false);
         self.lead.take().is_some()
@@ -161,10 +161,10 @@ impl Feed {
         SharedEvent::Joined(shown.filter_map(|change| Some((change.key, change.text?))).collect())
     }
 
-    /// Takes in whole revisions from the watch, and adds what follows from them to `events`.
+    /// Processes whole revisions from the watch, and adds what follows from them to `events`.
     ///
     /// # Errors
-    /// The watch cannot continue. The revisions before the one that shows this were taken in.
+    /// The watch cannot continue. The revisions before the one that shows this were processed.
     pub fn advance(
         &mut self,
         changes: &[KeyChange],
@@ -194,7 +194,7 @@ impl Feed {
         self.displaced |= result == Err(Interruption::Displaced);
         if before.is_some() && term != before {
             self.lead = None;
-            events.push(SharedEvent::Deposed("its lease has ended, or it has resigned".to_owned()));
+            events.push(SharedEvent::Deposed("this site's lease has ended, or it has resigned".to_owned()));
         }
         if !shown.is_empty() {
             events.push(SharedEvent::Changed(shown));
@@ -256,10 +256,10 @@ impl Feed {
         match &self.lead {
             None if stands && is_vacant => {
                 self.resumes = self.is_own_key();
-                let value = serde_json::to_string(&self.own).expect("it is made of texts");
+                let value = serde_json::to_string(&self.own).expect("it consists of strings");
                 Some(Campaign::Stand { before, value })
             }
-            // A key that outlives the lead, for example after the store was read again, would block all other sites.
+            // A key that outlives leadership, for example after the store was read again, would block all other sites.
             None if !stands && is_held => Some(Campaign::Resign(before)),
             Some(lead) if !stands => Some(Campaign::Resign(lead.term)),
             _ => None,
@@ -279,7 +279,8 @@ impl Feed {
         self.lead.as_ref().filter(|lead| !lead.accepted)?.writing.as_ref()
     }
 
-    /// Takes in the store's answer to a write: the value of `head` afterwards. Returns the event, if the lead is lost.
+    /// Processes the store's answer to a write: the value of `head` afterwards. Returns the event, if leadership is
+    /// lost.
     pub fn answered(&mut self, attempt: &Attempt, head: Option<&str>) -> Option<SharedEvent> {
         let lead = self.lead.as_mut().filter(|lead| lead.writing.as_ref() == Some(attempt))?;
         // An earlier attempt may have succeeded although its answer was lost.

@@ -19,12 +19,12 @@ use crate::arming::Ahead;
 use crate::dial_book::StoredDial;
 use crate::journal::Limit;
 use crate::keys::StateKey;
-use crate::text::{moment, shares_words};
+use crate::text::{describe_shares, moment};
 use crate::updates::ZoneHead;
 
 /// Etcd takes 128 operations and 1.5 MiB in one request.
 const BATCH_MAX: Limit = Limit { values: 100, octets: 512 << 10 };
-/// Most facts in the summary of a copy.
+/// Maximum number of facts in the summary of a copy.
 const FACTS_MAX: usize = 12;
 
 /// A fill that is under way.
@@ -129,7 +129,7 @@ pub(super) fn summary(content: &Content, now: Now) -> String {
     facts.extend(content.states().filter_map(|(key, text)| match key {
         StateKey::Dial(service) => {
             let dial = read::<StoredDial>(text)?.dial.filter(|dial| !dial.shares.is_empty())?;
-            Some(format!("{service} dialled to {}", shares_words(&dial.shares)))
+            Some(format!("{service} dialled to {}", describe_shares(&dial.shares)))
         }
         StateKey::Override(region) => Some(format!("{} of {region}", read::<Override>(text)?.kind.word())),
         StateKey::Automation => Some("automation off".to_owned()),

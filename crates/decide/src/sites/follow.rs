@@ -18,7 +18,7 @@ use crate::keys::StateKey;
 use crate::order::Off;
 
 impl Daemon {
-    /// Takes in news from the store that the sites share.
+    /// Handles an event of the shared store.
     pub fn shared(&mut self, event: SharedEvent, now: Now) {
         self.watch_clock(now);
         let Some(sites) = &mut self.sites else { return };
@@ -35,7 +35,7 @@ impl Daemon {
             SharedEvent::Away(why) => {
                 self.deposed(&why, now);
                 if let Some(sites) = &mut self.sites {
-                    // Old reports would be shown as the present state of the other sites.
+                    // Old reports would be shown as the current state of the other sites.
                     sites.peers.reports.clear();
                     (sites.link, sites.usage) = (Link::Alone { why }, None);
                 }
@@ -49,20 +49,20 @@ impl Daemon {
         self.sites.as_ref().is_none_or(Sites::leads)
     }
 
-    /// Whether the store that the sites share has been read; also if there is none.
+    /// Whether the shared store has been read. Also true if there is no shared store.
     pub fn has_joined(&self) -> bool {
         self.sites.as_ref().is_none_or(|sites| sites.alone().is_none() && !sites.awaits_first_copy())
     }
 
-    /// Whether this site is cut off from the store, so that it promotes nobody.
+    /// Whether this site is cut off from the shared store, and so performs no promotions.
     pub fn is_alone(&self) -> bool {
         self.sites.as_ref().is_some_and(|sites| sites.alone().is_some())
     }
 
     fn joined(&mut self, content: BTreeMap<String, String>, now: Now) {
-        self.deposed("it has to read the store again", now);
+        self.deposed("this site has to read the shared store again", now);
         let Some(sites) = &mut self.sites else { return };
-        (sites.link, sites.leader, sites.told) = (Link::Follows, None, None);
+        (sites.link, sites.leader, sites.last_report) = (Link::Follows, None, None);
         sites.peers.applied.clear();
         sites.peers.offers.clear();
         sites.orders.forget_mail();
@@ -76,7 +76,7 @@ impl Daemon {
         sites.compare_with(Content::of(durable), now.mono);
         // Readings of clocks that were in the store already are of unknown age.
         let rest = rest.into_iter().filter(|(key, _)| !matches!(Key::parse(key), Key::Clock(_)));
-        self.hear_sites(rest.map(|(key, text)| (key, Some(text))).collect(), now);
+        self.apply_site_keys(rest.map(|(key, text)| (key, Some(text))).collect(), now);
         self.review_store(true, now);
     }
 
@@ -92,15 +92,15 @@ impl Daemon {
             Some(recovery) => recovery.store.apply(&durable),
             None => self.apply_shared(&durable, now),
         }
-        let orders = self.hear_sites(rest, now);
+        let orders = self.apply_site_keys(rest, now);
         self.review_store(false, now);
         if self.sites.as_ref().is_some_and(Sites::leads) {
             orders.into_iter().for_each(|(key, text)| self.carry_out(key, &text, now));
         }
     }
 
-    /// Takes in the keys that are not durable. Returns the new orders among them.
-    fn hear_sites(&mut self, changes: Changes, now: Now) -> Vec<(String, String)> {
+    /// Processes the keys that are not durable. Returns the new orders among them.
+    fn apply_site_keys(&mut self, changes: Changes, now: Now) -> Vec<(String, String)> {
         let mut orders = Vec::new();
         for (key, text) in changes {
             let Some(sites) = &mut self.sites else { break };
@@ -113,8 +113,12 @@ impl Daemon {
                     update(&mut sites.peers.applied, site, text.as_deref())
                 }
                 Key::Offers(site) => update(&mut sites.peers.offers, site, text.as_deref()),
-                Key::Clock(site) if site != sites.name => self.hear_clock(site, text.as_deref(), now),
-                Key::Answer(site) if site == sites.name => self.hear_answer(&key, text.as_deref(), now),
+                Key::Clock(site) if site != sites.name => {
+                    self.record_clock_reading(site, text.as_deref(), now)
+                }
+                Key::Answer(site) if site == sites.name => {
+                    self.record_leader_reply(&key, text.as_deref(), now)
+                }
                 kind @ (Key::Order(_) | Key::Answer(_)) => {
                     if matches!(kind, Key::Order(_)) {
                         orders.extend(text.clone().map(|text| (key.clone(), text)));
@@ -211,7 +215,7 @@ impl Daemon {
             StateKey::Release(region) => {
                 if let Some(region) = config.regions.id(region).filter(|_| text.is_some()) {
                     self.traffic.release_places(region);
-                    self.forget_leaving(region, now.wall);
+                    self.end_cooldown(region, now.wall);
                 }
             }
             StateKey::Health(name) => {
@@ -364,5 +368,5 @@ fn update<T: serde::de::DeserializeOwned>(values: &mut BTreeMap<String, T>, site
 
 /// The owner and the reason of an order's end that this site knows only from the store.
 fn released_elsewhere() -> (Option<String>, String) {
-    (Some("another site".to_owned()), "it was released there".to_owned())
+    (Some("another site".to_owned()), "released at that site".to_owned())
 }

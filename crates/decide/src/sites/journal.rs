@@ -1,4 +1,4 @@
-//! The workflow engine's journal in the store that sites share.
+//! The workflow engine's journal in the shared store.
 //!
 //! ```text
 //!  journal/THREAD/INDEX → record   records of threads that are open
@@ -13,7 +13,7 @@ use pointsman_base::Timestamp;
 use pointsman_workflow::{Entry, Record, Replayed, Stamp, Thread, Token};
 use serde::{Deserialize, Serialize};
 
-/// Most ended executions that are kept.
+/// Maximum number of ended executions that are kept.
 const ENDED_MAX: usize = 1000;
 const OPEN: &str = "journal/";
 const ENDED: &str = "ended/";
@@ -30,7 +30,7 @@ struct Row {
     body: String,
 }
 
-/// Which records each thread has, and where the journal goes on.
+/// Which records each thread has, and the index of the next record.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Journal {
     /// The index of the next record.
@@ -90,7 +90,7 @@ impl Journal {
         for (row, threads) in rows {
             let index = self.next;
             self.next += 1;
-            let text = serde_json::to_string(&row).expect("a record is made of texts and numbers");
+            let text = serde_json::to_string(&row).expect("a record consists of strings and numbers");
             for thread in threads {
                 match *thread {
                     Thread::Opens => self.keep(index, index, &text, &mut changes),
@@ -175,10 +175,10 @@ pub(super) fn replay(content: &BTreeMap<String, String>) -> Result<Vec<Replayed>
     }
     let mut replayed = Vec::with_capacity(rows.len());
     for (index, (text, open)) in rows {
-        let broken = |why: String| format!("record {index} of the sites' journal cannot be read: {why}");
+        let broken = |why: String| format!("record {index} of the shared journal cannot be read: {why}");
         let row: Row = serde_json::from_str(text).map_err(|why| broken(why.to_string()))?;
-        let record =
-            Record::read(&row.kind, &row.body).ok_or_else(|| broken(format!("it is a `{}`", row.kind)))?;
+        let record = Record::read(&row.kind, &row.body)
+            .ok_or_else(|| broken(format!("its kind `{}` is unknown", row.kind)))?;
         let stamp = Stamp { token: Token { epoch: row.epoch, index }, at: row.at };
         replayed.push(Replayed { stamp, record: record.map_err(broken)?, open });
     }
@@ -211,8 +211,8 @@ mod tests {
         }
     }
 
-    /// Whatever is written, and however it is cut into writes, the store has exactly what a reader of the whole
-    /// journal would keep, and a new leader goes on from the same state.
+    /// Whatever is written, and however it is cut into writes, the store has exactly what a reader of the whole journal
+    /// would keep, and a new leader continues from the same state.
     #[test]
     fn keeps_what_a_restart_needs() {
         let mut rng = fastrand::Rng::with_seed(7);

@@ -39,12 +39,13 @@ impl Daemon {
         else {
             return;
         };
-        // What was ordered here alone counts only if it is admitted again.
+        // Orders that were applied only at this site count only if they are admitted again.
         let owed = sites.orders.take_owed(&mut sites.own);
         let logged = self.events.len();
         self.resync(now);
         if !owed.is_empty() {
-            // Nobody has ended those orders. They are carried out or reported below, before any answer changes.
+            // These orders were not released, so no such event is logged. They are carried out or reported below,
+            // before any answer changes.
             self.events.truncate(logged);
         }
         let Some(sites) = &mut self.sites else { return };
@@ -78,7 +79,7 @@ impl Daemon {
         if self.arming.is_unverified() {
             self.reads_fences(false, now);
         }
-        self.traffic.order_anew();
+        self.traffic.mark_all_ordered();
         self.carry_out_waiting(owed, now);
     }
 
@@ -96,7 +97,7 @@ impl Daemon {
         if !self.sites.as_ref().is_some_and(Sites::leads) {
             return;
         }
-        let refusal = Refusal::NotStored(format!("this site leads no more: {why}"));
+        let refusal = Refusal::NotStored(format!("this site is no longer the leader: {why}"));
         for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
             self.refused(receipt, &refusal);
         }
@@ -149,7 +150,7 @@ impl Daemon {
         self.judge_together(now);
     }
 
-    /// Takes in what enough sites agree on about each region.
+    /// Processes what enough sites agree on about each region.
     fn judge_together(&mut self, now: Now) {
         if !self.sites.as_ref().is_some_and(Sites::leads) {
             return;
@@ -215,7 +216,7 @@ impl Daemon {
         }
     }
 
-    /// Tells all sites that a region is released, also those where it waits for failback.
+    /// Notifies all sites that a region is released, also those where it waits for failback.
     pub(crate) fn share_release(&mut self, region: &str, now: Now) {
         if let Some(sites) = self.sites.as_mut().filter(|sites| sites.leads()) {
             sites.share(StateKey::Release(region), Some(&now.wall));

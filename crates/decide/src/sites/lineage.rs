@@ -1,4 +1,4 @@
-//! Tells whether one version of the shared state includes another.
+//! Determines whether one version of the shared state includes another.
 //!
 //! A [`Head`] orders the writes of one history. After a restore there can be two histories, in which the same heads
 //! stand for different content. So each leader records which head it has continued from.
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::protocol::Head;
 
-/// Most terms that are recorded. A copy that is older than all of them counts as included.
+/// Maximum number of terms that are recorded. A copy that is older than all of them counts as included.
 const TERMS_MAX: usize = 32;
 
 /// The history of leaders that a version of the shared state comes from.
@@ -23,7 +23,7 @@ pub(crate) struct Lineage {
     terms: Vec<Term>,
 }
 
-/// The time of one leader.
+/// The term of one leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Term {
     /// The head that the leader found.

@@ -84,8 +84,8 @@ const COPY: &str = "shared/";
 const OWED: &str = "shared-owed";
 /// Local state key of the offsets of the other sites' clocks.
 const CLOCKS: &str = "shared-clocks";
-/// Why a site is alone until its first attempt to reach the store has ended.
-const NOT_YET: &str = "it was not reached yet";
+/// Why a site is cut off until its first attempt to reach the store has ended.
+const NOT_YET: &str = "the first connection is not established yet";
 
 /// The connection of this site to the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -142,7 +142,7 @@ pub(super) struct Sites {
     /// The configuration has changed since the shared state was applied.
     reloaded: bool,
     /// The last report of this site, and when it was sent.
-    told: Option<(SiteReport, Mono)>,
+    last_report: Option<(SiteReport, Mono)>,
     /// Keys of this site's own that are to be written.
     own: Changes,
     usage: Option<StoreUsage>,
@@ -202,7 +202,7 @@ impl Sites {
             offers: Offers::default(),
             digest: String::new(),
             reloaded: false,
-            told: None,
+            last_report: None,
             own: Changes::new(),
             usage: None,
             serving: false,
@@ -227,7 +227,7 @@ impl Sites {
         self.link == Link::Leads
     }
 
-    /// The site that leads; `None` if none does, or if this site cannot use the store.
+    /// The leader site; `None` if none does, or if this site cannot use the store.
     pub(super) fn leader(&self) -> Option<String> {
         self.leader.clone().filter(|_| self.cut_off().is_none())
     }
@@ -236,12 +236,10 @@ impl Sites {
     pub(super) fn passive(&self) -> Option<String> {
         match (&self.link, self.cut_off(), &self.leader) {
             (Link::Leads, ..) => None,
-            (Link::Alone { why }, ..) => {
-                Some(format!("the store that the sites share cannot be reached: {why}"))
-            }
+            (Link::Alone { why }, ..) => Some(format!("the shared store cannot be reached: {why}")),
             (Link::Follows, Some(why), _) => Some(why.to_owned()),
-            (Link::Follows, None, Some(leader)) => Some(format!("{leader} leads")),
-            (Link::Follows, None, None) => Some("no site leads yet".to_owned()),
+            (Link::Follows, None, Some(leader)) => Some(format!("{leader} is the leader")),
+            (Link::Follows, None, None) => Some("no site is the leader yet".to_owned()),
         }
     }
 
@@ -327,7 +325,7 @@ impl Sites {
         self.peers.reports.retain(|site, _| config.sites.contains(site));
         self.clocks.retain(&config.sites);
         self.unable.clear();
-        (self.offers, self.reloaded, self.told) = (Offers::of(setup), true, None);
+        (self.offers, self.reloaded, self.last_report) = (Offers::of(setup), true, None);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The way of an order from the site where it is given to the leader, and of its answer back.
+//! Forwards an order from the site where it is given to the leader, and returns the reply.
 //!
 //! An order on traffic that cannot reach the leader is applied locally and *owed*: it is stored, and handed over as a
 //! late order (`late`) once there is a leader.
@@ -119,7 +119,7 @@ impl Orders {
         !self.owed.is_empty()
     }
 
-    /// Takes in a change of an order or an answer in the store. `epoch`: that of the newest write of a leader.
+    /// Processes a change of an order or an answer in the store. `epoch`: that of the newest write of a leader.
     pub(super) fn note_mail(&mut self, key: String, text: Option<String>, epoch: u64) {
         if text.is_none() && self.asking.contains_key(&key) {
             self.taken.insert(key.clone(), epoch);
@@ -134,7 +134,7 @@ impl Orders {
         self.mail.clear();
     }
 
-    /// Returns the result of an order that was answered with [`OrderResult::Asked`].
+    /// Queues the result of an order that was answered with [`OrderResult::Asked`].
     pub(super) fn answer(&mut self, key: String, result: Result<String, String>) {
         self.answers.push((key, result));
     }

@@ -15,16 +15,16 @@ pub enum SharedEvent {
     Joined(BTreeMap<String, String>),
     /// Keys have changed since.
     Changed(Changes),
-    /// This site leads from now on. Every change before that was reported.
+    /// This site is now the leader. All earlier changes have been reported.
     Elected {
-        /// Higher than that of any leader before.
+        /// Higher than the epoch of any earlier leader.
         epoch: u64,
-        /// The leader before was an earlier process of this site, which is surely gone.
+        /// The leader before was an earlier process of this site, which is certainly gone.
         resumed: bool,
     },
-    /// This site leads no more, and the store takes nothing from it that only a leader may write.
+    /// This site is no longer the leader, and the store refuses its leader writes.
     Deposed(String),
-    /// Why the last write takes long; `None`: the trouble is over.
+    /// Why the last write is delayed; `None` clears the error.
     Trouble(Option<String>),
     /// The store cannot be reached.
     Away(String),
@@ -73,7 +73,7 @@ pub struct SharedWork {
     pub answers: Vec<(String, Result<String, String>)>,
 }
 
-/// The site that leads.
+/// The leader site.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Leader {
     /// Its name.

@@ -17,7 +17,7 @@ use crate::event::SitesEvent;
 use crate::trigger::TriggerState;
 use crate::{Daemon, Event, view};
 
-/// Most services, and most triggers, that a report lists.
+/// Maximum number of services, and of triggers, that a report lists.
 const LISTED_MAX: usize = 100;
 /// How often a report is sent that differs only in the number of the table or in the text of a reason.
 const DETAILS_EVERY: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ impl Daemon {
         let regions = config.regions.ids().filter_map(|region| {
             let state = &self.senses.regions[region];
             let known = state.known()?;
-            let wavers = self.senses.mends(config, region) || self.senses.may_be_deaf(region);
+            let wavers = self.senses.may_be_recovering(config, region) || self.senses.may_be_cut_off(region);
             let sure = state.measured() && state.unknown_since().is_none() && !wavers;
             let why = known.why.clone();
             Some((
@@ -73,10 +73,13 @@ impl Daemon {
         });
         let each = busy.take(LISTED_MAX);
         each.map(|(position, workflow)| {
-            let (state, words) = self.own_trigger_words(position, Mono::default());
+            let (state, words) = self.describe_own_triggers(position, Mono::default());
             // The time that is left would make each report a new one.
-            let words =
-                if state == "holding" { "it starts when its hold-down is over".to_owned() } else { words };
+            let words = if state == "holding" {
+                "the workflow starts when its hold-down is over".to_owned()
+            } else {
+                words
+            };
             (workflow.name.clone(), (state, words))
         })
         .collect()
@@ -97,7 +100,7 @@ impl Daemon {
         let is_lost = home.is_some_and(|region| self.view().turned(*region).health().is_bad());
         let is_blind = self.senses.self_check.blind().is_some();
         let has_others = sites.peers.reports.keys().any(|site| *site != sites.name);
-        // A process that takes over from another one may still have to give everything back.
+        // A successor process may still have to hand everything back to its predecessor.
         config.mode != Mode::Observe
             && !self.outbox.is_held()
             && sites.unreadable.is_empty()
@@ -140,7 +143,7 @@ impl Daemon {
         }
     }
 
-    pub(super) fn hear_clock(&mut self, site: &str, reading: Option<&str>, now: Now) {
+    pub(super) fn record_clock_reading(&mut self, site: &str, reading: Option<&str>, now: Now) {
         let Some((sites, reading)) = self.sites.as_mut().zip(reading.and_then(read)) else { return };
         if sites.clocks.hear(site, reading, now)
             && let Some(skew) = sites.skew_text(site)
@@ -159,18 +162,19 @@ impl Sites {
         }
         let mut own = std::mem::take(&mut self.own);
         let mut put = |kind: &str, value: String| own.push((format!("{kind}/{}", self.name), Some(value)));
-        if self.told.is_none() {
+        if self.last_report.is_none() {
             put("offers", text(&self.offers));
         }
         if let Some(reading) = self.clocks.publish(now) {
             put("clocks", text(&reading));
         }
-        let is_news = self.told.as_ref().is_none_or(|(told, at)| {
-            told.facts() != report.facts() || (*told != report && now.mono.since(*at) >= DETAILS_EVERY)
+        let is_news = self.last_report.as_ref().is_none_or(|(last_report, at)| {
+            last_report.facts() != report.facts()
+                || (*last_report != report && now.mono.since(*at) >= DETAILS_EVERY)
         });
         if is_news {
             put("sites", text(&report));
-            self.told = Some((report, now.mono));
+            self.last_report = Some((report, now.mono));
         }
         let head = served.unwrap_or_default();
         if !self.leads()

@@ -84,7 +84,7 @@ impl Sites {
         // Leaders of release 0.1 do not say what they can run.
         let is_idle = report.config != self.digest && !report.triggers.contains_key(workflow);
         (is_idle || self.leader_lacks(&trigger_name(workflow, name))).then(|| {
-            format!("{leader} leads, and its configuration does not start {workflow} for {name}: reload or stop that site")
+            format!("{leader} is the leader, and its configuration does not start {workflow} for {name}: reload or stop that site")
         })
     }
 
@@ -107,7 +107,7 @@ impl Sites {
         (absent.len() > spare).then(|| {
             let (name, needed) = (config.regions.name(region), config.evidence);
             format!(
-                "the loss of {name} would start nothing: {needed} sites outside it must agree, and too few are left (away or blind: {})",
+                "the loss of {name} would start nothing: {needed} sites outside it must agree, and too few are left (disconnected or blind: {})",
                 listed(&absent)
             )
         })
@@ -121,7 +121,7 @@ impl Sites {
         Some(format!("its clock is {} {direction} that of {}", show_span(span), self.name))
     }
 
-    /// The state of all sites. `own`: the present report of this one.
+    /// The state of all sites. `own`: the current report of this one.
     fn views(&self, config: &Config, own: &SiteReport) -> Vec<SiteView> {
         let leader = self.leader();
         let view = |name: &String| {
@@ -131,7 +131,7 @@ impl Sites {
             let same_config = report.is_none_or(|report| report.config == own.config);
             let mut differs = Vec::from_iter(self.skew_text(name));
             if !same_config {
-                differs.push("it has another configuration".to_owned());
+                differs.push("it has a different configuration".to_owned());
             }
             for (service, regions) in report.iter().flat_map(|report| &report.unable) {
                 differs.push(format!("it cannot follow the dial of {service} to {}", listed(regions)));

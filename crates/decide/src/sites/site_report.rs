@@ -30,10 +30,10 @@ pub struct SiteReport {
     /// The regions that it answers for its services, as text.
     #[serde(default)]
     pub answers: BTreeMap<String, String>,
-    /// The state of its workflows' triggers, as a word and a text; only the leader says so.
+    /// The state and description of its workflows' triggers. Only the leader reports them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub triggers: BTreeMap<String, (String, String)>,
-    /// Why workflows are held; only the leader says so.
+    /// Why workflows are held. Only the leader reports this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held: Vec<String>,
     /// Whether its release reads updated record sets from keys of their own.
@@ -65,6 +65,6 @@ pub struct Sighting {
     pub since: Timestamp,
     /// Reason for it.
     pub why: Why,
-    /// The site measures it at present, and its newest results do not contradict it.
+    /// The site measures it now, and its newest results do not contradict it.
     pub sure: bool,
 }

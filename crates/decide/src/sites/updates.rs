@@ -17,7 +17,7 @@ use crate::{Daemon, OrderResult};
 
 /// How much longer than a lease an update waits for a site. A site that has died counts as connected for one lease.
 const LEASE_MARGIN: Duration = Duration::from_secs(2);
-/// Most writes that are remembered for a site that lags.
+/// Maximum number of writes that are remembered for a site that lags.
 const SPREADING_MAX: usize = 4096;
 
 impl Daemon {
@@ -68,7 +68,7 @@ impl Sites {
         ledger.follow(updates, &|key| self.copy.text(StateKey::parse(key)));
     }
 
-    /// Notes that the leader's last write has made this many commits durable.
+    /// Records that the leader's last write has made this many commits durable.
     pub(super) fn note_written(&mut self, commits: u64, now: Mono) {
         let is_news = commits > self.spread.back().map_or(0, |write| write.commits);
         if let Some(head) = self.head().filter(|_| is_news) {

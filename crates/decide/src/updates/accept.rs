@@ -1,4 +1,4 @@
-//! Judges an update message, and commits the sets that it changes.
+//! Validates an update message, and commits the record sets that it changes.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,17 +16,17 @@ use super::stored::SetKey;
 use crate::Event;
 use crate::daemon::Daemon;
 
-/// The most that the updated sets of one zone may hold in the embedded store …
+/// Maximum size of the updated sets of one zone in the embedded store.
 const EMBEDDED_MAX: Capacity = Capacity { records: 2_000_000, octets: 1 << 30 };
-/// … and in etcd, whose default quota of 2 GiB also has to hold their history.
+/// Maximum size of the updated sets of one zone in etcd, whose default quota of 2 GiB must also hold their history.
 const SHARED_MAX: Capacity = Capacity { records: 200_000, octets: 64 << 20 };
 /// The longest value in etcd, which takes 1.5 MiB at once.
 const VALUE_OCTETS_MAX: usize = 1 << 20;
-/// Most commits that wait for the store.
+/// Maximum number of commits that wait for the store.
 const WAITING_MAX: usize = 1024;
-/// Most sets that one order gives back to the file, so that it does not delay flips.
+/// Maximum number of sets that one order resets, so that it does not delay flips.
 const RESET_MAX: usize = 20_000;
-/// Most sets in one commit of such an order. With the longest names they fit into one value.
+/// Maximum number of sets in one commit of such an order. With the longest names they fit into one value.
 const RESET_COMMIT_MAX: usize = 500;
 /// Versions that must fit after a serial that an update sets, before it is half the number space ahead of the file's.
 const SERIAL_ROOM: u32 = 1 << 24;
@@ -146,7 +146,7 @@ impl Daemon {
         if let Some(why) = refused(rules, apex, sender, &request, &types) {
             return Err(refusal(Rcode::REFUSED, why));
         }
-        // A library evaluates it, whose mistakes must not end the daemon.
+        // A bug in the library that evaluates the update must not crash the daemon.
         let changes = catch_unwind(AssertUnwindSafe(|| (self.setup.evaluate_update)(apex, &request, &known)));
         let changes =
             changes.unwrap_or(Err(Rcode::SERVFAIL)).map_err(|rcode| refusal(rcode, meaning(rcode)))?;
@@ -166,7 +166,7 @@ impl Daemon {
             image.file_sets(number, apex.as_wire()).iter().find_map(Rrset::serial).unwrap_or(serial);
         if let Some(wanted) = wanted.filter(|wanted| !wanted.plus(SERIAL_ROOM).is_newer_than(of_file)) {
             let why = format!(
-                "the serial {wanted} is so far ahead that {of_file} in the zone's file would count as newer: raise that first"
+                "the serial {wanted} is so far ahead that {of_file} in the zone's file would count as newer: raise the serial in the file first"
             );
             return Err(refusal(Rcode::REFUSED, why));
         }
@@ -202,7 +202,7 @@ impl Daemon {
         Ok(())
     }
 
-    /// Gives sets back to the zone's file: those of one name and type, of one name, or all.
+    /// Resets updated sets to the zone file: those of one name and type, of one name, or all.
     pub(crate) fn reset_updates(
         &mut self,
         zone: &str,
@@ -211,10 +211,11 @@ impl Daemon {
         owner: String,
         now: Now,
     ) -> Result<String, String> {
-        let parse = |text: &str| Name::parse(text).map_err(|why| format!("`{text}` is no name: {why}"));
+        let parse =
+            |text: &str| Name::parse(text).map_err(|why| format!("`{text}` is not a valid name: {why}"));
         let (apex, name) = (parse(zone)?, name.map(parse).transpose()?);
         let known = |text: &str| {
-            RecordType::parse(text.as_bytes()).ok_or_else(|| format!("`{text}` is no type of records"))
+            RecordType::parse(text.as_bytes()).ok_or_else(|| format!("`{text}` is not a record type"))
         };
         let rtype = rtype.map(known).transpose()?;
         let (format, image) = (self.format_for_updates()?, Arc::clone(self.image()));
@@ -356,7 +357,7 @@ impl Daemon {
         }
         Err(match draft.after.format {
             Format::KeyPerSet => {
-                "the sets that one message changes take at most 1 MiB as text: send several".to_owned()
+                "the sets that one message changes take at most 1 MiB as text: split the update into several messages".to_owned()
             }
             Format::OneValue => {
                 format!(
@@ -378,7 +379,7 @@ fn drop_needless_deletions(draft: &mut Draft<'_>) {
     }
 }
 
-/// Warnings about names that a wildcard service stops answering for, because a new name lies below them.
+/// Warnings about names that a wildcard service stops answering for, because a new name is below them.
 fn hidden_wildcards(draft: &Draft<'_>) -> Vec<Event> {
     let has_records =
         |name: &&Vec<u8>| draft.after.at(name).iter().any(|updated| !updated.set.records.is_empty());

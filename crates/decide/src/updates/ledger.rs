@@ -267,8 +267,8 @@ impl Ledger {
         }
     }
 
-    /// Drops the commits that are not stored, because this site has lost the lead. If the write under way has reached the
-    /// store, it arrives like one of another leader.
+    /// Drops the commits that are not stored, because this site has lost leadership. If the write under way has reached
+    /// the store, it arrives like one of another leader.
     pub fn abandon(&mut self) {
         (self.durable, self.writing, self.newest) = (self.accepted(), None, self.stored.clone());
         self.queue.clear();

@@ -26,7 +26,8 @@ pub use self::show::{conflicts, overridden, zone_text};
 pub(super) use self::stored::{ZoneHead, read_set};
 use super::sites::Sites;
 
-/// Most names that a conclusion compiles and signs itself, which takes a few milliseconds. More would delay a flip.
+/// Maximum number of names that a conclusion compiles and signs itself, which takes a few milliseconds. More would
+/// delay a flip.
 pub const INLINE_NAMES_MAX: usize = 64;
 
 /// Reads the updates among the keys and values of an embedded store, or of [`write_updates`].
@@ -63,7 +64,7 @@ pub struct Compiled {
 }
 
 impl Compiled {
-    /// The same files with these updates. The work depends on the names that differ.
+    /// The same zone files with these updates. The work depends on the names that differ.
     #[must_use]
     pub fn with_updates(&self, updates: &Updates, config: &Config) -> Self {
         let image = self.image.with_updates(updates);

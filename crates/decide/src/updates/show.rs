@@ -7,7 +7,7 @@ use pointsman_transfer::soa_with_serial;
 use pointsman_update::UpdatedSet;
 use pointsman_wire::{Name, RecordType, ShowName};
 
-/// Most sets of one zone that are named.
+/// Maximum number of sets of one zone that are named.
 const NAMED_MAX: usize = 10;
 
 /// A line for each updated set of a zone that is not served as it is stored.
@@ -47,8 +47,8 @@ pub fn overridden(image: &Image, zone: u16) -> Vec<String> {
     let each = sets.by_ref().take(NAMED_MAX).map(|(name, UpdatedSet { set, by, .. })| {
         let (name, rtype) = (ShowName(name), set.rtype);
         format!(
-            "{name} {rtype} is answered as an update {} has left it, not as the file says; \
-             `pointsman zone reset {apex} {name} {rtype}` takes what the file says",
+            "{name} {rtype} was changed by an update {}, and is not answered as the file says; \
+             `pointsman zone reset {apex} {name} {rtype}` restores the records of the file",
             if by.ends_with('.') { format!("with the key {by}") } else { format!("from {by}") }
         )
     });

@@ -46,7 +46,7 @@ struct ListedSet {
     records: Vec<String>,
     by: String,
     at: Timestamp,
-    /// The zone's file decides on this set again, whatever its own key says.
+    /// The set was reset to the zone file, regardless of its own key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     reset: bool,
 }
@@ -97,7 +97,7 @@ impl ZoneHead {
 
     /// The state key and the value.
     pub(super) fn entry(&self, apex: &[u8]) -> (String, Option<Value>) {
-        let value = serde_json::to_value(self).expect("names and records are texts");
+        let value = serde_json::to_value(self).expect("names and records are strings");
         (StateKey::Update(&ShowName(apex).to_string()).to_string(), Some(value))
     }
 }

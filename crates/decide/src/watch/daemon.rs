@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
 use pointsman_workflow::{Cause, Receipt, Refusal, Wish};
 
-use super::{TOLD_AFTER, Watch};
+use super::{NOTIFY_BLOCKED_AFTER, Watch};
 use crate::admit::Initiator;
 use crate::command::command;
 use crate::daemon::Daemon;
@@ -30,7 +30,7 @@ enum TriggerForecast {
 
 /// How long a forecast is reused. Thousands of triggers may wait for one region, and what a forecast depends on
 /// seldom changes.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const FORECAST_EVERY: Duration = Duration::from_secs(1);
 
 impl Daemon {
     /// The triggers of one workflow.
@@ -40,7 +40,7 @@ impl Daemon {
         &self.triggers.watches[first..after]
     }
 
-    /// The names of the triggers that have not started their workflow for the present turn of their region.
+    /// The names of the triggers that have not started their workflow for the current turn of their region.
     pub(crate) fn waiting_triggers(&self) -> impl Iterator<Item = String> {
         self.triggers.watches.iter().filter(|watch| watch.state.waits()).filter_map(|watch| {
             let (workflow, region) = watch.names(&self.setup);
@@ -51,20 +51,21 @@ impl Daemon {
 
     /// Steps all triggers and starts the workflows that are due. Returns whether a trigger has begun or ceased to
     /// wait.
-    pub(crate) fn pull_triggers(&mut self, now: Now) -> bool {
+    pub(crate) fn evaluate_triggers(&mut self, now: Now) -> bool {
         let mut others_wait = false;
         let setup = Arc::clone(&self.setup);
         for position in 0..self.triggers.watches.len() {
             let before = self.triggers.watches[position].state.clone();
             let trigger = self.triggers.watches[position].trigger(&setup);
-            // Sites that share a store do not vouch for a region whose newest results contradict its known health.
+            // With a shared store, each site's report already excludes a region whose newest results contradict its
+            // known health.
             let wavers = self.sites.is_none()
-                && (self.senses.mends(&setup.config, trigger.region)
-                    || self.senses.may_be_deaf(trigger.region));
+                && (self.senses.may_be_recovering(&setup.config, trigger.region)
+                    || self.senses.may_be_cut_off(trigger.region));
             let region = self.view().turned(trigger.region).clone();
             let due = self.triggers.watches[position].state.step(trigger, &region, wavers, now.mono);
             if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
-                // The site that leads starts it, and says what prevents that.
+                // The leader starts the workflow, and reports what prevents it.
                 others_wait |= self.triggers.watches[position].state.waits() != before.waits();
                 continue;
             }
@@ -73,7 +74,7 @@ impl Daemon {
             {
                 self.triggers.watches[position].state.block(why);
             }
-            let may_start = self.look_ahead(position, due.is_some(), now);
+            let may_start = self.update_forecast(position, due.is_some(), now);
             if let Some(occasion) =
                 due.filter(|_| may_start && self.triggers.watches[position].starting.is_none())
             {
@@ -89,40 +90,40 @@ impl Daemon {
             let watch = &self.triggers.watches[position];
             others_wait |= watch.state.waits() != before.waits();
             if watch.state != before {
-                let (state, mut words) = self.watch_words(watch, now.mono);
+                let (state, mut words) = self.describe_watch(watch, now.mono);
                 if words.is_empty() && self.watches_of(watch.workflow).len() > 1 {
-                    words = self.health_words(trigger.region);
+                    words = self.describe_health(trigger.region);
                 }
                 let workflow = setup.workflows[watch.workflow].name.clone();
                 self.events.push(Event::Trigger { workflow, state, words });
             }
-            self.tell_of(position, now);
+            self.notify_blocked(position, now);
         }
         others_wait
     }
 
     /// Makes the forecast for a trigger, so that operators learn before its hold-down is over what will prevent the
     /// start. Returns whether the workflow may start.
-    fn look_ahead(&mut self, position: usize, is_due: bool, now: Now) -> bool {
+    fn update_forecast(&mut self, position: usize, is_due: bool, now: Now) -> bool {
         let watch = &mut self.triggers.watches[position];
         let Some(turn) = watch.state.turn() else {
             (watch.asks, watch.not_before) = (false, None);
             return true;
         };
-        if let Some((looked, at, may_start)) = watch.looked
-            && looked == turn
+        if let Some((last_forecast, at, may_start)) = watch.last_forecast
+            && last_forecast == turn
             && !is_due
-            && now.mono.since(at) < LOOK_EVERY
+            && now.mono.since(at) < FORECAST_EVERY
         {
             return may_start;
         }
-        let outlook = self.outlook(&self.triggers.watches[position], turn, now);
+        let forecast = self.forecast(&self.triggers.watches[position], turn, now);
         let watch = &mut self.triggers.watches[position];
-        let may_start = matches!(outlook, TriggerForecast::Starts);
-        watch.looked = Some((turn, now.mono, may_start));
+        let may_start = matches!(forecast, TriggerForecast::Starts);
+        watch.last_forecast = Some((turn, now.mono, may_start));
         watch.not_before = None;
-        let asked = std::mem::replace(&mut watch.asks, matches!(outlook, TriggerForecast::Asks(_)));
-        match outlook {
+        let asked = std::mem::replace(&mut watch.asks, matches!(forecast, TriggerForecast::Asks(_)));
+        match forecast {
             TriggerForecast::Starts => {
                 if asked || matches!(watch.state, TriggerState::Left { .. }) {
                     watch.state.hold(now.mono);
@@ -141,11 +142,11 @@ impl Daemon {
         may_start
     }
 
-    fn outlook(&self, watch: &Watch, turn: u64, now: Now) -> TriggerForecast {
+    fn forecast(&self, watch: &Watch, turn: u64, now: Now) -> TriggerForecast {
         let (setup, config) = (&self.setup, &self.setup.config);
         let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
         let (region, name) = (self.view().turned(trigger.region), config.regions.name(trigger.region));
-        // No question is asked about a workflow that has already started, by itself or by an operator.
+        // No question is asked about a workflow that has already started, automatically or by an operator.
         let ran = self.engine.ran(&workflow.name, name);
         if turn == 0
             || ran.is_some_and(|ran| ran >= turn)
@@ -182,44 +183,47 @@ impl Daemon {
         let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
         let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
         let run = command(&run, &format!("{from} is {health}"), now.wall);
-        TriggerForecast::Asks(format!("{why}{}; if it shall move: `{run}`", String::from_iter(against)))
+        TriggerForecast::Asks(format!("{why}{}; to move anyway: `{run}`", String::from_iter(against)))
     }
 
-    /// Tells the channels that a blocked start waits for an operator: at once if only an operator can decide, else
-    /// after [`TOLD_AFTER`]. Also tells them when that is over.
-    fn tell_of(&mut self, position: usize, now: Now) {
+    /// Notifies the channels that a start is blocked: at once if only an operator can decide, otherwise after
+    /// [`NOTIFY_BLOCKED_AFTER`]. Also notifies them when the block ends.
+    fn notify_blocked(&mut self, position: usize, now: Now) {
         let watch = &mut self.triggers.watches[position];
         let blocked = match watch.state {
             TriggerState::Blocked { occasion: 1.., .. } => *watch.blocked.get_or_insert(now.mono),
             TriggerState::Holding { .. } => return,
-            _ if watch.told.is_none() => return,
+            _ if watch.notified_as.is_none() => return,
             _ => Mono::default(),
         };
         let is_over = !matches!(watch.state, TriggerState::Blocked { .. });
-        if !is_over && (watch.told.is_some() || !(watch.asks || now.mono.since(blocked) >= TOLD_AFTER)) {
+        if !is_over
+            && (watch.notified_as.is_some()
+                || !(watch.asks || now.mono.since(blocked) >= NOTIFY_BLOCKED_AFTER))
+        {
             return;
         }
         let (watch, config) = (&self.triggers.watches[position], &self.setup.config);
-        let (state, words) = self.watch_words(watch, now.mono);
+        let (state, words) = self.describe_watch(watch, now.mono);
         let workflow = &self.setup.workflows[watch.workflow].name;
         let region = config.regions.name(watch.trigger(&self.setup).region);
-        let about = watch.told.clone().unwrap_or_else(|| {
+        let about = watch.notified_as.clone().unwrap_or_else(|| {
             format!("{workflow}-{}-{}", watch.state.turn().unwrap_or_default(), region.replace('-', "_"))
         });
         let message = match is_over {
             true if words.is_empty() => {
-                let words = self.health_words(watch.trigger(&self.setup).region);
-                format!("{workflow} waits for nobody any more: {words}")
+                let words = self.describe_health(watch.trigger(&self.setup).region);
+                format!("{workflow} is no longer blocked: {words}")
             }
-            true => format!("{workflow} waits for nobody any more: {words}"),
-            false => format!("{workflow} does not start by itself: {words}"),
+            true => format!("{workflow} is no longer blocked: {words}"),
+            false => format!("{workflow} cannot start automatically: {words}"),
         };
         self.notices.tell(&about, &state, &message, is_over);
         let watch = &mut self.triggers.watches[position];
-        (watch.told, watch.blocked) = (Some(about).filter(|_| !is_over), None);
+        (watch.notified_as, watch.blocked) = (Some(about).filter(|_| !is_over), None);
     }
 
-    fn health_words(&self, region: RegionId) -> String {
+    fn describe_health(&self, region: RegionId) -> String {
         let health = self.view().turned(region).known_health().unwrap_or(Health::Unknown);
         format!("{} is {health}", self.setup.config.regions.name(region))
     }
@@ -242,11 +246,11 @@ impl Daemon {
         let ends = self.view().ends(workflow, Wish::of(trigger), &fresh).map_err(unfit)?;
         let plan = self.informed(workflow.plan(&setup.config, ends).map_err(|why| unfit(why.to_string()))?);
         let objections = self.view().admit(&plan, Initiator::Trigger(workflow, trigger, ends), now);
-        // The engine refuses a busy workflow itself, and tells the execution that is in the way.
+        // The engine refuses a busy workflow itself, and names the execution that is in the way.
         if let Some(first) = objections.into_iter().next().filter(|first| first.kind != Obstacle::Busy) {
             return Err(Refusal::Unfit(first.why));
         }
-        let known = region.known().expect("a region that turned is known");
+        let known = region.known().expect("a region that has flipped has a known health");
         let cause = Cause::Flip {
             region: name.to_string(),
             health: known.health,

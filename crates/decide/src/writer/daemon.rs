@@ -33,7 +33,7 @@ impl Role {
 }
 
 impl Daemon {
-    /// Takes in the promotions since the last conclusion.
+    /// Processes the promotions since the last conclusion.
     pub(crate) fn note_promotions(&mut self, now: Now) {
         for (cluster, region) in std::mem::take(&mut self.writers.promoted) {
             self.note_writer(&cluster, &region, now);
@@ -41,8 +41,8 @@ impl Daemon {
         }
     }
 
-    /// Notes where the writer of a cluster is, if exactly one server writes. `began`: when its newest round began.
-    pub(crate) fn look_for_writer(&mut self, cluster: ClusterId, began: Mono, now: Now) {
+    /// Records where the writer of a cluster is, if exactly one server writes. `began`: when its newest round began.
+    pub(crate) fn locate_writer(&mut self, cluster: ClusterId, began: Mono, now: Now) {
         let name = &**self.setup.config.clusters.name(cluster);
         // A round that began before a promotion may still show the old writer.
         if self.writers.unasked.get(name).is_some_and(|promoted| began < *promoted) {
@@ -59,7 +59,7 @@ impl Daemon {
         }
     }
 
-    /// Notes that the writer of a cluster is in this region.
+    /// Records that the writer of a cluster is in this region.
     pub(crate) fn note_writer(&mut self, cluster: &str, region: &str, now: Now) {
         let known = self.writers.known.get(cluster);
         if known.is_some_and(|known| known.region == region) {
@@ -74,12 +74,12 @@ impl Daemon {
     }
 
     /// Ends the cooldown of a region; returns whether there was one.
-    pub(crate) fn forget_leaving(&mut self, region: RegionId, now: Timestamp) -> bool {
+    pub(crate) fn end_cooldown(&mut self, region: RegionId, now: Timestamp) -> bool {
         let name = self.setup.config.regions.name(region).clone();
         let triggers = self.setup.config.workflows.iter().flat_map(|use_| &use_.when);
         let cooldown = triggers.map(|trigger| trigger.cooldown).max().unwrap_or_default();
         let mut left: Vec<Timestamp> = Vec::new();
-        for (service, at) in self.traffic.forget_leaving(&name) {
+        for (service, at) in self.traffic.end_cooldown(&name) {
             self.keep_service(service);
             left.push(at);
         }

@@ -61,12 +61,12 @@ impl Primary {
         let daemon = daemon(setup, 1, &BTreeMap::new());
         let (table, store, events) = (Arc::new(empty()), BTreeMap::new(), Vec::new());
         let mut primary = Self { daemon, table, store, epoch: 1, now, events };
-        primary.go_on();
+        primary.advance();
         primary
     }
 
     /// Concludes, and stores what must be written.
-    fn go_on(&mut self) {
+    fn advance(&mut self) {
         self.now = self.now.after(Duration::from_secs(2));
         if let Some(table) = self.daemon.conclude(self.now).publish {
             self.table = table;
@@ -88,17 +88,17 @@ impl Primary {
     fn reload(&mut self, setup: impl FnOnce(&Setup) -> Arc<Setup>) {
         let setup = setup(self.daemon.setup());
         self.daemon.reconfigure(setup, String::new());
-        self.go_on();
+        self.advance();
     }
 
     fn restart(&mut self, setup: Arc<Setup>, in_order: bool) {
         if in_order {
             self.daemon.stop();
-            self.go_on();
+            self.advance();
         }
         self.epoch += 1;
         self.daemon = daemon(setup, self.epoch, &self.store);
-        self.go_on();
+        self.advance();
     }
 
     /// Takes a region out of service, or lets it back.
@@ -111,15 +111,15 @@ impl Primary {
         };
         let order = Order { owner: "a test".to_owned(), reason: "a test".to_owned(), what };
         self.daemon.order(order, self.now).unwrap();
-        self.go_on();
-        self.go_on();
+        self.advance();
+        self.advance();
     }
 
     fn probe(&mut self, finding: Finding) {
         let check = self.daemon.setup().config.checks.ids().next().unwrap();
         let sample = Sample { check, finding, took: Duration::ZERO, heard: true, dated: false };
         self.daemon.sample(&sample, self.now);
-        self.go_on();
+        self.advance();
     }
 
     fn zone(&self) -> &ZoneState {
@@ -176,7 +176,7 @@ fn names_stay_in_the_zone_when_all_regions_are_down() {
 
 /// Clients get a TTL that changes with each probe; secondaries get a new version for each flip, and for nothing else.
 #[test]
-fn only_another_answer_is_another_version() {
+fn only_a_changed_answer_creates_a_version() {
     let mut primary = Primary::start(setup(COUNTED, "serve_all", 1, "a", None));
     let pass = || Finding::Pass("connected".to_owned());
     (0..5).for_each(|_| primary.probe(pass()));
@@ -236,7 +236,7 @@ impl Secondary {
 /// counted at times and then not again. Every secondary that gets a difference must end up with the newest version. A
 /// zone that counts is always fetched.
 #[test]
-fn no_difference_starts_from_what_somebody_else_has() {
+fn incremental_transfers_always_yield_the_newest_version() {
     let mut rng = Rng::with_seed(5);
     let mut differences = 0;
     for _ in 0..40 {
@@ -285,7 +285,7 @@ fn no_difference_starts_from_what_somebody_else_has() {
 
 /// A forgotten serial is reported, even if the file was edited while no daemon ran.
 #[test]
-fn an_old_serial_for_new_contents_is_complained_of() {
+fn an_old_serial_for_new_contents_is_reported() {
     let version = |serial, hosts: &str| setup(KEPT, "servfail", serial, hosts, None);
     let mut primary = Primary::start(version(5, "a"));
     assert!(primary.problems().is_empty());

@@ -1,9 +1,10 @@
 //! Versions of a zone that the sites count together.
 //!
-//! Each site has the zone's records from its own files and from its own answers, so they can differ for a while: one site
-//! was reloaded before the others, or sees a region otherwise. The site that leads counts a version for the records that
-//! it has itself, and writes its serial with a digest of them. Every site, the leader included, publishes that version
-//! once it has the same records. Until then nobody may fetch the zone there, so that a serial never has two contents.
+//! Each site has the zone's records from its own files and from its own answers, so they can differ for a while: one
+//! site was reloaded before the others, or sees a different health for a region. The leader site counts a version for
+//! the records that it has itself, and writes its serial with a digest of them. Every site, the leader included,
+//! publishes that version once it has the same records. Until then nobody may fetch the zone there, so that a serial
+//! never has two contents.
 //!
 //! Dynamic updates are the same at all sites, and get their serials from the same leader when they are accepted. So the
 //! digest leaves them out, and a site publishes the newer one of the two serials. An update then needs no second write.

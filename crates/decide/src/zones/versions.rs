@@ -9,12 +9,12 @@ use pointsman_transfer::{Serial, ZoneState, difference, digest as sum, soa_with_
 
 use super::together::SharedVersion;
 use super::{
-    Count, Life, Pending, SERIALS_RESERVED, ToldVersions, change_counts, extended, next_serial, serial_of,
-    stale, told, whole,
+    Count, Pending, PublishedVersions, SERIALS_RESERVED, VersionedZone, change_counts, extended, next_serial,
+    serial_of, stale, version_event, whole,
 };
 use crate::event::Event;
 
-impl Life {
+impl VersionedZone {
     /// Whether there is anything to fetch: a vacant zone has no SOA record.
     pub(super) fn has_version(&self) -> bool {
         !self.state.soa.is_empty()
@@ -25,18 +25,18 @@ impl Life {
     }
 
     /// Makes a new version if something has changed; returns whether it did. `shared`: the version that the sites
-    /// share; `anew`: whether it has changed.
+    /// share; `shared_has_changed`: whether it has changed.
     pub(super) fn settle(
         &mut self,
         image: &Image,
         given: &dyn Fn(ServiceId) -> Option<(Answers, u32)>,
         shared: Option<SharedVersion>,
-        anew: bool,
+        shared_has_changed: bool,
         now: Now,
         events: &mut Vec<Event>,
     ) -> bool {
         let Some(number) = image.zone(self.state.name.as_wire()) else { return false };
-        if self.pending.is_none() && !self.follows_services() && !anew {
+        if self.pending.is_none() && !self.follows_services() && !shared_has_changed {
             return false;
         }
         let dynamic = match self.follows_services() {
@@ -54,24 +54,24 @@ impl Life {
     /// Makes the next version under the serial of the file.
     pub(super) fn follow(&mut self, pending: Option<Pending>, events: &mut Vec<Event>) -> bool {
         let Some(Pending { change, soa, digest, new, by_update, .. }) = pending else { return false };
-        let (old, before) = (Arc::clone(&self.state), self.told);
+        let (old, before) = (Arc::clone(&self.state), self.published);
         let serial = serial_of(&soa).unwrap_or_default();
         let digest = if digest == 0 || old.rules.allow.is_empty() { 0 } else { whole(digest, &soa, &[]) };
         let ceiling = if serial.is_newer_than(before.ceiling) { serial } else { before.ceiling };
         if new {
             if (before.serial, before.digest) != (serial, digest) {
-                self.told = ToldVersions { serial, ceiling, digest, sealed: false };
+                self.published = PublishedVersions { serial, ceiling, digest, sealed: false };
                 let is_stale = before.digest != 0 && !serial.is_newer_than(before.serial);
                 if is_stale && digest != 0 {
                     let problem = Some(stale(serial, before.serial));
-                    events.push(told(&self.state, Some(before.serial), None, problem, false));
+                    events.push(version_event(&self.state, Some(before.serial), None, problem, false));
                 }
             }
             return true;
         }
         if soa == old.soa && change == Change::None {
-            // Only the right to fetch the zone may have changed.
-            self.told.digest = digest;
+            // Only the permission to fetch the zone may have changed.
+            self.published.digest = digest;
             return digest != before.digest;
         }
         let state = Arc::make_mut(&mut self.state);
@@ -80,15 +80,16 @@ impl Life {
             takes_updates: state.takes_updates,
             ..ZoneState::new(state.name.clone(), Arc::clone(&state.rules), soa)
         };
-        self.told = ToldVersions { serial, ceiling, digest, sealed: serial.is_newer_than(before.ceiling) };
+        self.published =
+            PublishedVersions { serial, ceiling, digest, sealed: serial.is_newer_than(before.ceiling) };
         let records = change_counts(&change);
         // A difference starts from the records that all servers have under the old serial (RFC 1995 §4).
-        if before.sealed && self.told.sealed {
+        if before.sealed && self.published.sealed {
             state.history = Arc::new(extended(&old, state, change));
         }
         let is_stale = digest != 0 && !serial.is_newer_than(old.serial);
         let problem = is_stale.then(|| stale(serial, old.serial));
-        events.push(told(state, Some(old.serial), records, problem, by_update));
+        events.push(version_event(state, Some(old.serial), records, problem, by_update));
         true
     }
 
@@ -100,7 +101,7 @@ impl Life {
         now: Now,
         events: &mut Vec<Event>,
     ) -> bool {
-        let (old, mut next) = (Arc::clone(&self.state), self.told);
+        let (old, mut next) = (Arc::clone(&self.state), self.published);
         let wanted = pending.as_ref().and_then(|pending| serial_of(&pending.soa)).unwrap_or(old.serial);
         let policy = self.policy;
         let next_after = |serial: Serial| next_serial(policy, wanted, serial, now);
@@ -113,8 +114,8 @@ impl Life {
             }
             (next.digest, next.sealed) = (digest, false);
             next.ceiling = next.serial.plus(SERIALS_RESERVED);
-            self.tell(next, &soa, dynamic);
-            events.push(told(&self.state, None, None, None, false));
+            self.publish(next, &soa, dynamic);
+            events.push(version_event(&self.state, None, None, None, false));
             return true;
         }
         let (mut deleted, mut added) = difference(&old.dynamic, &dynamic);
@@ -146,21 +147,21 @@ impl Life {
             Some(pending) => whole(pending.digest, &soa, &dynamic),
             None => next.digest.wrapping_add(sum(&added)).wrapping_sub(sum(&deleted)),
         };
-        self.tell(next, &soa, dynamic);
+        self.publish(next, &soa, dynamic);
         let change = if is_whole { Change::Whole } else { Change::Records { deleted, added } };
         let records = change_counts(&change);
         let history = extended(&old, &self.state, change);
         Arc::make_mut(&mut self.state).history = Arc::new(history);
         let by_update = pending.is_some_and(|pending| pending.by_update);
-        events.push(told(&self.state, Some(old.serial), records, None, by_update));
+        events.push(version_event(&self.state, Some(old.serial), records, None, by_update));
         true
     }
 
-    pub(super) fn tell(&mut self, told: ToldVersions, soa: &[u8], dynamic: Vec<u8>) {
-        self.told = told;
+    pub(super) fn publish(&mut self, published: PublishedVersions, soa: &[u8], dynamic: Vec<u8>) {
+        self.published = published;
         let state = Arc::make_mut(&mut self.state);
-        state.serial = told.serial;
-        state.soa = soa_with_serial(soa, told.serial);
+        state.serial = published.serial;
+        state.soa = soa_with_serial(soa, published.serial);
         state.dynamic = Arc::new(dynamic);
         state.history = Arc::default();
     }

@@ -100,9 +100,9 @@ impl Attempt {
 
     pub fn run(mut self, world: &mut World) -> End {
         let DatabaseOp { role, region, promoted, writer_log, .. } = &self.op;
-        tell!(world, "{} {}: {:?} {role:?} in {region}{}", self.key, self.token, self.act, world.cluster);
+        trace!(world, "{} {}: {:?} {role:?} in {region}{}", self.key, self.token, self.act, world.cluster);
         let log = writer_log.as_ref().map(|log| (log.timeline, log.last().position, log.was_rewound()));
-        tell!(world, "  last promotion {promoted:?}, writer's timeline, position, rewound: {log:?}");
+        trace!(world, "  last promotion {promoted:?}, writer's timeline, position, rewound: {log:?}");
         self.observe(world, true);
         self.has_shut_out = !promotion::shut_out(&self.snapshot, &self.request()).is_empty();
         let end = self.converge(world).unwrap_or_else(|end| end);
@@ -116,7 +116,7 @@ impl Attempt {
     fn converge(&mut self, world: &mut World) -> Result<End, End> {
         loop {
             let verdict = promotion::assess(&self.snapshot, &self.request());
-            tell!(world, "  {verdict:?}");
+            trace!(world, "  {verdict:?}");
             world.reach(kind(&verdict));
             let awaited = match verdict {
                 Verdict::Go(plan) | Verdict::Already(plan) => {
@@ -186,7 +186,8 @@ impl Attempt {
         self.sight = sight;
     }
 
-    /// Notes whether messages have arrived from a sender that does not answer, since the stage first looked.
+    /// Records whether messages have arrived from a sender that does not answer, since the stage first observed the
+    /// standby.
     fn compare_pulses(&mut self, world: &mut World) {
         let now = world.cluster.now;
         for (node, observed) in self.op.nodes.iter().zip(&mut self.snapshot.servers) {
@@ -236,7 +237,7 @@ impl Attempt {
         let holds_locks =
             before.servers.iter().zip(&self.sight.servers).all(|(was, is)| was.starts == is.starts);
         if let (Ok(id), true) = (promotion::give_back(&self.snapshot, &self.request()), holds_locks) {
-            tell!(world, "  gives the role back to s{}", self.server(id));
+            trace!(world, "  gives the role back to s{}", self.server(id));
             self.check_give_back(world, self.server(id));
             let _ = self.let_applications_in(world, id, None, promotion::Notes::default());
         }

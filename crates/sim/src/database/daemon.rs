@@ -41,7 +41,7 @@ pub(super) struct Daemon {
 #[derive(Clone, Default)]
 pub(super) struct Memory {
     pub log: Option<WriterLog>,
-    /// The same in terms of the truth. Only the checks use it.
+    /// What the probes have shown, as ground truth. Only the checks use it.
     pub witnessed: Witnessed,
 }
 

@@ -1,4 +1,4 @@
-//! What a seed lets happen: the work of applications, the daemon and operators, and faults.
+//! The events of a seed: the work of applications, the daemon and operators, and faults.
 
 use super::World;
 use super::attempt::End;
@@ -83,7 +83,7 @@ impl World {
         }) else {
             return;
         };
-        tell!(self, "{fault:?} at s{at}");
+        trace!(self, "{fault:?} at s{at}");
         self.inflict(fault, at);
         self.cluster.run_guards();
     }
@@ -150,7 +150,7 @@ impl World {
 
     /// Ends the faults of one server and its region.
     pub fn heal(&mut self, at: usize) {
-        tell!(self, "s{at} and the network of its region are repaired");
+        trace!(self, "s{at} and the network of its region are repaired");
         let server = &mut self.cluster.servers[at];
         (server.is_congested, server.is_paused, server.is_filtered) = (false, false, false);
         server.privileged = None;
@@ -178,7 +178,11 @@ impl World {
             }
             let common = server.log.common_entries(source);
             let copy = self.rng.bool().then(|| source.clone());
-            tell!(self, "s{at} follows s{writer} after a {}", if copy.is_some() { "copy" } else { "rewind" });
+            trace!(
+                self,
+                "s{at} follows s{writer} after a {}",
+                if copy.is_some() { "copy" } else { "rewind" }
+            );
             let server = &mut self.cluster.servers[at];
             server.truncate(common);
             server.log = copy.unwrap_or_else(|| server.log.clone());
@@ -192,12 +196,12 @@ impl World {
     /// Starts the daemon, or starts, continues, approves or cancels an execution.
     fn operate(&mut self) {
         if !self.daemon.is_running {
-            tell!(self, "the daemon starts");
+            trace!(self, "the daemon starts");
             self.daemon.is_running = true;
             self.probe();
         }
         if self.daemon.execution.is_some() && self.rng.u32(..3) == 0 {
-            tell!(self, "the execution is cancelled");
+            trace!(self, "the execution is cancelled");
             self.daemon.execution = None;
         }
         if self.daemon.execution.is_none() {

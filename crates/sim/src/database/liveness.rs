@@ -15,12 +15,12 @@ const CALLS_MAX: u32 = 5;
 impl World {
     fn copy(&self, purpose: &str) -> Self {
         let mut copy = Self { interference: 0, reached: [].into(), ..self.clone() };
-        tell!(copy, "from here on without faults: {purpose}");
+        trace!(copy, "from here on without faults: {purpose}");
         copy.daemon.execution = None;
         copy
     }
 
-    /// Takes over the violation and the story of a copy, if it has failed.
+    /// Adopts the violation and the story of a copy, if it has failed.
     fn judge(&mut self, mut copy: Self, has_succeeded: bool, what: &'static str) {
         self.reach(what);
         if !has_succeeded {
@@ -104,7 +104,7 @@ impl World {
         let mut inspection = Attempt::new(&mut copy, op, Act::Observe, String::new(), Vec::new());
         inspection.observe(&mut copy, true);
         let findings = promotion::readiness(&inspection.snapshot, &inspection.snapshot, &inspection.op);
-        tell!(copy, "{findings:?}");
+        trace!(copy, "{findings:?}");
         let name = format!("r{region}");
         let stops = |finding: &Finding| finding.stops && finding.to.as_ref().is_none_or(|to| *to == name);
         let is_ready = !findings.iter().any(stops);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use pointsman_cluster::GtidSet;
 use pointsman_promotion::Record;
 
-/// Most servers of a cluster.
+/// Maximum number of servers of a cluster.
 pub(super) const SERVERS_MAX: usize = 7;
 
 /// A set of acknowledged commits, with one bit for each.

@@ -15,7 +15,7 @@
 //! comment that begins with "Unknowable" says what is exempt. Patroni is not modelled.
 
 /// Adds a line to the story. The arguments are evaluated only if a story is kept.
-macro_rules! tell {
+macro_rules! trace {
     ($world:expr, $($text:tt)*) => {
         if $world.story.is_some() && $world.violation.is_none() {
             let line = format!("{:>4} s  {}", $world.cluster.now, format_args!($($text)*));
@@ -104,8 +104,8 @@ impl World {
         };
         let (product, guards) = (world.cluster.product, world.cluster.has_guards);
         let (policy, lag) = (world.daemon.op.unreachable_writer, world.daemon.op.maximum_lag);
-        tell!(world, "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}");
-        tell!(world, "{}", world.cluster);
+        trace!(world, "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}");
+        trace!(world, "{}", world.cluster);
         world
     }
 
@@ -113,10 +113,10 @@ impl World {
         *self.reached.entry(what).or_default() += 1;
     }
 
-    /// Notes that a rule is broken, and ends the story.
+    /// Records that a rule is broken, and ends the story.
     fn violate(&mut self, what: String) {
         if self.violation.is_none() {
-            tell!(self, "VIOLATION: {what}{}", self.cluster);
+            trace!(self, "VIOLATION: {what}{}", self.cluster);
             self.violation = Some(what);
         }
     }

@@ -42,7 +42,7 @@ impl Attempt {
 
     /// Unknowable: PostgreSQL does not show that two logs differ under one timeline number. An observer learns it only by
     /// seeing the writer's position go backwards, or by finding a primary at each of the two.
-    fn looks_alike(&self, world: &World, server: usize, other: usize) -> bool {
+    fn is_indistinguishable(&self, world: &World, server: usize, other: usize) -> bool {
         let [server, other] = [server, other].map(|at| &world.cluster.servers[at]);
         server.product == Product::Postgres && server.log.is_overwritten_in(&other.log)
     }
@@ -59,7 +59,7 @@ impl Attempt {
         self.sight.servers[server].promotion < promotion || (is_earlier && replayed < promotion)
     }
 
-    /// Notes the commits of reachable servers whose loss an operator has accepted, with at least their amount.
+    /// Records the commits of reachable servers whose loss an operator has accepted, with at least their amount.
     fn note_given_up(&self, world: &mut World, candidate: usize) {
         // Twice, because a question may name only what a standby has beyond another server that it names.
         for hazard in self.approved.iter().chain(&self.approved) {
@@ -67,7 +67,7 @@ impl Attempt {
             let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else { continue };
             let lacked = self.lacked(world, at, candidate) & !world.truth.given_up;
             if by.is_none_or(|by| by >= world.truth.size(lacked))
-                || self.looks_alike(world, at, candidate)
+                || self.is_indistinguishable(world, at, candidate)
                 || world.cluster.all().any(|other| shares_gtids(world, at, other))
             {
                 world.truth.given_up |= lacked;
@@ -89,7 +89,7 @@ impl Attempt {
         let is_unknowable = !own.is_primary()
             && !was_rewound
             && own.log.end().position <= world.cluster.servers[candidate].log.end().position
-            && self.looks_alike(world, server, candidate);
+            && self.is_indistinguishable(world, server, candidate);
         let has_changed = world.cluster.all().any(|at| self.has_changed(world, at));
         if lacked != 0 && !has_changed && !self.is_replaced(world, server, candidate) && !is_unknowable {
             let rule = if self.sight.writer == Some(server) { "rule 3, 4" } else { "rule 3" };
@@ -165,7 +165,7 @@ impl Attempt {
         }
         if !seen.answers {
             self.check_consent(world, writer, seen);
-            if self.sight.witnessed.is_rewound || !self.looks_alike(world, writer, candidate) {
+            if self.sight.witnessed.is_rewound || !self.is_indistinguishable(world, writer, candidate) {
                 // Unknowable: what privileged clients commit at a closed server, which probes do not take for a writer.
                 self.check_loss(
                     world,
@@ -259,7 +259,7 @@ impl Attempt {
         if lacked != 0
             && !self.has_changed(world, at)
             && !self.has_changed(world, writer)
-            && !self.looks_alike(world, at, writer)
+            && !self.is_indistinguishable(world, at, writer)
         {
             let lacked = numbers(lacked);
             world.violate(format!(

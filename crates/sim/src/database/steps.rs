@@ -45,7 +45,7 @@ impl Attempt {
                 let cut = against.as_ref().or(self.took_over.as_ref());
                 if let (Some(cut), Ok(at)) = (cut, self.session(world, *server)) {
                     let counted = self.count(world, *server, cut);
-                    tell!(world, "  s{at}: {counted:?}");
+                    trace!(world, "  s{at}: {counted:?}");
                     self.check_count(world, plan, at, counted);
                     if counted.is_nothing() {
                         self.follow(world, plan, *server);
@@ -68,7 +68,7 @@ impl Attempt {
     }
 
     /// Observes one server again.
-    fn look(&mut self, world: &World, id: ServerId) {
+    fn observe_server(&mut self, world: &World, id: ServerId) {
         let at = self.server(id);
         self.snapshot.servers[id] = Server::Answers(world.cluster.state(at));
         self.sight.servers[at] = Glimpse::of(world, at, true);
@@ -118,7 +118,7 @@ impl Attempt {
         if is_recorded {
             self.write_record(world, id, Stage::Fenced, None, notes)?;
         }
-        self.look(world, id);
+        self.observe_server(world, id);
         self.fenced.extend(self.snapshot.state(id).map(|state| (id, state.clone())));
         Ok(())
     }
@@ -164,7 +164,7 @@ impl Attempt {
             world.cluster.write(at, Change::Proof);
         }
         self.write_record(world, id, Stage::Writer, new_number, Notes { written: true, ..notes })?;
-        self.look(world, id);
+        self.observe_server(world, id);
         Ok(())
     }
 

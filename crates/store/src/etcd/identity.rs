@@ -1,4 +1,4 @@
-//! Tells a site's own earlier process from a clone of the site.
+//! Distinguishes a site's own earlier process from a clone of the site.
 
 use std::os::unix::fs::MetadataExt;
 

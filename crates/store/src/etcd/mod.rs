@@ -5,11 +5,11 @@
 //!      ▲                                    │
 //!      └── joined, changed, elected, … ◄────┘
 //! ```
-//! One lease carries what ends with this site: its report, its orders, and its lead. The epoch of a leader is the
-//! revision at which it took the key `leader`; every write of a leader is a transaction that compares this revision, so
-//! etcd itself refuses one that leads no more. A write whose answer was lost is sent again: it also compares the key
-//! `head`, which each write replaces by a value of its own, so that it is done once at the most. The decisions
-//! are in [`pointsman_decide::Feed`].
+//! One lease holds the keys that must disappear with this site: its report, its orders, and its leadership. The epoch
+//! of a leader is the revision at which it took the key `leader`; every write of a leader is a transaction that
+//! compares this revision, so etcd itself refuses a deposed leader. A write whose answer was lost is sent again: it
+//! also compares the key `head`, which each write replaces by a value of its own, so that it is applied at most once.
+//! The decisions are in [`pointsman_decide::Feed`].
 
 mod identity;
 mod own;
@@ -48,7 +48,8 @@ pub struct SharedStore {
     events: mpsc::UnboundedReceiver<SharedEvent>,
     task: JoinHandle<()>,
     stands: bool,
-    /// Until when this site surely leads, in milliseconds of the monotonic clock; 0: it does not.
+    /// Until when this site is certain to be the leader, in milliseconds of the monotonic clock; 0 if it is not the
+    /// leader.
     leads_until: Arc<AtomicU64>,
     joined_since: Arc<AtomicU64>,
 }
@@ -57,10 +58,10 @@ impl SharedStore {
     /// Begins to connect.
     pub fn connect(options: EtcdStore, identity: Identity) -> Self {
         let (requests, inbox) = mpsc::unbounded_channel();
-        let (tell, events) = mpsc::unbounded_channel();
+        let (notify, events) = mpsc::unbounded_channel();
         let (leads_until, joined_since) = (Arc::default(), Arc::default());
         let shown = (Arc::clone(&leads_until), Arc::clone(&joined_since));
-        let session = Session::new(options, identity, tell, shown.0, shown.1);
+        let session = Session::new(options, identity, notify, shown.0, shown.1);
         let task = tokio::spawn(session.run(inbox));
         Self { requests, events, task, stands: false, leads_until, joined_since }
     }
@@ -99,15 +100,16 @@ impl SharedStore {
         }
     }
 
-    /// Ends the connection. `leaves`: another site shall lead at once; otherwise this one is back in a moment.
+    /// Closes the connection. `leaves`: another site should become the leader at once; otherwise this site will
+    /// reconnect shortly.
     pub async fn end(self, leaves: bool) {
         self.ask(Request::End(leaves));
-        // It ends soon by itself: each request has a time limit.
+        // The task ends soon, because each request has a time limit.
         let _ = self.task.await;
     }
 
     fn ask(&self, request: Request) {
-        // An error means that the task has broken, which the missing events show.
+        // An error means that the task has ended, which the caller notices from the closed event channel.
         let _ = self.requests.send(request);
     }
 }

@@ -12,7 +12,7 @@ use pointsman_io::etcd::messages::{
     Compare, Done, Expected, Operation, Pair, Put, Range, Result as StepResult, Transaction,
 };
 
-/// Most keys in one write, and the size after which no key is added.
+/// Maximum number of keys in one write, and the size after which no key is added.
 const KEYS_MAX: usize = 60;
 const OCTETS_MAX: usize = 256 << 10;
 
@@ -69,7 +69,7 @@ impl OwnKeys {
         format!("{lease}-{}", self.number)
     }
 
-    /// Takes in the answer to [`Self::transaction`].
+    /// Processes the answer to [`Self::transaction`].
     pub(super) fn answered(&mut self, done: &Done, lease: i64) {
         let found = found(done);
         self.last = match done.succeeded {

@@ -4,7 +4,7 @@ use pointsman_decide::{Feed, KeyChange};
 use pointsman_io::etcd::messages::{Page, Pair, Range};
 use pointsman_io::etcd::{Client, Refusal, below};
 
-/// Most keys in one page.
+/// Maximum number of keys in one page.
 pub(super) const PAGE_KEYS: i64 = 256;
 
 /// A key below `prefix`, without that prefix. `exists`: it was not deleted.

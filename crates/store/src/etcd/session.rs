@@ -1,4 +1,4 @@
-//! Keeps the connection, the lease and the lead.
+//! Maintains the connection, the lease and leadership.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +25,7 @@ use super::{Identity, read, upkeep};
 
 /// Time between two attempts.
 const RETRY_EVERY: Duration = Duration::from_millis(200);
-/// The same after etcd has refused a write that it would refuse again.
+/// Time before the next attempt after etcd has refused a write that it would refuse again.
 const RETRY_REFUSED: Duration = Duration::from_secs(2);
 
 /// Why a connection has ended.
@@ -61,7 +61,7 @@ impl From<String> for Ended {
     }
 }
 
-/// A lease, and until when it is surely valid.
+/// A lease, and until when it is certainly valid.
 #[derive(Clone, Copy, Debug)]
 struct Lease {
     id: i64,
@@ -96,13 +96,13 @@ struct Requests {
 pub(super) struct Session {
     options: EtcdStore,
     identity: Identity,
-    tell: mpsc::UnboundedSender<SharedEvent>,
+    notify: mpsc::UnboundedSender<SharedEvent>,
     lease: Option<Lease>,
     feed: Feed,
     stands: bool,
     own: OwnKeys,
     history: History,
-    /// Most keys in one page. It shrinks while pages take too long.
+    /// Maximum number of keys in one page. It shrinks while pages take too long.
     page_keys: i64,
     /// See [`super::SharedStore::leads`].
     leads_until: Arc<AtomicU64>,
@@ -114,7 +114,7 @@ impl Session {
     pub fn new(
         options: EtcdStore,
         identity: Identity,
-        tell: mpsc::UnboundedSender<SharedEvent>,
+        notify: mpsc::UnboundedSender<SharedEvent>,
         leads_until: Arc<AtomicU64>,
         joined_since: Arc<AtomicU64>,
     ) -> Self {
@@ -122,7 +122,7 @@ impl Session {
             feed: Feed::new(Leader { site: identity.site.clone(), instance: identity.instance.clone() }),
             options,
             identity,
-            tell,
+            notify,
             lease: None,
             stands: false,
             own: OwnKeys::default(),
@@ -144,12 +144,12 @@ impl Session {
                     Err(ended) => ended,
                 },
                 Ok(Err(why)) => Ended::Failed(why),
-                Err(_) => Ended::Failed("no member answers for a majority".to_owned()),
+                Err(_) => Ended::Failed("no etcd member with a quorum responds".to_owned()),
             };
             let pause = match ended {
                 Ended::Closed { leaves } => return self.close(leaves).await,
                 Ended::Behind => {
-                    self.forget("it has to read the store again");
+                    self.forget("this site has to read the shared store again");
                     Duration::ZERO
                 }
                 Ended::Failed(why) => {
@@ -184,44 +184,44 @@ impl Session {
         }
     }
 
-    /// Gives up the lead once the lease may have ended.
+    /// Gives up leadership once the lease may have ended.
     fn lapse(&mut self, why: &str) {
         if self.lease.take_if(|lease| Clock.mono() >= lease.until).is_some() {
             self.lose(why);
         }
     }
 
-    /// Drops the lead and everything that was read.
+    /// Drops leadership and everything that was read.
     fn forget(&mut self, why: &str) {
         // The revisions may be those of another history.
         self.history = History::default();
         self.joined_since.store(0, Ordering::Release);
         if self.feed.reset() {
-            self.tell(SharedEvent::Deposed(why.to_owned()));
+            self.notify(SharedEvent::Deposed(why.to_owned()));
         }
     }
 
     fn lose(&mut self, why: &str) {
         if self.feed.position().is_some() {
-            warn!(event = "store.away", %why, "the store that the sites share cannot be reached");
+            warn!(event = "store.away", %why, "the shared store cannot be reached");
         }
         self.own.lose();
         self.forget(why);
-        self.tell(SharedEvent::Away(why.to_owned()));
+        self.notify(SharedEvent::Away(why.to_owned()));
     }
 
-    fn show_lead(&self) {
+    fn publish_leadership(&self) {
         let until = self.lease.filter(|_| self.feed.leads()).map_or(0, |lease| lease.until.0.as_millis());
         self.leads_until.store(u64::try_from(until).unwrap_or(u64::MAX), Ordering::Release);
     }
 
-    fn tell(&self, event: SharedEvent) {
-        self.show_lead();
+    fn notify(&self, event: SharedEvent) {
+        self.publish_leadership();
         // An error means that the caller has gone.
-        let _ = self.tell.send(event);
+        let _ = self.notify.send(event);
     }
 
-    /// Notes a request; returns how to end, if it asks for that or if the caller has gone.
+    /// Records a request; returns how to end, if it asks for that or if the caller has gone.
     fn take(&mut self, request: Option<Request>) -> Option<bool> {
         match request.unwrap_or(Request::End(true)) {
             Request::Write(write) => self.feed.queue(write),
@@ -261,7 +261,7 @@ impl Session {
         let mut content = None;
         // This comes before the lease, which nothing renews while a large store is read over a slow link.
         if !read::continues(client, &prefix, &self.feed).await? {
-            self.forget("it has to read the store again");
+            self.forget("this site has to read the shared store again");
             let read = read::all(client, &prefix, self.page_keys).await;
             self.page_keys = if read.is_ok() { read::PAGE_KEYS } else { (self.page_keys / 4).max(1) };
             content = Some(read?);
@@ -280,7 +280,7 @@ impl Session {
             let now = u64::try_from(Clock.mono().0.as_millis()).unwrap_or(u64::MAX).max(1);
             self.joined_since.store(now, Ordering::Release);
             let joined = self.feed.join(revision, content);
-            self.tell(joined);
+            self.notify(joined);
         }
         self.feed.claimed(claimed, self.lease_id());
         let from = self.feed.position().unwrap_or_default() + 1;
@@ -325,8 +325,8 @@ impl Session {
         let beat = self.options.lease / 4;
         let mut beats = tokio::time::interval(beat);
         beats.reset();
-        // A member whose disk hangs, or that does not know yet that it leads no more, renews leases all the same, and
-        // reports no changes. So a renewal counts only together with a read that needs a majority.
+        // A member whose disk hangs, or that does not know yet that it is no longer etcd's leader, still renews leases,
+        // but reports no changes. So a renewal counts only together with a read that needs a majority.
         let mut renewed: Option<Granted> = None;
         let mut reads: JoinSet<Result<(), String>> = JoinSet::new();
         reads.spawn(self.read_head(client.clone()));
@@ -345,18 +345,18 @@ impl Session {
                         Err(Interruption::Rewound) => return Ended::Behind,
                         Err(Interruption::Displaced) => return Ended::Refused(name_taken(&self.identity.site)),
                     },
-                    Ok(None) => return Ended::Failed("it has closed the connection".to_owned()),
+                    Ok(None) => return Ended::Failed("etcd has closed the connection".to_owned()),
                     Err(why) => return Ended::Failed(words(&why)),
                 },
                 _ = beats.tick() => match sent {
                     Some(sent) if Clock.mono().since(sent) >= beat => {
-                        return Ended::Failed("it does not answer any more".to_owned());
+                        return Ended::Failed("etcd has stopped responding".to_owned());
                     }
                     Some(_) => {}
                     None => {
                         sent = Some(Clock.mono());
                         if keep.try_send(Keep { id: self.lease_id() }).is_err() {
-                            return Ended::Failed("it takes no more requests".to_owned());
+                            return Ended::Failed("etcd accepts no more requests".to_owned());
                         }
                         reads.spawn(self.read_head(client.clone()));
                     }
@@ -368,7 +368,7 @@ impl Session {
                         self.lease = None;
                         self.lose("the lease has ended");
                     }
-                    Ok(None) => return Ended::Failed("it has closed the connection".to_owned()),
+                    Ok(None) => return Ended::Failed("etcd has closed the connection".to_owned()),
                     Err(why) => return Ended::Failed(words(&why)),
                 },
                 Some(done) = reads.join_next() => match done.map_err(|why| why.to_string()).flatten() {
@@ -386,7 +386,7 @@ impl Session {
                     requests.campaign_at = Clock.mono() + RETRY_EVERY;
                 }
                 Some(Ok(done)) = requests.upkeep.join_next() => match done {
-                    Ok(usage) => usage.into_iter().for_each(|usage| self.tell(SharedEvent::Usage(usage))),
+                    Ok(usage) => usage.into_iter().for_each(|usage| self.notify(SharedEvent::Usage(usage))),
                     Err(why) => failure = Some(why),
                 },
                 request = inbox.recv() => if let Some(leaves) = self.take(request) {
@@ -410,7 +410,7 @@ impl Session {
                 lease.until = sent + Duration::from_secs(answer.seconds.unsigned_abs());
             }
             self.lapse("the lease was not renewed in time");
-            self.show_lead();
+            self.publish_leadership();
             if self.lease.is_none() {
                 return Ended::Behind;
             }
@@ -467,7 +467,7 @@ impl Session {
             pairs.map(|(pair, exists)| read::change(&self.options.prefix, pair, exists)).collect();
         let mut events = Vec::new();
         let result = self.feed.advance(&changes, &mut events);
-        events.into_iter().for_each(|event| self.tell(event));
+        events.into_iter().for_each(|event| self.notify(event));
         result
     }
 
@@ -493,13 +493,13 @@ impl Session {
         }
     }
 
-    /// Takes in the answer to a write.
+    /// Processes the answer to a write.
     ///
     /// # Errors
     /// Its outcome is unknown.
     fn written(&mut self, attempt: &Attempt, done: Result<Done, String>) -> Result<(), String> {
         if let (Err(why), true) = (&done, self.feed.unsent() == Some(attempt)) {
-            self.tell(SharedEvent::Trouble(Some(why.clone())));
+            self.notify(SharedEvent::Trouble(Some(why.clone())));
         }
         let done = done?;
         let head = if done.succeeded {
@@ -508,7 +508,7 @@ impl Session {
             found(&done).and_then(|head| Some(head.texts()?.1))
         };
         if let Some(deposed) = self.feed.answered(attempt, head) {
-            self.tell(deposed);
+            self.notify(deposed);
         }
         Ok(())
     }
@@ -516,7 +516,7 @@ impl Session {
 
 fn name_taken(site: &str) -> String {
     format!(
-        "another daemon calls itself `{site}`: each site needs a name of its own, and a cloned machine an empty state directory"
+        "another daemon uses the site name `{site}`: give each site a unique name, and start a cloned machine with an empty state directory"
     )
 }
 

@@ -10,7 +10,7 @@ use pointsman_io::etcd::messages::Page;
 use pointsman_io::etcd::{Client, Refusal};
 use pointsman_log::{debug, warn};
 
-/// Time between two questions for etcd's size and alarms. An idle site would not notice an alarm otherwise.
+/// Time between two requests for etcd's size and alarms. An idle site would not notice an alarm otherwise.
 const EVERY: Duration = Duration::from_secs(5);
 /// How many compactions there are within the time that history is kept for.
 const STEPS: u32 = 4;
@@ -20,7 +20,7 @@ const STEPS: u32 = 4;
 pub(super) struct History(VecDeque<(Mono, u64)>);
 
 impl History {
-    /// Notes the present revision. Returns the newest noted one that is `retain` old, once.
+    /// Records the current revision. Returns the newest noted one that is `retain` old, once.
     pub(super) fn due(&mut self, revision: u64, retain: Duration, now: Mono) -> Option<u64> {
         if self.0.back().is_none_or(|(at, _)| now.since(*at) >= retain / STEPS) {
             self.0.push_back((now, revision));

@@ -11,9 +11,10 @@ const BATCHES: u64 = 8;
 fn script(platter: &Platter) -> Vec<(u64, u64)> {
     let path = Path::new("platter");
     let mut stored = Vec::new();
-    let opened = Owner::on(|tell| Store::open_on(platter.clone(), None, path, 6, tell));
+    let opened = Owner::on(|notify| Store::open_on(platter.clone(), None, path, 6, notify));
     // A store that does not open because of a fault is opened again.
-    let opened = opened.or_else(|_| Owner::on(|tell| Store::open_on(platter.clone(), None, path, 6, tell)));
+    let opened =
+        opened.or_else(|_| Owner::on(|notify| Store::open_on(platter.clone(), None, path, 6, notify)));
     let Ok(mut owner) = opened else { return stored };
     'batches: for batch in 0..BATCHES {
         for _ in 0..10 {
@@ -47,7 +48,7 @@ fn check(platter: &Platter, stored: &[(u64, u64)], what: &str) {
     let path = Path::new("platter");
     for seed in 0..3 {
         let platter = platter.reboot(&mut fastrand::Rng::with_seed(seed));
-        let owner = match Owner::on(|tell| Store::open_on(platter.clone(), None, path, 6, tell)) {
+        let owner = match Owner::on(|notify| Store::open_on(platter.clone(), None, path, 6, notify)) {
             Ok(owner) => owner,
             Err(error) => panic!("{what}: {error}"),
         };
@@ -110,10 +111,10 @@ fn two_faults_anywhere() {
 }
 
 #[test]
-fn a_full_disk_is_told_and_nothing_is_lost_when_there_is_space_again() {
+fn a_full_disk_is_reported_and_loses_nothing() {
     let platter = Platter::with(&[]);
     let mut owner =
-        Owner::on(|tell| Store::open_on(platter.clone(), None, Path::new("platter"), 6, tell)).unwrap();
+        Owner::on(|notify| Store::open_on(platter.clone(), None, Path::new("platter"), 6, notify)).unwrap();
     owner.append(numbered(0, 2)).unwrap();
     platter.set_full(true);
     let ticket = owner.store.append(numbered(2, 2)).unwrap();
@@ -139,20 +140,22 @@ fn a_full_disk_is_told_and_nothing_is_lost_when_there_is_space_again() {
 
 /// After a failed sync, the file is repaired before the store reports whether the commit has succeeded.
 #[test]
-fn a_failed_sync_is_healed_before_anything_is_believed() {
+fn a_failed_sync_is_repaired_before_the_result_is_reported() {
     let before = {
         let platter = Platter::with(&[]);
         let mut owner =
-            Owner::on(|tell| Store::open_on(platter.clone(), None, Path::new("p"), 6, tell)).unwrap();
+            Owner::on(|notify| Store::open_on(platter.clone(), None, Path::new("p"), 6, notify)).unwrap();
         owner.append(numbered(0, 2)).unwrap();
         platter.operations()
     };
     // The last operation of the append is its sync.
     let platter = Platter::with(&[(before - 1, Fault::Sync)]);
-    let mut owner = Owner::on(|tell| Store::open_on(platter.clone(), None, Path::new("p"), 6, tell)).unwrap();
+    let mut owner =
+        Owner::on(|notify| Store::open_on(platter.clone(), None, Path::new("p"), 6, notify)).unwrap();
     assert_eq!(owner.append(numbered(0, 2)), Ok(0), "it was there after all");
     std::mem::forget(owner);
     let rebooted = platter.reboot(&mut fastrand::Rng::with_seed(0));
-    let owner = Owner::on(|tell| Store::open_on(rebooted.clone(), None, Path::new("p"), 6, tell)).unwrap();
+    let owner =
+        Owner::on(|notify| Store::open_on(rebooted.clone(), None, Path::new("p"), 6, notify)).unwrap();
     assert_eq!(owner.store.reader().head().unwrap().next, 2, "and survives a power cut");
 }

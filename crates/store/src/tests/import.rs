@@ -38,7 +38,8 @@ fn imported_records_keep_their_indices_and_own_records_follow_them() {
     for (next, first_own) in [(7, 10), (5000, 5000)] {
         let scratch = Scratch::new();
         fill(&mut Owner::open(&scratch).unwrap());
-        let mut owner = Owner::on(|tell| Store::open_with(&scratch, tell, |_| Some(foreign(next)))).unwrap();
+        let mut owner =
+            Owner::on(|notify| Store::open_with(&scratch, notify, |_| Some(foreign(next)))).unwrap();
         assert_eq!((owner.store.epoch(), replayed(&owner.replay)), (50, FOREIGN.to_vec()));
         assert_eq!(owner.state, [("imported".to_owned(), "true".to_owned())]);
         let own = owner.store.reader().records(first_own, 10).unwrap();
@@ -67,7 +68,7 @@ fn a_reader_imports_without_changing_the_file() {
 fn a_power_cut_leaves_all_of_an_import_or_nothing() {
     let open = |platter: &Platter, import: Option<Import>| {
         let path = Path::new("platter");
-        Owner::on(|tell| Store::open_on_with(platter.clone(), None, path, 100, tell, |_| import))
+        Owner::on(|notify| Store::open_on_with(platter.clone(), None, path, 100, notify, |_| import))
     };
     let filled = |faults: &[(u64, Fault)]| {
         let platter = Platter::with(faults);

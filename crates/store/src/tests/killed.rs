@@ -1,4 +1,4 @@
-//! A process that appends in a loop is killed without warning, again and again.
+//! A process that appends in a loop is killed without warning, repeatedly.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};

@@ -54,9 +54,9 @@ impl Store {
         lock: Option<Lock>,
         path: &Path,
         limits: impl Into<Limits>,
-        tell: Box<dyn FnMut(Event) + Send>,
+        notify: Box<dyn FnMut(Event) + Send>,
     ) -> Result<Opened, StoreError> {
-        Self::open_on_with(medium, lock, path, limits, tell, |_| None)
+        Self::open_on_with(medium, lock, path, limits, notify, |_| None)
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) struct Owner {
 
 impl Owner {
     pub fn open(directory: &Path) -> Result<Self, StoreError> {
-        Self::on(|tell| Store::open(directory, tell))
+        Self::on(|notify| Store::open(directory, notify))
     }
 
     pub fn on(

@@ -46,7 +46,7 @@ fn the_file_is_private() {
 }
 
 #[test]
-fn a_second_owner_is_told_who_the_first_is() {
+fn the_error_for_a_second_owner_names_the_first() {
     let scratch = Scratch::new();
     let owner = Owner::open(&scratch).unwrap();
     for error in [Owner::open(&scratch).err().unwrap(), Reader::open(&scratch).err().unwrap()] {
@@ -69,7 +69,7 @@ fn a_second_owner_is_told_who_the_first_is() {
 }
 
 #[test]
-fn what_is_missing_or_no_store_is_said_so() {
+fn missing_and_invalid_stores_are_reported() {
     let scratch = Scratch::new();
     let missing = Reader::open(&scratch).unwrap_err();
     assert!(matches!(missing, StoreError::Missing(_)), "{missing}");
@@ -88,7 +88,7 @@ fn what_is_missing_or_no_store_is_said_so() {
 }
 
 #[test]
-fn a_batch_that_asks_too_much_fails_and_all_after_it_until_the_owner_knows() {
+fn an_oversized_batch_and_all_later_ones_fail_until_resume() {
     let scratch = Scratch::new();
     let mut owner = Owner::open(&scratch).unwrap();
     let mut large = numbered(1, 1);
@@ -108,10 +108,10 @@ fn old_records_go_and_what_a_restart_needs_stays() {
     let scratch = Scratch::new();
     let directory = scratch.to_owned();
     let reopen = || {
-        Owner::on(|tell| {
+        Owner::on(|notify| {
             let path = directory.join("pointsman.redb");
             let (disk, lock) = file::Disk::own(&directory, |disk| open::make(disk, &path))?;
-            Store::open_on(disk, Some(lock), &path, 50, tell)
+            Store::open_on(disk, Some(lock), &path, 50, notify)
         })
         .unwrap()
     };
@@ -143,10 +143,10 @@ fn large_records_go_sooner() {
     let scratch = Scratch::new();
     let directory = scratch.to_owned();
     let reopen = |octets| {
-        Owner::on(|tell| {
+        Owner::on(|notify| {
             let path = directory.join("pointsman.redb");
             let (disk, lock) = file::Disk::own(&directory, |disk| open::make(disk, &path))?;
-            Store::open_on(disk, Some(lock), &path, tables::Limits { records: 1000, octets }, tell)
+            Store::open_on(disk, Some(lock), &path, tables::Limits { records: 1000, octets }, notify)
         })
         .unwrap()
     };

@@ -8,7 +8,7 @@ use crate::oversight::DatabaseEvent;
 use crate::{Daemon, Event};
 
 impl Daemon {
-    /// Takes in how a call has ended, if it went to a database.
+    /// Records the outcome of a call, if it went to a database.
     pub(crate) fn oversee_outcome(&mut self, call: &Call, outcome: &Outcome) {
         let Some(op) = call.op.database() else { return };
         let Outcome::Applied { detail, outputs, .. } = outcome else { return };

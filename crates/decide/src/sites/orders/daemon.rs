@@ -31,12 +31,12 @@ impl Daemon {
         match (sites.cut_off(), sites.alone()) {
             (Some(_), _) if may_be_owed(&order.what) => Ok(None),
             (_, Some(why)) => {
-                Err(format!("this needs the store that the sites share, and it cannot be reached: {why}"))
+                Err(format!("this order needs the shared store, which cannot be reached: {why}"))
             }
-            (Some(why), None) => Err(format!("this needs the store that the sites share: {why}")),
+            (Some(why), None) => Err(format!("this order needs the shared store: {why}")),
             (None, None) if order.what == OrderKind::Adopt => {
-                let leader = sites.leader().unwrap_or_else(|| "the site that leads".to_owned());
-                Err(format!("the databases are asked by {leader}: give this order there"))
+                let leader = sites.leader().unwrap_or_else(|| "the leader site".to_owned());
+                Err(format!("only {leader} reads the fencing tokens of the databases: give this order there"))
             }
             (None, None) => {
                 let handed = Handed { order: order.clone(), alone_since: None, base: None };
@@ -58,13 +58,16 @@ impl Daemon {
             return None;
         }
         let why = match sites.alone() {
-            Some(why) => format!("the store that the sites share cannot be reached ({why})"),
+            Some(why) => format!("the shared store cannot be reached ({why})"),
             None if sites.cut_off().is_some() => {
                 "the shared state cannot be used (see `pointsman status`)".to_owned()
             }
             None => "no leader has answered".to_owned(),
         };
-        let remark = format!("\nit holds at {} alone: {why}; the others get it once they can", sites.name);
+        let remark = format!(
+            "\nthe order applies only at {}: {why}; the other sites get it as soon as possible",
+            sites.name
+        );
         sites.orders.owe(handed);
         self.keep_owed();
         self.ask_for_owed(now);
@@ -91,8 +94,8 @@ impl Daemon {
         }
     }
 
-    /// Stops waiting for the leader's answers to orders, chosen by their key and the time of the handover. Nobody can tell whether
-    /// a leader has them, so those on traffic are applied here at least.
+    /// Stops waiting for the leader's answers to orders, chosen by their key and the time of the handover. It is
+    /// unknown whether a leader has them, so orders on traffic are at least applied locally.
     pub(in crate::sites) fn withdraw_orders(&mut self, is_withdrawn: impl Fn(&str, Mono) -> bool, now: Now) {
         let Some(sites) = &mut self.sites else { return };
         let withdrawn = take_where(&mut sites.orders.asking, |key, (_, at)| is_withdrawn(key, *at));
@@ -116,7 +119,7 @@ impl Daemon {
         let lease = self.setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease);
         let Some(sites) = &mut self.sites else { return };
         let (epoch, orders) = (sites.head().map_or(0, |head| head.epoch), &mut sites.orders);
-        // An order on traffic waits on: withdrawing it would apply it a second time.
+        // An order on traffic keeps waiting, because withdrawing it would apply it a second time.
         orders
             .taken
             .retain(|key, _| orders.asking.get(key).is_some_and(|(it, _)| !may_be_owed(&it.order.what)));
@@ -128,8 +131,8 @@ impl Daemon {
         self.ask_for_owed(now);
     }
 
-    /// Takes in the leader's answer to an order of this site.
-    pub(in crate::sites) fn hear_answer(&mut self, key: &str, text: Option<&str>, now: Now) {
+    /// Processes the leader's answer to an order of this site.
+    pub(in crate::sites) fn record_leader_reply(&mut self, key: &str, text: Option<&str>, now: Now) {
         let Some((sites, text)) = self.sites.as_mut().zip(text) else { return };
         sites.own.push((key.to_owned(), None));
         let key = key.replacen("answers/", "orders/", 1);
@@ -173,7 +176,7 @@ impl Daemon {
                 return (is_served && self.outbox.has_written(ticket.round)).then(|| Ok(words.to_owned()));
             };
             let (words, more) = words.split_at(words.find('\n').unwrap_or(words.len()));
-            return Some(Ok(format!("{words}; not written down: a restart forgets it ({why}){more}")));
+            return Some(Ok(format!("{words}; not stored: a restart forgets it ({why}){more}")));
         };
         if sites.leads() && epoch == self.epoch {
             return self.confirm(words, ticket, now);
@@ -184,15 +187,14 @@ impl Daemon {
         }
         let why = ended.map_or("", |(.., why)| why);
         if !ticket.is_owed {
-            return Some(Err(in_doubt(&format!("this site has lost the lead ({why})"))));
+            return Some(Err(in_doubt(&format!("this site has lost leadership ({why})"))));
         }
         // The order is acknowledged once this site's own disk has it.
         let is_kept = self.outbox.state().get(OWED).is_none() && self.outbox.is_settled();
-        let remark = format!("it holds at {} alone: this site has lost the lead ({why})", sites.name);
+        let remark =
+            format!("the order applies only at {}: this site has lost leadership ({why})", sites.name);
         match self.storeless.as_deref().or(self.outbox.failing()) {
-            Some(why) => {
-                Some(Ok(format!("{words}; not written down: a restart forgets it ({why})\n{remark}")))
-            }
+            Some(why) => Some(Ok(format!("{words}; not stored: a restart forgets it ({why})\n{remark}"))),
             None => is_kept.then(|| Ok(format!("{words}\n{remark}; the next leader gets it"))),
         }
     }
@@ -207,7 +209,7 @@ impl Daemon {
         }
     }
 
-    /// The present time by the clock that an order's expiry was set by.
+    /// The current time by the clock that an order's expiry was set by.
     pub(crate) fn clock_of(sites: Option<&Sites>, subject: StateKey<'_>, now: Now) -> Now {
         let Some(sites) = sites.filter(|sites| !sites.orders.owes(subject)) else { return now };
         let stamp: Option<Stamp> = sites.current().get(StateKey::Ordered(&subject.to_string()));
@@ -241,7 +243,7 @@ impl Daemon {
         let differs = sites.peers.reports.get(site).is_some_and(|report| report.config != sites.digest);
         let result = match read::<Handed>(text) {
             Some(handed) => self.carry_out_handed(&handed, site, now),
-            None => Err("the site that leads has another version, and cannot read this order".to_owned()),
+            None => Err("the leader site runs a different version, and cannot read this order".to_owned()),
         };
         let (answer, Some(sites)) = (key.replacen("orders/", "answers/", 1), &mut self.sites) else { return };
         match result {
@@ -249,7 +251,10 @@ impl Daemon {
             Ok(OrderResult::Later(receipt)) => drop(sites.orders.receipts.insert(receipt, answer)),
             Ok(OrderResult::Asked(_)) => {}
             Err(why) if differs => {
-                let why = format!("{why}\n{} leads, and has another configuration than {site}", sites.name);
+                let why = format!(
+                    "{why}\n{} is the leader, and its configuration differs from that of {site}",
+                    sites.name
+                );
                 sites.outbox.put(answer, &Err::<String, _>(why));
             }
             Err(why) => sites.outbox.put(answer, &Err::<String, _>(why)),
@@ -281,12 +286,12 @@ impl Daemon {
     ) -> Result<OrderResult, String> {
         let mut order = handed.order.clone();
         let (Some(sites), Some(key)) = (&self.sites, subject(&handed.order.what)) else {
-            return Err("only orders on traffic can be applied at one site alone".to_owned());
+            return Err("only orders on traffic can be applied at a single site".to_owned());
         };
         let ticket = self.ticket(&order.what);
         let done = |words: &str| Ok(OrderResult::Done { words: words.to_owned(), ticket });
         if expiry(&mut order.what).is_some_and(|expires| *expires <= now.wall) {
-            return done("it has expired");
+            return done("the order has expired");
         }
         let late = Stamp { owner: order.owner.clone(), site: site.to_owned(), at, token: None };
         let offset =
@@ -295,7 +300,7 @@ impl Daemon {
             matches!(key, StateKey::Dial(service) if self.engine.dials_ahead().any(|it| it == service));
         let shown = command(&order.what, &order.reason, now.wall);
         let result = match precedence(&late, handed.base.as_ref(), &Revision::of(&sites.sent, key), offset) {
-            Precedence::Repeated => return done("it is in force"),
+            Precedence::Repeated => return done("the order is in force"),
             Precedence::Loses(defeat) => Err(defeat.to_string()),
             Precedence::Wins(_) if is_contested => Err(Defeat::Workflow.to_string()),
             Precedence::Wins(replaced) => self.carry_out_late(order, now).map(|done| (done, replaced)),
@@ -319,7 +324,7 @@ impl Daemon {
         }
     }
 
-    /// Carries out a late order that has precedence, if the present guards allow it.
+    /// Carries out a late order that has precedence, if the current guards allow it.
     fn carry_out_late(&mut self, mut order: Order, now: Now) -> Result<OrderResult, String> {
         let mut replaced = None;
         match &mut order.what {
@@ -429,7 +434,7 @@ impl Sites {
         if self.peers.reports.len() + away.len() < 2 {
             return Some(words.to_owned());
         }
-        for (sites, why) in [(late, "has not applied it yet"), (away, "is away")] {
+        for (sites, why) in [(late, "has not applied it yet"), (away, "is disconnected")] {
             remarks.extend(sites.into_iter().map(|site| format!("{site} {why}")));
         }
         remarks.insert(0, format!("{words}\nin force at {}", have.join(", ")));

@@ -29,7 +29,7 @@ const INCIDENT: &str = "shared-store";
 const ANSWER: &str = "adopt";
 
 impl Sites {
-    /// Sets the store's content aside until [`Daemon::review_store`] has compared it with the copy.
+    /// Sets the store's content aside until `Daemon::review_store` has compared it with the copy.
     pub(in crate::sites) fn compare_with(&mut self, store: Content, now: Mono) {
         match &mut self.recovery {
             Some(recovery) => recovery.store = store,
@@ -230,7 +230,7 @@ impl Daemon {
         if let Some(Choice { site, .. }) = alarm.report.choice.take_if(|_| is_late) {
             let obstacle = match &sites.leader {
                 Some(leader) if *leader != site => {
-                    format!("{leader} does not give up the lead: stop or upgrade it")
+                    format!("{leader} does not give up leadership: stop or upgrade it")
                 }
                 _ => format!("its `sites` may not list {}, so give the order at {site}", sites.name),
             };
@@ -241,14 +241,14 @@ impl Daemon {
         self.update_alarm();
     }
 
-    /// Has a site write its copy back, by an operator's order.
+    /// Orders a site to write its copy back.
     ///
     /// # Errors
     /// The store is not behind, or the site cannot write its copy.
     pub(crate) fn choose_copy(&mut self, site: &str, order: &Order, now: Now) -> Result<OrderResult, String> {
         let sites = self.sites.as_mut().ok_or("the sites share no store, so there is no copy to choose")?;
         if let Some(why) = sites.alone() {
-            return Err(format!("the store that the sites share cannot be reached: {why}"));
+            return Err(format!("the shared store cannot be reached: {why}"));
         }
         let copies: Vec<String> = sites.copies(&self.setup.config).into_keys().map(str::to_owned).collect();
         let alarm = sites.recovery.as_mut().and_then(|recovery| recovery.alarm.as_mut());

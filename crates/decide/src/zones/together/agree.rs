@@ -11,12 +11,12 @@ use pointsman_update::{Format, Updates};
 use super::{SharedVersion, Together, joined};
 use crate::Event;
 use crate::zones::{
-    Life, Pending, SERIALS_RESERVED, ToldVersions, ZoneKeeper, change_counts, extended, key, next_serial,
-    serial_of, told, whole,
+    Pending, PublishedVersions, SERIALS_RESERVED, VersionedZone, ZoneKeeper, change_counts, extended, key,
+    next_serial, serial_of, version_event, whole,
 };
 
 impl Together {
-    /// Takes in the zone's file, if it was read anew, and the present records of services. Returns the digest of all.
+    /// Processes the zone's file, if it was reloaded, and the current records of services. Returns the digest of all.
     fn take_in(&mut self, pending: Option<Pending>, dynamic: Vec<u8>) -> u64 {
         let (deleted, added) = difference(&self.dynamic, &dynamic);
         let same = pending.is_none() && deleted.is_empty() && added.is_empty();
@@ -37,20 +37,20 @@ impl Together {
 }
 
 impl ZoneKeeper {
-    /// Takes over the version that the sites share, or that they share none. `key`: the zone's state key.
+    /// Applies the version that the sites share, or that they share none. `key`: the zone's state key.
     pub(crate) fn share(&mut self, key: String, version: Option<SharedVersion>) {
         let before = match version {
             Some(version) => self.shared.insert(key.clone(), version),
             None => self.shared.remove(&key),
         };
         if before != version {
-            self.shared_anew.insert(key);
+            self.shared_changed.insert(key);
         }
     }
 
     /// Whether a zone may have another version although no answer has changed.
     pub(crate) fn has_news(&self) -> bool {
-        !self.shared_anew.is_empty()
+        !self.shared_changed.is_empty()
     }
 
     /// What the leader has to write: the next version of each zone whose records are not those of the newest one.
@@ -62,18 +62,19 @@ impl ZoneKeeper {
         updates: &Updates,
         now: Now,
     ) -> Vec<(String, SharedVersion)> {
-        let disagreeing = self.disagreeing.iter().filter_map(|zone| self.lives.get(usize::from(*zone)));
-        let next = disagreeing.filter_map(|life| {
-            let key = key(&life.state.name);
-            let digest = life.together.digest?;
+        let disagreeing =
+            self.disagreeing.iter().filter_map(|zone| self.zones_by_number.get(usize::from(*zone)));
+        let next = disagreeing.filter_map(|versioned| {
+            let key = key(&versioned.state.name);
+            let digest = versioned.together.digest?;
             let updates =
-                updates.get(life.state.name.as_wire()).filter(|zone| zone.format == Format::KeyPerSet);
+                updates.get(versioned.state.name.as_wire()).filter(|zone| zone.format == Format::KeyPerSet);
             let updates = updates.map(|zone| zone.serial);
             let with_updates = |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
-            let wanted = serial_of(&life.together.basis.soa).unwrap_or_default();
+            let wanted = serial_of(&versioned.together.basis.soa).unwrap_or_default();
             let stored = newest(&key);
             // A store that has lost its newest content must not bring back serials that were published.
-            let newest = stored.filter(|newest| !life.has_published_after(with_updates(newest.serial)));
+            let newest = stored.filter(|newest| !versioned.has_published_after(with_updates(newest.serial)));
             let is_current = |newest: SharedVersion| {
                 newest.digest == digest
                     && newest.is_reached_by(updates)
@@ -84,14 +85,14 @@ impl ZoneKeeper {
                 Some(newest) if is_current(newest) => return None,
                 // The first update of a zone has made this version.
                 None if stored.is_none()
-                    && life.policy == SerialPolicy::Keep
-                    && !life.has_published_after(first) =>
+                    && versioned.policy == SerialPolicy::Keep
+                    && !versioned.has_published_after(first) =>
                 {
                     first
                 }
                 _ => {
-                    let last = newest.map_or(life.told.ceiling, |newest| newest.serial);
-                    next_serial(life.policy, wanted, with_updates(last), now)
+                    let last = newest.map_or(versioned.published.ceiling, |newest| newest.serial);
+                    next_serial(versioned.policy, wanted, with_updates(last), now)
                 }
             };
             Some((key, SharedVersion { serial, digest, updates }))
@@ -100,10 +101,10 @@ impl ZoneKeeper {
     }
 }
 
-impl Life {
+impl VersionedZone {
     /// Whether this site has published a newer version than this one.
     fn has_published_after(&self, serial: Serial) -> bool {
-        self.told.digest != 0 && self.told.serial.is_newer_than(serial)
+        self.published.digest != 0 && self.published.serial.is_newer_than(serial)
     }
 
     /// Publishes the version that the sites share if this site has its records; returns whether anything has changed.
@@ -151,14 +152,14 @@ impl Life {
         }
         let (soa, dynamic) = (self.together.soa.clone(), self.together.dynamic.clone());
         let ceiling = serial.plus(SERIALS_RESERVED);
-        self.tell(ToldVersions { serial, ceiling, digest, sealed: false }, &soa, dynamic);
+        self.publish(PublishedVersions { serial, ceiling, digest, sealed: false }, &soa, dynamic);
         let records = since.as_ref().and_then(change_counts);
         let from = since.is_some().then_some(old.serial);
         if let Some(change) = since {
             let history = extended(&old, &self.state, change);
             Arc::make_mut(&mut self.state).history = Arc::new(history);
         }
-        events.push(told(&self.state, from, records, None, by_update));
+        events.push(version_event(&self.state, from, records, None, by_update));
         true
     }
 }

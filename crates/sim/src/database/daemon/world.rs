@@ -81,7 +81,7 @@ impl World {
         }
         if daemon.superseded_since.is_some_and(|since| now - since >= SUPERSEDED_AFTER) {
             daemon.promotion = None;
-            tell!(self, "the recorded promotion is superseded");
+            trace!(self, "the recorded promotion is superseded");
             self.note_superseded();
         }
     }
@@ -91,7 +91,7 @@ impl World {
         let reader = |region: Option<usize>| region.map(|region| (DatabaseRole::Reader, region));
         let writer = Some((DatabaseRole::Writer, self.cluster.servers[target].region));
         let id = self.daemon.next_token().index;
-        tell!(self, "execution e{id} moves the writer to s{target}, with reader stages in {readers:?}");
+        trace!(self, "execution e{id} moves the writer to s{target}, with reader stages in {readers:?}");
         self.daemon.execution = Some(Execution {
             id,
             target,
@@ -108,7 +108,7 @@ impl World {
             && let Some(hazards) = execution.asked.take()
         {
             execution.approved = hazards;
-            tell!(self, "an operator approves");
+            trace!(self, "an operator approves");
         }
     }
 

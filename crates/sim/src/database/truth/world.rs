@@ -65,7 +65,7 @@ impl World {
         self.truth.commits.push(Commit { at: self.cluster.now, size });
     }
 
-    /// Notes what a round of probes can show.
+    /// Records what a round of probes can show.
     pub fn witness(&mut self) {
         let (cluster, witnessed) = (&self.cluster, &mut self.daemon.memory.witnessed);
         let writers = cluster.writers();

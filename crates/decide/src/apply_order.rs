@@ -14,8 +14,9 @@ use pointsman_workflow::{By, Cause, DialOp, Plan, Wish, quoted};
 use super::admit::Initiator;
 use super::daemon::{Daemon, OrderResult};
 use super::keys::StateKey;
+use super::next_steps;
 use super::order::Off;
-use super::text::shares_words;
+use super::text::describe_shares;
 use super::{Event, OVERRIDE_SPAN_MAX, Order, OrderKind};
 
 impl Daemon {
@@ -39,13 +40,13 @@ impl Daemon {
     /// Carries out an order that was given at this site.
     pub(super) fn order_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
         let done = self.carry_out_here(order.clone(), now);
-        self.tell_refusal(&order, done.as_ref().err());
+        self.notify_refusal(&order, done.as_ref().err());
         let mut done = done?;
         if let OrderResult::Done { words, ticket } = &mut done {
             let config = &self.setup.config;
             let apart = (self.sites.is_none() && config.sites.len() > 1).then(|| {
                 let (site, sites) = (&config.site.name, config.sites.len());
-                format!("\nit holds at {site} alone: the {sites} sites share no store")
+                format!("\nthe order applies only at {site}: the {sites} sites share no store")
             });
             let alone = self.owe(order, *ticket, now).or(apart);
             words.push_str(&alone.unwrap_or_default());
@@ -53,19 +54,29 @@ impl Daemon {
         Ok(done)
     }
 
+    /// Carries out an order at this site, wherever it was given.
     pub(super) fn carry_out_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
+        let next = next_steps::describe(&order.what);
+        let result = self.apply_order(order, now)?;
+        if let (OrderResult::Later(receipt), Some(next)) = (&result, next) {
+            self.next_steps.insert(*receipt, next);
+        }
+        Ok(result)
+    }
+
+    fn apply_order(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
         let ticket = self.ticket(&order.what);
         let done = |words: String| OrderResult::Done { words, ticket };
         match order.what.clone() {
             OrderKind::Override { region, kind, expires, even_if_empty: _ } => {
                 let id = self.view().region(&region)?;
                 expiry(expires, now)?;
-                // Only one order per region: if this one replaced the other, the other would not be back when this
-                // one ends.
+                // A region has at most one override. If this one replaced the other, the other would not return when
+                // this one expires.
                 let other = self.traffic.override_of(id).filter(|other| other.kind != kind);
                 if let Some(other) = other {
                     return Err(format!(
-                        "there is another word on {region}: {other}; `pointsman region release {region}` takes it back"
+                        "{region} already has an override: {other}; remove it first with `pointsman region release {region}`"
                     ));
                 }
                 let reason = self.view().pass(
@@ -90,7 +101,7 @@ impl Daemon {
                     self.stop_drills(&region, "was drained");
                 }
                 let stays = match kind {
-                    OverrideKind::Drain => self.view().ways_out_words(&region, &order.reason, now),
+                    OverrideKind::Drain => self.view().describe_ways_out(&region, &order.reason, now),
                     OverrideKind::Force | OverrideKind::Hold => String::new(),
                 };
                 Ok(done(said + &stays))
@@ -99,12 +110,12 @@ impl Daemon {
                 let id = self.view().region(&region)?;
                 let held: Vec<_> = self.traffic.held_services(id).collect();
                 let word = self.traffic.release(id);
-                let was_left = self.forget_leaving(id, now.wall);
+                let was_left = self.end_cooldown(id, now.wall);
                 // Another site may hold it.
                 let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
                 if word.is_none() && held.is_empty() && !was_left && !elsewhere {
                     return Err(format!(
-                        "nothing holds {region}: no override, no cooldown, and no service waits to have it back"
+                        "nothing to release: {region} has no override and no cooldown, and no service is waiting to fail back to it"
                     ));
                 }
                 self.outbox.remove(StateKey::Override(&region));
@@ -134,7 +145,7 @@ impl Daemon {
                     said.push_str(&format!("; {} moves when it is dialled", names(&dialled)));
                 }
                 if was_left {
-                    said.push_str("; workflows may move back to it by themselves");
+                    said.push_str("; workflows may move back to it automatically");
                 }
                 Ok(done(said))
             }
@@ -162,7 +173,7 @@ impl Daemon {
                     reason,
                     expires: expires.map(Expiry::from),
                 };
-                let words = shares_words(&shares);
+                let words = describe_shares(&shares);
                 let dialled = self.dial(&DialOp::of(&service, shares), dial, now);
                 dialled.map_err(|why| why.to_string())?;
                 let until = match (switched_by, expires) {
@@ -183,15 +194,18 @@ impl Daemon {
                 if self.switched_by(&service)? == SwitchedBy::Workflow {
                     return Err(stays_dialled(&service));
                 }
-                let id = self.setup.config.services.id(&service).expect("it was just looked at");
+                let id =
+                    self.setup.config.services.id(&service).expect("`switched_by` has found the service");
                 let before = self.traffic.dial(id);
                 let before =
                     before.ok_or_else(|| format!("`{service}` is not dialled: its policy decides"))?;
-                let was = format!("{} by {}: {}", shares_words(&before.shares), before.by, before.reason);
+                let was = format!("{} by {}: {}", describe_shares(&before.shares), before.by, before.reason);
                 let token = Token { epoch: self.epoch, index: self.head + 1 };
                 let dial = Dial { token, ..before.released() };
                 let config = Arc::clone(&self.setup.config);
-                self.traffic.set_dial(&config, id, dial, now.wall).map_err(|_| "it was dialled meanwhile")?;
+                self.traffic
+                    .set_dial(&config, id, dial, now.wall)
+                    .map_err(|_| "the service was dialled meanwhile")?;
                 self.keep_service(id);
                 let (by, reason) = (Some(order.owner), order.reason);
                 self.events.push(Event::DialReleased { service: service.clone(), by, reason });
@@ -206,7 +220,7 @@ impl Daemon {
                 self.off = Some(off);
                 let until = expires.strftime("%Y-%m-%dT%H:%M:%SZ");
                 Ok(done(format!(
-                    "automation is off until {until}: no workflow starts or goes on; answers still follow health"
+                    "automation is off until {until}: no workflow starts or continues; answers still follow health"
                 )))
             }
             OrderKind::AutomationOn => {
@@ -219,7 +233,7 @@ impl Daemon {
                 let held: Vec<_> = self.pending().into_iter().collect();
                 Ok(done(match held.is_empty() {
                     true => "automation is on".to_owned(),
-                    false => format!("automation is on; this may start now: {}", listed(&held)),
+                    false => format!("automation is on; these workflows may start now: {}", listed(&held)),
                 }))
             }
             OrderKind::Run { workflow, activate, deactivate, parameters, even_if: _ } => {
@@ -229,7 +243,7 @@ impl Daemon {
                 self.run(plan, order, &given, now)
             }
             OrderKind::EndDrill { execution, .. } => {
-                let plan = self.way_back(&execution, now.wall)?;
+                let plan = self.reverse_drill_plan(&execution, now.wall)?;
                 self.run(plan, order, "", now)
             }
             OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires } => {
@@ -242,7 +256,7 @@ impl Daemon {
                 let plan = self.drill(&earnest, percent, lasts)?;
                 self.run(plan, order, "", now)
             }
-            // Sites of all releases read the response code from the text.
+            // Sites of all releases parse the response code from the text.
             OrderKind::Update { zone, message, client, unsigned } => {
                 let key = Name::parse(&order.owner).ok().filter(|_| !unsigned);
                 Ok(match self.update(&zone, &message, &Sender { key, address: client }, now) {
@@ -323,7 +337,7 @@ impl Daemon {
         Ok(self.informed(plan))
     }
 
-    /// Sets the shares of services if no rule that guards them forbids it for any.
+    /// Sets the shares of services, unless a guard refuses that for any of them.
     pub(super) fn dial(&mut self, op: &DialOp, dial: Dial, now: Now) -> Result<(), DialRefused> {
         let config = Arc::clone(&self.setup.config);
         // All are checked before the first one is changed.
@@ -361,12 +375,14 @@ impl Daemon {
             let stranger = || unfit(format!("region `{name}` is not in the policy of `{service}`"));
             let region = region.ok_or_else(stranger)?;
             if *share > 0 && self.outside.quarantined.contains(&region) {
-                let why = format!("{name} is quarantined: it owes an obligation and must not serve");
+                let why = format!("{name} is quarantined: it gets no traffic until its obligation is met");
                 return Err(unfit(why));
             }
         }
         if shares.values().all(|share| *share == 0) {
-            return Err(unfit(format!("`{service}` would be left without any share: never empty")));
+            return Err(unfit(format!(
+                "`{service}` would have no region: give at least one region a share above 0"
+            )));
         }
         match self.traffic.newer_dial(id, dial.token) {
             Some(newer) => Err(DialRefused::overtaken(newer)),
@@ -394,18 +410,18 @@ impl DialRefused {
 
 fn stays_dialled(service: &str) -> String {
     format!(
-        "`{service}` is switched by workflows: its clients go where it is dialled, and by itself to no other region. Dial it to where they belong"
+        "`{service}` is switched by workflows, so its dial cannot expire or be released. To move its clients, dial it to another region"
     )
 }
 
 fn expiry(expires: Timestamp, now: Now) -> Result<(), String> {
     let span = Duration::try_from(expires.duration_since(now.wall)).unwrap_or(Duration::ZERO);
     if span.is_zero() {
-        return Err("it would be over before it began".to_owned());
+        return Err("`--expires` must be in the future".to_owned());
     }
     if span > OVERRIDE_SPAN_MAX {
         return Err(format!(
-            "at most {} at a time: what nobody remembers must not bind for ever",
+            "`--expires` can be at most {}, so that a forgotten order ends",
             show_span(OVERRIDE_SPAN_MAX)
         ));
     }
