@@ -260,7 +260,7 @@ impl Traffic {
         (region.0 as usize).lt(&self.eligibility.len()).then(|| &self.eligibility[region])
     }
 
-    /// Like [`Self::eligibility_of`], for one service with its own layers.
+    /// Like `eligibility_of`, for one service with its own layers.
     pub fn place_of(&self, service: ServiceId, region: RegionId) -> Option<&Eligibility> {
         let eligibility = self.eligibility_in(service);
         (region.0 as usize).lt(&eligibility.len()).then(|| &eligibility[region])
