@@ -1,4 +1,4 @@
-//! The whole daemon as one fold: inputs and the present time go in, decisions come out.
+//! The daemon's state machine: inputs and the current time go in, decisions come out.
 //!
 //! ```text
 //!   samples, rounds ───► HealthTracker ─► flips ─┐
@@ -8,13 +8,13 @@
 //! ```
 //! A caller repeats three steps. `control/run.rs` does so in the daemon, and `sim/run.rs` in the simulator:
 //!
-//! 1. It hands in **inputs**, as many as there are and in any order. They only change the state:
+//! 1. It passes **inputs**, as many as there are and in any order. They only change the state:
 //!    - [`Daemon::sample`] and [`Daemon::round`]: what probes of checks and of voters have found;
 //!    - [`Daemon::outcome`] and [`Daemon::notice_ended`]: how a call to an agent, or a message to a channel, has ended;
-//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: what became of the last write;
+//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: the result of the last write;
 //!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::remembered`]: operators' orders, and the fencing tokens that
 //!      the databases remember;
-//!    - [`Daemon::shared`]: what the store reports that several sites share;
+//!    - [`Daemon::shared`]: events of the shared store;
 //!    - [`Daemon::resolved`]: which addresses alias targets have;
 //!    - [`Daemon::reconfigure`], [`Daemon::relocate`] and [`Daemon::sign`]: a new configuration, new data on where
 //!      clients are, new signatures. A new configuration drops the signatures, so `sign` comes after it;
@@ -31,16 +31,18 @@
 //! - Step 3, by a caller that only wants the table, such as `pointsman query`. What happened then waits for the next
 //!   aftermath; until then nothing is written, and no stage of a workflow begins.
 
+mod reload;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pointsman_base::{Expiry, Mono, Named, Now, RegionId, ServiceId, Timestamp};
+use pointsman_base::{Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_cluster::Round;
 use pointsman_config::Config;
 use pointsman_health::{EarlyProbe, Sample};
 use pointsman_region::{Duty, Known, Override};
 use pointsman_sign::{SharedKeys, ZoneKeys};
-use pointsman_table::{Image, Signed, Table};
+use pointsman_table::{Signed, Table};
 use pointsman_wire::Name;
 use pointsman_workflow::{
     Call, DatabaseRole, Engine, ExecutionView, Heard, Op, Outcome, Receipt, Refusal, Replayed,
@@ -51,15 +53,17 @@ use serde_json::Value;
 use super::aliases::{Aliases, Changed, Lookup};
 use super::arming::Arming;
 use super::bulletin::Bulletin;
-use super::dial_book::{DialBook, StoredDial, displaced, is_unusable};
+use super::dial_book::{DialBook, StoredDial};
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
+use super::next_steps;
 use super::notices::Notices;
+use super::order::Off;
 use super::oversight::Oversight;
 use super::positions::Positions;
 use super::publisher::Publisher;
 use super::seen::Nodes;
-use super::sense::{Change, place_name};
+use super::sense::Change;
 use super::sites::{SharedWork, Sites, Ticket};
 use super::traffic::Moved;
 use super::updates::Ledger;
@@ -78,7 +82,7 @@ pub struct Restored {
     pub state: BTreeMap<String, Value>,
     /// The workflow engine, with its executions and obligations.
     pub engine: Engine,
-    /// The journal's records that the engine was restored from, for a store that several sites share.
+    /// The journal's records that the engine was restored from, for a shared store.
     pub replayed: Vec<Replayed>,
 }
 
@@ -113,7 +117,7 @@ pub struct Aftermath {
     pub settled: Vec<ExecutionView>,
     /// Messages to the channels; each ends with [`Daemon::notice_ended`].
     pub notices: Vec<Call>,
-    /// What is to be done at the store that several sites share; `None` if there is none.
+    /// Work for the connection to the shared store; `None` if there is no shared store.
     pub shared: Option<SharedWork>,
     /// When to conclude again if no input comes before; `None` if nothing is due.
     pub wake: Option<Mono>,
@@ -133,14 +137,6 @@ pub enum OrderResult {
     Later(Receipt),
     /// Another site carries the order out; the answer follows in [`SharedWork::answers`] under this key.
     Asked(String),
-}
-
-/// An operator's order that keeps workflows from starting and going on.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Off {
-    pub(super) owner: String,
-    pub(super) reason: String,
-    pub(super) expires: Expiry,
 }
 
 /// The daemon's whole state, and everything that decides from it.
@@ -172,17 +168,19 @@ pub struct Daemon {
     pub(super) bulletin: Bulletin,
     pub(super) duties: Named<RegionId, Duty>,
     /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
-    /// back, they go on from it.
+    /// back, they resume from it.
     pub(super) parked: BTreeMap<String, Value>,
     /// What was last handed to the store about each region.
     pub(super) kept: Named<RegionId, Option<Known>>,
-    /// The same for each service that has layers of its own in a region.
+    /// Like `kept`, for each service that has its own layers in a region.
     pub(super) kept_places: BTreeMap<(ServiceId, RegionId), Option<Known>>,
     pub(super) outside: Outside,
     /// Services whose answers have changed since the last aftermath.
     pub(super) moved: Moved,
     pub(super) events: Vec<Event>,
     pub(super) replies: Vec<(Receipt, Result<String, String>)>,
+    /// For orders that wait for a write: what their reply says about the next steps.
+    pub(super) next_steps: BTreeMap<Receipt, String>,
     pub(super) was_failing: bool,
     pub(super) stopping: bool,
     /// Executions that have ended and were not returned by an aftermath yet.
@@ -190,12 +188,12 @@ pub struct Daemon {
     pub(super) rng: fastrand::Rng,
 }
 
-/// The most rounds within one conclusion, in which traffic, triggers and the engine react to each other.
+/// Maximum number of rounds within one conclusion, in which traffic, triggers and the engine react to each other.
 pub(super) const ROUNDS_MAX: usize = 64;
 
 impl Daemon {
-    /// Goes on from the stored state. `storeless`: why the store cannot be written to. Then no workflow starts or
-    /// goes on, but dials, drains and obligations stay in force.
+    /// Resumes from the stored state. `storeless`: why the store cannot be written to. In that case no workflow starts
+    /// or continues, but dials, drains and obligations stay in force.
     pub fn new(setup: Arc<Setup>, restored: Restored, storeless: Option<String>, rng: fastrand::Rng) -> Self {
         let config = &setup.config;
         let Restored { epoch, head, mut state, engine, replayed } = restored;
@@ -209,8 +207,7 @@ impl Daemon {
             }
         };
         state.retain(|key, _| !StateKey::parse(key).is_update() && !Sites::is_copy_key(key));
-        let storeless =
-            storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_remedy));
+        let storeless = storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_hint));
         let senses = HealthTracker::new(
             config,
             |region| value(&state, StateKey::Region(region)),
@@ -218,8 +215,8 @@ impl Daemon {
             |place| value(&state, StateKey::Place(place)),
         );
         let overrides = config.regions.ids().filter_map(|region| {
-            let word: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
-            Some((region, word))
+            let region_override: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
+            Some((region, region_override))
         });
         let traffic = Traffic::new(config, overrides.collect(), |service| {
             value::<ServiceMemory>(&state, StateKey::Service(service))
@@ -269,6 +266,7 @@ impl Daemon {
             moved: Moved::default(),
             events: Vec::new(),
             replies: Vec::new(),
+            next_steps: BTreeMap::new(),
             was_failing: false,
             stopping: false,
             settled: Vec::new(),
@@ -284,14 +282,14 @@ impl Daemon {
         if let Some(head) = daemon.sites.as_ref().and_then(Sites::head) {
             (daemon.epoch, daemon.head) = (head.epoch, head.next.saturating_sub(1));
         }
-        // Until the sites' store is reached, what it said last counts: a region may be quarantined.
+        // Until the shared store is reached, its last known content applies: a region may be quarantined.
         daemon.follow_engine(Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH });
         daemon
     }
 
-    // ── what comes in ──
+    // ── inputs ──
 
-    /// Takes in the result of one check's probe.
+    /// Processes the result of one check's probe.
     pub fn sample(&mut self, sample: &Sample, now: Now) {
         let change = self.senses.sample(sample, now);
         self.changes(change);
@@ -303,12 +301,12 @@ impl Daemon {
         self.senses.has_news()
     }
 
-    /// Takes in one round of a group of voters.
+    /// Processes one round of a group of voters.
     pub fn round(&mut self, round: Round, now: Now) {
         let config = Arc::clone(&self.setup.config);
         let (group, began) = (round.group, now.mono - round.took);
         self.positions.round(&config, &round, now);
-        // A blind site would take all nodes for silent.
+        // A blind site would wrongly record all nodes as unreachable.
         if self.senses.self_check.blind().is_none()
             && let Some((key, nodes)) = self.nodes.take(&config, &round, now)
         {
@@ -318,8 +316,8 @@ impl Daemon {
         let changes = self.senses.round(&config, &round, now);
         self.senses.groups[group].round = Some(round);
         self.changes(changes);
-        self.look_for_writer(config.groups[group].cluster, began, now);
-        if let Some(well) = self.senses.groups[group].take_well(&config.groups[group]) {
+        self.locate_writer(config.groups[group].cluster, began, now);
+        if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group]) {
             self.outbox.put(StateKey::Group(config.groups.name(group)), &well);
         }
     }
@@ -349,7 +347,7 @@ impl Daemon {
         }
     }
 
-    /// Takes in how a call to an agent has ended.
+    /// Records the outcome of a call to an agent.
     pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> Heard {
         if let (Op::Database(op), Outcome::Applied { .. }) = (call.op.itself(), &outcome)
             && op.role == DatabaseRole::Writer
@@ -358,7 +356,7 @@ impl Daemon {
         }
         self.oversee_outcome(call, &outcome);
         if matches!((&outcome, call.op.itself()), (Outcome::Stale { .. }, Op::Database(_))) {
-            self.doubt_fences();
+            self.reread_fences();
         }
         self.engine.outcome(call, outcome)
     }
@@ -384,9 +382,9 @@ impl Daemon {
         match self.engine.stored(first, now.mono) {
             Ok(done) => {
                 for done in done {
-                    let words = done.execution.map_or("done".to_owned(), |execution| execution.to_string());
+                    let reply = next_steps::reply(done.execution, self.next_steps.remove(&done.receipt));
                     if !self.triggers.settle(done.receipt, Ok(())) {
-                        self.replies.push((done.receipt, Ok(words)));
+                        self.replies.push((done.receipt, Ok(reply)));
                     }
                 }
             }
@@ -405,29 +403,31 @@ impl Daemon {
     }
 
     pub(super) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
+        self.next_steps.remove(&receipt);
         if !self.triggers.settle(receipt, Err(refusal)) {
             self.replies.push((receipt, Err(refusal.to_string())));
         }
     }
 
-    /// The store's file cannot be opened again, so it is unknown whether the last write is durable; `None`: the
-    /// trouble is over.
+    /// Records that the store's file cannot be reopened, so it is unknown whether the last write is durable. `None`
+    /// clears the error.
     pub fn store_in_trouble(&mut self, why: Option<String>) {
         self.outbox.trouble(why);
     }
 
-    /// This process takes over from another one, which may still have to go on from the store. Until
-    /// [`Daemon::established`] only reserved numbers are written, no workflow starts, and no order is confirmed.
+    /// Marks this process as the successor of another one, which may still have to resume from the store. Until
+    /// [`Daemon::established`], only reserved numbers are written, no workflow starts, and no order is confirmed.
     pub fn succeeds(&mut self) {
         self.outbox.hold();
     }
 
-    /// The other process is gone, and the store is this one's for good.
+    /// Records that the previous process has ended, so that this process owns the store.
     pub fn established(&mut self) {
         self.outbox.release();
     }
 
-    /// Takes in what resolvers say of alias targets. Those that are not in use yet wait for the next configuration.
+    /// Records the results of resolving alias targets. Results for targets that are not in use yet are kept for the
+    /// next configuration.
     pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
         for lookup in lookups {
             let target = self.setup.config.target_words(&lookup.target);
@@ -445,13 +445,13 @@ impl Daemon {
         self.outbox.put(key.to_owned(), value);
     }
 
-    /// Stores how far the writers of databases have got, if that is due; `all`: at once.
+    /// Stores the log positions of database writers, if that is due; `all`: at once.
     pub fn keep_writers(&mut self, all: bool, now: Now) {
         self.positions.keep(all, now, &mut self.outbox);
     }
 
-    /// Takes over signatures for the zones of the present setup; the next table has them. Names that updates have changed
-    /// since they were made are signed here.
+    /// Applies signatures for the zones of the current setup; the next table has them. Names that were updated after
+    /// the signatures were made are signed here.
     pub fn sign(&mut self, mut signed: Option<Arc<Signed>>) {
         if let Some(signed) = signed.as_mut().filter(|signed| !signed.is_for(self.image())) {
             Arc::make_mut(signed).follow(self.image(), &self.setup.config.services);
@@ -474,7 +474,7 @@ impl Daemon {
         self.sites.as_ref()?.keys_of(zone)
     }
 
-    /// Notes whether this site serves DNS, for the other sites.
+    /// Records whether this site serves DNS, for the other sites.
     pub fn serves(&mut self, serving: bool) {
         if let Some(sites) = &mut self.sites {
             sites.serving = serving;
@@ -485,127 +485,6 @@ impl Daemon {
     pub fn stop(&mut self) {
         self.stopping = true;
         self.publisher.zones.seal(&mut self.outbox);
-    }
-
-    /// Why another configuration must be refused: it would move clients that a dial has placed, for example to the
-    /// first region of a policy, whose database may no longer be the writer.
-    pub fn stranded(&self, new: &Config) -> Option<String> {
-        displaced(&self.setup.config, new, |service| self.traffic.dial(service))
-    }
-
-    /// Gives services the dials that were stored for their DNS names, and stores each dial with its present names.
-    fn inherit_dials(&mut self, dials: &DialBook) {
-        let config = Arc::clone(&self.setup.config);
-        for service in config.services.ids() {
-            let Some(StoredDial { dial: Some(dial), left, .. }) = dials.applying_to(&config, service) else {
-                continue;
-            };
-            if !is_unusable(&config, service, dial) {
-                self.traffic.take_over(&config, service, Some(dial.clone()), left.clone());
-            }
-            let stored = dials.get(config.services.name(service)).map(|stored| (&stored.dial, &stored.names));
-            let ServiceMemory { dial, names, .. } = self.traffic.memory(&config, service);
-            if stored != Some((&dial, &names)) {
-                self.keep_service(service);
-            }
-        }
-    }
-
-    /// Warnings for the operator who reloads zones: files that have changed under a serial that is not newer.
-    pub fn stale_zones(&self, new: &Setup) -> Vec<String> {
-        self.publisher.zones.stale(new).collect()
-    }
-
-    /// Takes over another configuration. Regions, services, checks and triggers of the same name keep their state.
-    pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
-        let image = Arc::clone(&setup.image);
-        self.reconfigure_with(setup, &image, words);
-    }
-
-    /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones are compiled here.
-    pub fn reconfigure_with(&mut self, setup: Arc<Setup>, image: &Arc<Image>, words: String) {
-        let image = image.with_updates(self.updates.stored());
-        let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
-        self.park(&old, &new);
-        let mut dials = local_dials(&self.parked);
-        for service in old.services.ids().filter(|service| self.traffic.ordered(*service).0.is_some()) {
-            let ServiceMemory { dial, left, names, .. } = self.traffic.memory(&old, service);
-            dials.set(old.services.name(service), Some(StoredDial { dial, left, at: None, names }));
-        }
-        let parked = &self.parked;
-        self.senses = self.senses.reconfigured(
-            &old,
-            &new,
-            |region| value(parked, StateKey::Region(region)),
-            |place| value(parked, StateKey::Place(place)),
-        );
-        self.traffic = self.traffic.reconfigured(
-            &old,
-            &new,
-            |region| value(parked, StateKey::Override(region)),
-            |service| value(parked, StateKey::Service(service)),
-        );
-        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
-        self.triggers.reconfigure(&self.setup, &setup);
-        self.writers.reconfigure(&setup);
-        self.duties = new.regions.map(|id, _| {
-            old.regions.id(new.regions.name(id)).map_or(Duty::Active, |before| self.duties[before])
-        });
-        self.kept = new.regions.map(|id, _| self.senses.regions[id].known().cloned());
-        self.kept_places = kept_places(&self.senses);
-        self.aliases.reconfigured(&setup, &image);
-        self.publisher.reconfigured(&setup, image, self.storeless.is_some(), &mut self.events);
-        self.outside.nameless = self.aliases.gone();
-        self.oversight.reconfigure(&setup);
-        if let Some(sites) = &mut self.sites {
-            sites.reconfigured(&setup);
-        }
-        self.setup = setup;
-        self.inherit_dials(&dials);
-        self.geo_in_trouble(None);
-        self.notices.stale = true;
-        self.events.push(Event::Reloaded { words });
-    }
-
-    /// Takes over new data on where clients are, under the same configuration. Only answers change.
-    pub fn relocate(&mut self, setup: Arc<Setup>, words: String) {
-        debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
-        self.setup = setup;
-        self.traffic.relocated(&self.setup.config);
-        self.geo_in_trouble(None);
-        self.publisher.forget_answers();
-        self.events.push(Event::Relocated { words });
-    }
-
-    /// Keeps the state of regions and services that a new configuration does not have, as the store does. If a later
-    /// configuration brings them back, they must not begin anew.
-    fn park(&mut self, old: &Config, new: &Config) {
-        let mut park = |key: StateKey<'_>, value: serde_json::Result<Value>| {
-            self.parked.insert(key.to_string(), value.expect("keys are texts and numbers are finite"));
-        };
-        for region in old.regions.ids() {
-            let name = old.regions.name(region);
-            if new.regions.id(name).is_some() {
-                continue;
-            }
-            if let Some(known) = self.senses.regions[region].known() {
-                park(StateKey::Region(name), serde_json::to_value(known));
-            }
-            if let Some(word) = self.traffic.override_of(region) {
-                park(StateKey::Override(name), serde_json::to_value(word));
-            }
-        }
-        for (&(service, region), state) in &self.senses.places {
-            let place = place_name(old, service, region);
-            let stays = !is_unknown_to(new, StateKey::Place(&place));
-            if let Some(known) = state.known().filter(|_| !stays) {
-                park(StateKey::Place(&place), serde_json::to_value(known));
-            }
-        }
-        for service in old.services.ids().filter(|id| new.services.id(old.services.name(*id)).is_none()) {
-            let memory = self.traffic.memory(old, service);
-            park(StateKey::Service(old.services.name(service)), serde_json::to_value(memory));
-        }
     }
 }
 
@@ -641,7 +520,7 @@ fn unreadable(state: &BTreeMap<String, Value>) -> Option<String> {
     })
 }
 
-fn with_remedy(unreadable: String) -> String {
+fn with_hint(unreadable: String) -> String {
     format!("{unreadable}: run the release that wrote it, or restore the state directory")
 }
 

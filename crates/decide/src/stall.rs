@@ -1,20 +1,21 @@
 //! Notices a failover that does not start.
 //!
 //! Each site watches the outcome, whatever the cause: it sees a trigger's region lost, the hold-down is over, and no
-//! execution runs. It needs neither a leader nor a store for that. The cause is looked for only to explain it.
+//! execution runs. It needs neither a leader nor a store for that. The cause is determined only for the message.
 
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
 use pointsman_config::{Mode, SwitchedBy};
 use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
-use serde::{Deserialize, Serialize};
 
-use super::admit::{Initiator, Obstacle, overriding_all};
+use super::admit::Initiator;
 use super::event::SitesEvent;
+use super::objection::{Obstacle, overriding_all};
 use super::sites::trigger_name;
 use super::trigger::TriggerState;
-use super::watch::{TOLD_AFTER, Watch};
+use super::view::StallView;
+use super::watch::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
 use super::{Daemon, EvenIf, Event, OrderKind, command};
 
 /// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within 10 s.
@@ -22,32 +23,6 @@ const STALLED_AFTER: Duration = Duration::from_secs(8);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a stall lasts before the channels are notified. A change of leader takes less.
 const NOTIFY_AFTER: Duration = Duration::from_secs(15);
-
-/// The loss of a trigger's region, as this site sees it.
-#[derive(Clone, Debug)]
-pub(super) struct Outage {
-    /// When it is next checked for a stall.
-    due: Mono,
-    stalled: Option<Now>,
-    /// The epoch of a leader that has been reporting the cause itself ever since the stall began.
-    reporter: Option<u64>,
-    notified: bool,
-}
-
-/// A failover that should have started and has not.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct StallView {
-    /// The workflow.
-    pub workflow: String,
-    /// The region that this site sees lost.
-    pub region: String,
-    /// Since when it counts as stalled.
-    pub since: Timestamp,
-    /// Why it has not started.
-    pub why: String,
-    /// The command that overrides the cause.
-    pub command: String,
-}
 
 impl Daemon {
     /// Updates the outages of all triggers, and reports those that begin or cease to stall.
@@ -109,7 +84,7 @@ impl Daemon {
             && self.engine.ran(&workflow.name, self.setup.config.regions.name(region)) >= episode
     }
 
-    /// The newest ended execution of a workflow, if it belongs to the present loss of a region.
+    /// The newest ended execution of a workflow, if it belongs to the current loss of a region.
     fn run_for_outage(&self, workflow: &Workflow, region: RegionId) -> Option<&ExecutionView> {
         let newest = self.engine.settled().rev().find(|view| view.workflow == workflow.name)?;
         let is_since = self.senses.regions[region].known().is_some_and(|known| newest.started >= known.since);
@@ -135,11 +110,11 @@ impl Daemon {
         let reporter = Some(self.epoch).filter(|_| self.is_reported_by_leader(&watch));
         let age = now.mono.since(since.mono);
         // The leader has sent its notification once the trigger has been blocked for long enough.
-        if !was_stalled || (reporter != outage.reporter && age < TOLD_AFTER) {
+        if !was_stalled || (reporter != outage.reporter && age < NOTIFY_BLOCKED_AFTER) {
             outage.reporter = reporter.filter(|_| !was_stalled);
         }
         // A trigger that ceases to be blocked is about to start.
-        let is_starting = watch.starting.is_some() && age < TOLD_AFTER;
+        let is_starting = watch.starting.is_some() && age < NOTIFY_BLOCKED_AFTER;
         let is_due = !outage.notified
             && age >= NOTIFY_AFTER
             && !is_starting
@@ -170,7 +145,7 @@ impl Daemon {
         let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup).region);
         let is_blocked = match self.decides() {
             true => matches!(watch.state, TriggerState::Blocked { .. }),
-            false => self.leaders_trigger_words(watch.workflow, Mono::default()).0 == "blocked",
+            false => self.describe_leader_triggers(watch.workflow, Mono::default()).0 == "blocked",
         };
         let has_failed =
             self.run_for_outage(workflow, region).is_some_and(|view| view.state == State::Failed);
@@ -204,7 +179,7 @@ impl Daemon {
         let remark = match order {
             _ if !is_possible => "; the command is refused until that is repaired",
             OrderKind::Dial { .. } if self.sites.as_ref().is_some_and(|sites| sites.cut_off().is_some()) => {
-                "; give the command at every site, because it holds only where it is given"
+                "; give the command at every site, because it applies only where it is given"
             }
             _ => "",
         };
@@ -229,11 +204,15 @@ impl Daemon {
             );
         }
         let words = match self.decides() {
-            true => self.watch_words(watch, now).1,
-            false => self.leaders_trigger_words(watch.workflow, now).1,
+            true => self.describe_watch(watch, now).1,
+            false => self.describe_leader_triggers(watch.workflow, now).1,
         };
         let health = self.view().turned(trigger.region).known_health().unwrap_or(Health::Unknown);
-        if words.is_empty() { format!("the region counts as {health}, which starts nothing") } else { words }
+        if words.is_empty() {
+            format!("the region counts as {health}, which does not trigger the workflow")
+        } else {
+            words
+        }
     }
 
     /// The order that comes first in getting clients out of the region, and whether it would be accepted now.

@@ -1,4 +1,4 @@
-//! Sends clients after a writer that Patroni has moved to another region by itself.
+//! Sends clients to a writer that Patroni has moved to another region on its own.
 //!
 //! Patroni may be faster than a trigger: with a new writer elsewhere, the region that lost the old one counts as
 //! degraded, and nothing would start. So the workflow that would leave that region runs, towards the writer.
@@ -10,12 +10,10 @@ use pointsman_config::{ClusterKind, Trigger};
 use pointsman_workflow::Workflow;
 
 use super::daemon::Daemon;
-use super::schedule::is_due;
-use super::show::moment;
+use super::schedule::{PATRONI, is_due};
+use super::text::moment;
 use super::{EvenIf, Order, OrderKind};
 
-/// The owner of these orders.
-pub(super) const PATRONI: &str = "patroni";
 /// How often a start that was refused is tried again.
 const AGAIN_EVERY: Duration = Duration::from_secs(10);
 
@@ -53,7 +51,7 @@ impl Daemon {
         let (from, to) =
             (config.regions.name(trigger.region), config.regions.name(self.view().writer_of(cluster)?));
         let moved = self.view().writer_moved(cluster).filter(|_| from != to)?;
-        // Whoever has dialled clients away from the writer since then has meant it.
+        // A later dial away from the writer is deliberate, and is respected.
         let stranded = workflow.services().into_iter().any(|service| {
             self.traffic.is_dialled_to(config, service, trigger.region)
                 && self.traffic.left(service, to).is_none_or(|left| left < moved)

@@ -1,62 +1,28 @@
 //! Opens the store, and provides the handle that its owner keeps.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::sync::mpsc::{SyncSender, TrySendError};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 
 use redb::{Database, StorageBackend};
 
-use super::StoreError;
 use super::batch::{Batch, Replayed};
-use super::careful::Careful;
-use super::file::{self, Disk, Lock};
+use super::careful::RecoverableFile;
+use super::database::database;
+use super::event::{Event, Ticket};
+use super::file::{Disk, Lock};
 use super::import::{Contents, Import};
 use super::reader::Reader;
 use super::tables::{Fault, Limits, RECORDS_MAX, Tables};
 use super::writer::{Job, Writer};
+use super::{StoreError, file};
 
-/// Most batches that may wait to be written.
+/// Maximum number of batches that may wait to be written.
 const QUEUE_MAX: usize = 4096;
 /// How often the file is tried when the store is opened, without a pause.
 const OPEN_TRIES: u32 = 3;
-/// Memory for the page cache, in bytes. The journal is written at its end and hardly ever read.
-const CACHE_BYTES: usize = 32 << 20;
-
-/// Identifies a batch that was handed in.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Ticket(pub u64);
-
-/// What the writer reports to the owner, from its own thread.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Event {
-    /// A batch is durable.
-    Stored {
-        /// Ticket of the batch.
-        ticket: Ticket,
-        /// The index of its first record; the others follow without gaps.
-        first: u64,
-    },
-    /// Nothing of a batch is durable, nor will be. All further batches fail too, until
-    /// [`Store::resume`] is called, so that no batch gets ahead of an earlier one. If the file's
-    /// pages are damaged, everything fails until another process opens the store.
-    Failed {
-        /// Ticket of the batch.
-        ticket: Ticket,
-        /// Reason shown to operators.
-        why: String,
-    },
-    /// The file cannot be opened again to find out whether a batch was stored. The writer keeps
-    /// trying; until it succeeds there is no answer.
-    Trouble {
-        /// Reason shown to operators.
-        why: String,
-    },
-    /// The file could be opened again.
-    Recovered,
-}
 
 /// A store that was opened for writing, with what it has kept.
 #[derive(Debug)]
@@ -69,8 +35,7 @@ pub struct Opened {
     pub state: Vec<(String, String)>,
 }
 
-/// The store, owned by this process alone. Dropping it writes everything that was handed in, then
-/// closes the file.
+/// The store, owned by this process alone. Dropping it writes everything that was submitted, then closes the file.
 #[derive(Debug)]
 pub struct Store {
     jobs: Option<SyncSender<Job>>,
@@ -85,13 +50,13 @@ pub struct Store {
 
 impl Store {
     /// Opens a directory's store for writing, creates it if there is none, and takes a new epoch,
-    /// which is durable when this returns. `tell` is called from the writer's thread and must not block.
+    /// which is durable when this returns. `notify` is called from the writer's thread and must not block.
     ///
     /// # Errors
     /// [`StoreError::InUse`] if another process has it open; otherwise why it cannot be used. The
     /// daemon can answer DNS without it.
-    pub fn open(directory: &Path, tell: impl FnMut(Event) + Send + 'static) -> Result<Opened, StoreError> {
-        Self::open_with(directory, tell, |_| None)
+    pub fn open(directory: &Path, notify: impl FnMut(Event) + Send + 'static) -> Result<Opened, StoreError> {
+        Self::open_with(directory, notify, |_| None)
     }
 
     /// Like [`Store::open`], but first applies the import that `plan` derives from the store's contents.
@@ -100,12 +65,12 @@ impl Store {
     /// As for [`Store::open`]. After an error the file holds either all of the import or nothing of it.
     pub fn open_with(
         directory: &Path,
-        tell: impl FnMut(Event) + Send + 'static,
+        notify: impl FnMut(Event) + Send + 'static,
         plan: impl FnOnce(Contents<'_>) -> Option<Import>,
     ) -> Result<Opened, StoreError> {
         let path = file::path(directory);
         let (disk, lock) = Disk::own(directory, |disk| make(disk, &path))?;
-        Self::open_on_with(disk, Some(lock), &path, RECORDS_MAX, Box::new(tell), plan)
+        Self::open_on_with(disk, Some(lock), &path, RECORDS_MAX, Box::new(notify), plan)
     }
 
     pub(super) fn open_on_with(
@@ -113,7 +78,7 @@ impl Store {
         lock: Option<Lock>,
         path: &Path,
         limits: impl Into<Limits>,
-        tell: Box<dyn FnMut(Event) + Send>,
+        notify: Box<dyn FnMut(Event) + Send>,
         plan: impl FnOnce(Contents<'_>) -> Option<Import>,
     ) -> Result<Opened, StoreError> {
         let limits = limits.into();
@@ -124,16 +89,16 @@ impl Store {
         }
         let reader = Reader { shared: Arc::default(), path: path.to_owned(), _lock: None };
         let closing = Arc::new(AtomicBool::new(false));
-        let medium = Careful::new(medium);
+        let medium = RecoverableFile::new(medium);
         let refused = |error| unwritten(&medium, path).unwrap_or(error);
-        let mut writer = Writer::new(reader.shared.clone(), medium.clone(), limits, tell, closing.clone());
+        let mut writer = Writer::new(reader.shared.clone(), medium.clone(), limits, notify, closing.clone());
         let mut tries = 0;
         let mut epoch = loop {
             tries += 1;
             match writer.reopen_now().and_then(|_| writer.take_epoch()) {
                 Ok(Ok(epoch)) => break epoch,
-                // One failure of a disk should not cost a restart. Besides, writes that it has lost
-                // can be repeated only while this process remembers them.
+                // One failure of a disk should not cost a restart. Also, lost writes can be repeated only while this
+                // process has them in memory.
                 _ if tries < OPEN_TRIES => {}
                 Ok(Err(fault)) => return Err(refused(reader.error(fault))),
                 Err(why) => return Err(refused(unreadable(why))),
@@ -155,8 +120,8 @@ impl Store {
         Ok(Opened { store, replay, state })
     }
 
-    /// Hands in a batch. Its answer comes as an [`Event`] with this ticket. An empty batch tests
-    /// whether the store can be written to.
+    /// Submits a batch. Its answer comes as an [`Event`] with this ticket. An empty batch tests whether the store can
+    /// be written to.
     ///
     /// # Errors
     /// [`StoreError::Full`] or [`StoreError::Closed`]: it was not taken.
@@ -188,7 +153,7 @@ impl Store {
         self.epoch
     }
 
-    /// A reader that can be used beside the store.
+    /// A reader that can be used in parallel with the writer.
     pub fn reader(&self) -> Reader {
         self.reader.clone()
     }
@@ -213,68 +178,15 @@ pub(super) fn make(medium: impl StorageBackend, path: &Path) -> Result<(), Store
         Tables::make(&transaction)?;
         Ok(transaction.commit()?)
     };
-    let medium = Careful::new(medium);
+    let medium = RecoverableFile::new(medium);
     let made = database(medium.clone()).and_then(|base| base.with(fill)?.map_err(|fault| fault.to_string()));
     made.map_err(|why| {
         unwritten(&medium, path).unwrap_or_else(|| StoreError::Unreadable { file: path.to_owned(), why })
     })
 }
 
-/// The system's error, if there was one: on a full disk, for example, nobody should move the store
-/// away as damaged.
-fn unwritten(medium: &Careful, path: &Path) -> Option<StoreError> {
+/// The system's error, if there was one. It takes precedence, so that a full disk is not reported as a damaged store.
+fn unwritten(medium: &RecoverableFile, path: &Path) -> Option<StoreError> {
     let why = medium.take_refusal()?;
     Some(StoreError::Io { doing: "write to", file: path.to_owned(), why })
-}
-
-/// A database whose panics are caught.
-///
-/// Damaged pages on disk can make redb panic when it reads them. The daemon must answer DNS all the
-/// same, so panics end here. After a panic the database is not even closed: closing reads pages as
-/// well, and may wait for a lock that the panic has left behind.
-pub(super) struct Base {
-    database: Option<Database>,
-    panicked: AtomicBool,
-}
-
-impl Base {
-    /// Runs `work` on the database. Fails if it panics, or if an earlier call has panicked.
-    pub fn with<T>(&self, work: impl FnOnce(&Database) -> T) -> Result<T, String> {
-        let database = self.database.as_ref().filter(|_| !self.panicked());
-        let Some(database) = database else { return Err(DAMAGED.to_owned()) };
-        guarded(|| work(database)).inspect_err(|_| self.panicked.store(true, Ordering::Release))
-    }
-
-    /// Whether the database has panicked, and can no longer be used.
-    pub fn panicked(&self) -> bool {
-        self.panicked.load(Ordering::Acquire)
-    }
-}
-
-impl Drop for Base {
-    fn drop(&mut self) {
-        let database = self.database.take();
-        if self.panicked() {
-            std::mem::forget(database);
-        } else {
-            let _ = guarded(|| drop(database));
-        }
-    }
-}
-
-/// Opens the database on a file.
-pub(super) fn database(backend: impl StorageBackend) -> Result<Base, String> {
-    let opened = guarded(|| {
-        let mut builder = Database::builder();
-        builder.set_cache_size(CACHE_BYTES);
-        builder.create_with_backend(backend)
-    })?;
-    let database = opened.map_err(|why| why.to_string())?;
-    Ok(Base { database: Some(database), panicked: AtomicBool::new(false) })
-}
-
-const DAMAGED: &str = "its pages are damaged";
-
-fn guarded<T>(act: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(act)).map_err(|_| DAMAGED.to_owned())
 }

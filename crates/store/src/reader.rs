@@ -1,17 +1,17 @@
-//! Reads the store: beside the daemon that owns it, or while no daemon runs.
+//! Reads the store, either inside the daemon that owns it or while no daemon runs.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use redb::{Database, ReadableDatabase};
 
-use super::StoreError;
 use super::batch::{Record, Replayed};
-use super::file::{self, Disk, Lock};
-use super::import::{self, Import};
-use super::open::{self, Base};
+use super::database::Base;
+use super::file::{Disk, Lock};
+use super::import::Import;
 use super::overlay::Overlay;
 use super::tables::{Fault, Limits, RECORDS_MAX, View};
+use super::{StoreError, database, file, import};
 
 /// The database that readers use. `None` while the writer opens it again after a failure.
 pub(super) type Shared = Arc<RwLock<Option<Base>>>;
@@ -46,13 +46,13 @@ pub struct Verified {
 }
 
 impl Reader {
-    /// Reads a store that no daemon owns at present, without changing it. This also works if the
-    /// daemon was killed: the repair that the database then needs stays in memory.
+    /// Reads a store that no daemon owns now, without changing it. This also works if the daemon was killed: the repair
+    /// that the database then needs stays in memory.
     ///
     /// # Errors
     /// [`StoreError::Missing`], [`StoreError::InUse`] (ask the daemon instead), or why it cannot be read.
     pub fn open(directory: &Path) -> Result<Self, StoreError> {
-        let (disk, lock) = Disk::look(directory)?;
+        let (disk, lock) = Disk::open_read_only(directory)?;
         let path = file::path(directory);
         let unreadable = |why: String| StoreError::Unreadable { file: path.clone(), why };
         let overlay =
@@ -60,7 +60,7 @@ impl Reader {
         if redb::StorageBackend::len(&overlay).unwrap_or_default() == 0 {
             return Err(unreadable("it is empty".to_owned()));
         }
-        let database = open::database(overlay).map_err(&unreadable)?;
+        let database = database::database(overlay).map_err(&unreadable)?;
         Ok(Self { shared: Arc::new(RwLock::new(Some(database))), path, _lock: lock.map(Arc::new) })
     }
 
@@ -124,7 +124,7 @@ impl Reader {
     fn with<T>(&self, work: impl FnOnce(&Database) -> Result<T, Fault>) -> Result<T, StoreError> {
         let guard = self.shared.read().unwrap_or_else(PoisonError::into_inner);
         let Some(base) = guard.as_ref() else {
-            return Err(self.unreadable("it is being opened anew after a failure".to_owned()));
+            return Err(self.unreadable("it is being reopened after a failure".to_owned()));
         };
         match base.with(work) {
             Ok(Ok(value)) => Ok(value),

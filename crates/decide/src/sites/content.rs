@@ -8,9 +8,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::Changes;
 use super::journal::{Journal, is_journal, replay};
 use super::lineage::Version;
-use super::{Changes, Head, STATE};
+use super::protocol::{Head, STATE};
 use crate::arming::Ahead;
 use crate::keys::StateKey;
 use crate::oversight::{LOSS_KEY, PROMOTION_KEY};
@@ -195,5 +196,5 @@ pub(super) fn read<T: DeserializeOwned>(text: &str) -> Option<T> {
 }
 
 pub(super) fn text(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("keys are texts and numbers are finite")
+    serde_json::to_string(value).expect("keys are strings and numbers are finite")
 }

@@ -8,7 +8,8 @@ use pointsman_transfer::Serial;
 use pointsman_wire::Name;
 
 use super::content::Key;
-use super::{Changes, Head, STATE, Sites, Ticket};
+use super::protocol::{Head, STATE};
+use super::{Changes, Sites, Spreading, Ticket};
 use crate::keys::StateKey;
 use crate::updates::Ledger;
 use crate::zones::SharedVersion;
@@ -16,17 +17,8 @@ use crate::{Daemon, OrderResult};
 
 /// How much longer than a lease an update waits for a site. A site that has died counts as connected for one lease.
 const LEASE_MARGIN: Duration = Duration::from_secs(2);
-/// Most writes that are remembered for a site that lags.
+/// Maximum number of writes that are remembered for a site that lags.
 const SPREADING_MAX: usize = 4096;
-
-/// A write of the leader that has stored updates.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Spreading {
-    /// The number of commits that are stored with it.
-    commits: u64,
-    head: Head,
-    at: Mono,
-}
 
 impl Daemon {
     /// The result of an order that is answered once all updates accepted so far are stored and served.
@@ -76,7 +68,7 @@ impl Sites {
         ledger.follow(updates, &|key| self.copy.text(StateKey::parse(key)));
     }
 
-    /// Notes that the leader's last write has made this many commits durable.
+    /// Records that the leader's last write has made this many commits durable.
     pub(super) fn note_written(&mut self, commits: u64, now: Mono) {
         let is_news = commits > self.spread.back().map_or(0, |write| write.commits);
         if let Some(head) = self.head().filter(|_| is_news) {

@@ -15,7 +15,7 @@
 //! comment that begins with "Unknowable" says what is exempt. Patroni is not modelled.
 
 /// Adds a line to the story. The arguments are evaluated only if a story is kept.
-macro_rules! tell {
+macro_rules! trace {
     ($world:expr, $($text:tt)*) => {
         if $world.story.is_some() && $world.violation.is_none() {
             let line = format!("{:>4} s  {}", $world.cluster.now, format_args!($($text)*));
@@ -28,6 +28,7 @@ mod attempt;
 mod cluster;
 mod daemon;
 mod events;
+mod faults;
 mod liveness;
 mod log;
 mod observe;
@@ -78,7 +79,7 @@ struct World {
     truth: Truth,
     rng: fastrand::Rng,
     /// The faults that this seed uses. A few kinds at a time combine more often than all would.
-    faults: Vec<events::Fault>,
+    faults: Vec<faults::Fault>,
     /// The chance of a fault between two steps of an attempt, in percent.
     interference: u32,
     violation: Option<String>,
@@ -93,7 +94,7 @@ impl World {
         let mut world = Self {
             daemon: Daemon::new(&cluster, &mut rng),
             truth: Truth::default(),
-            faults: events::choose_faults(&mut rng),
+            faults: faults::choose_faults(&mut rng),
             interference: [0, 4, 12][rng.usize(..3)],
             cluster,
             rng,
@@ -103,8 +104,8 @@ impl World {
         };
         let (product, guards) = (world.cluster.product, world.cluster.has_guards);
         let (policy, lag) = (world.daemon.op.unreachable_writer, world.daemon.op.maximum_lag);
-        tell!(world, "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}");
-        tell!(world, "{}", world.cluster);
+        trace!(world, "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}");
+        trace!(world, "{}", world.cluster);
         world
     }
 
@@ -112,10 +113,10 @@ impl World {
         *self.reached.entry(what).or_default() += 1;
     }
 
-    /// Notes that a rule is broken, and ends the story.
+    /// Records that a rule is broken, and ends the story.
     fn violate(&mut self, what: String) {
         if self.violation.is_none() {
-            tell!(self, "VIOLATION: {what}{}", self.cluster);
+            trace!(self, "VIOLATION: {what}{}", self.cluster);
             self.violation = Some(what);
         }
     }
