@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::pointsman_config as config;
 use fastrand::Rng;
 use pointsman_base::{Mono, Now, SourceText, Timestamp};
+use pointsman_config as config;
 use pointsman_config::Environment;
 use pointsman_region::Note;
 use pointsman_table::{Client, Drawn, Image, address};
