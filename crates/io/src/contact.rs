@@ -18,7 +18,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::{Class, Clock, Deadline, Failure, Net, Trust, failure, not_after};
+use super::{Class, Clock, Deadline, Failure, Net, Trust, causes, failure, not_after};
 
 /// Times at which a contact completed each phase, counted from its start.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -269,7 +269,7 @@ impl Contact {
     ///
     /// # Errors
     /// As for [`secure`](Self::secure).
-    pub async fn secure_for(
+    pub(crate) async fn secure_for(
         &mut self,
         trust: &Trust,
         name: ServerName<'static>,
@@ -285,7 +285,7 @@ impl Contact {
         }
         let connector = TlsConnector::from(config);
         let stream = self.bound(connector.connect(name, stream)).await?;
-        let stream = stream.map_err(|error| match failure::find::<rustls::Error>(&error) {
+        let stream = stream.map_err(|error| match causes::find::<rustls::Error>(&error) {
             Some(tls) => {
                 self.dated = failure::is_of_dates(tls);
                 Failure::of_tls(tls, peer)

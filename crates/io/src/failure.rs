@@ -13,6 +13,7 @@ use std::io;
 use pointsman_base::legible;
 use rustls::{AlertDescription, CertificateError};
 
+use super::causes::{find, innermost};
 use super::tls_words::{self, spelled};
 
 /// Kind of a failure, which decides what it says about the target.
@@ -89,7 +90,7 @@ impl Failure {
     }
 
     /// A failure to bind to the configured source address: always on this machine's side.
-    pub fn of_source(error: &io::Error, source: impl fmt::Display) -> Self {
+    pub(crate) fn of_source(error: &io::Error, source: impl fmt::Display) -> Self {
         match error.kind() {
             io::ErrorKind::AddrNotAvailable => Self::unmeasured(format!(
                 "cannot come from {source}: it is not an address of this machine (`source`)"
@@ -99,7 +100,7 @@ impl Failure {
     }
 
     /// A failure to open a connection to `peer`.
-    pub fn of_connect(error: &io::Error, peer: impl fmt::Display) -> Self {
+    pub(crate) fn of_connect(error: &io::Error, peer: impl fmt::Display) -> Self {
         use io::ErrorKind::{
             ConnectionAborted, ConnectionRefused, ConnectionReset, HostUnreachable, TimedOut,
         };
@@ -147,7 +148,7 @@ impl Failure {
     }
 
     /// A failure of TLS with `peer`.
-    pub fn of_tls(error: &rustls::Error, peer: impl fmt::Display) -> Self {
+    pub(crate) fn of_tls(error: &rustls::Error, peer: impl fmt::Display) -> Self {
         use AlertDescription as Alert;
         match error {
             // The peer rejects our client certificate, or requires one (RFC 8446 §6.2). OpenSSL sends
@@ -200,34 +201,6 @@ pub(super) fn is_of_dates(error: &rustls::Error) -> bool {
 /// those of SSL 3.0 to TLS 1.3): the server expects TLS.
 pub(super) fn is_tls(answer: &[u8]) -> bool {
     matches!(answer, [0x15, 3, 0..=4, ..])
-}
-
-/// The first error of type `E` in a chain of causes.
-pub(super) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(found) = error.downcast_ref::<E>() {
-            return Some(found);
-        }
-        // An `io::Error` that wraps another error returns that error's cause as its source, and skips the
-        // error itself.
-        if let Some(wrapped) = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref)
-            && let Some(found) = find::<E>(wrapped)
-        {
-            return Some(found);
-        }
-        next = error.source();
-    }
-    None
-}
-
-/// Text of the last error in a chain of causes, which is the specific one.
-pub(super) fn innermost(error: &(dyn Error + 'static)) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    innermost.to_string()
 }
 
 #[cfg(test)]

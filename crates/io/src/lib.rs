@@ -8,6 +8,7 @@
 
 pub mod amqp;
 pub mod bson;
+mod causes;
 mod certificate;
 mod clock;
 mod contact;
@@ -46,10 +47,10 @@ pub use cleanups::Cleanups;
 pub use clock::{Clock, Deadline, Late};
 pub use contact::{Addresses, Close, Contact, Note, Phases, show};
 pub use failure::{Class, Failure};
-pub use meter::{Meter, Metered};
+pub(crate) use meter::{Meter, Metered};
 pub use net::Net;
 pub use resolve::Resolver;
 pub use secret::{read_secret, read_secret_now};
 pub use tls::{Trust, TrustFiles, not_after};
 pub use tokens::{TokenPlace, Tokens};
-pub use verifier::Scrutiny;
+pub(crate) use verifier::Scrutiny;

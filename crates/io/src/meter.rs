@@ -14,7 +14,7 @@ use super::{Clock, Close};
 
 /// Bytes received on a stream, and when the first one came. Clones share the counts.
 #[derive(Clone, Default, Debug)]
-pub struct Meter(Arc<Counts>);
+pub(crate) struct Meter(Arc<Counts>);
 
 #[derive(Default, Debug)]
 struct Counts {
@@ -25,7 +25,7 @@ struct Counts {
 
 impl Meter {
     /// When the first byte came; `None` while nothing has come.
-    pub fn first_at(&self) -> Option<Mono> {
+    pub(crate) fn first_at(&self) -> Option<Mono> {
         match self.0.first_at.load(Ordering::Relaxed) {
             0 => None,
             micros => Some(Mono(Duration::from_micros(micros))),
@@ -33,12 +33,12 @@ impl Meter {
     }
 
     /// Whether anything has come.
-    pub fn heard(&self) -> bool {
+    pub(crate) fn heard(&self) -> bool {
         self.first_at().is_some()
     }
 
     /// Counts from zero again, so that the limit holds for what comes from now on.
-    pub fn restart(&self) {
+    pub(crate) fn restart(&self) {
         self.0.bytes.store(0, Ordering::Relaxed);
     }
 
@@ -54,7 +54,7 @@ impl Meter {
 
 /// A stream with a [`Meter`] that fails once more than `bytes_max` bytes have come.
 #[derive(Debug)]
-pub struct Metered<S> {
+pub(crate) struct Metered<S> {
     stream: S,
     meter: Meter,
     bytes_max: u64,
@@ -63,7 +63,7 @@ pub struct Metered<S> {
 
 impl<S> Metered<S> {
     /// Puts a meter on a stream. `bytes_max`: bytes that the peer may send.
-    pub fn new(stream: S, bytes_max: u64) -> (Self, Meter) {
+    pub(crate) fn new(stream: S, bytes_max: u64) -> (Self, Meter) {
         let meter = Meter::default();
         (Self { stream, meter: meter.clone(), bytes_max, close: Close::Gracefully }, meter)
     }
@@ -71,12 +71,12 @@ impl<S> Metered<S> {
     /// Sets how to close the stream. Before an abrupt close neither a FIN nor TLS's close_notify is sent: it
     /// would cost another packet, and the RST overtakes it.
     #[must_use]
-    pub fn closing(self, close: Close) -> Self {
+    pub(crate) fn closing(self, close: Close) -> Self {
         Self { close, ..self }
     }
 
     /// The stream below the meter.
-    pub fn get_ref(&self) -> &S {
+    pub(crate) fn get_ref(&self) -> &S {
         &self.stream
     }
 }

@@ -92,7 +92,7 @@ impl Net {
     ///
     /// # Errors
     /// As for [`trust`](Self::trust).
-    pub async fn trust_as(
+    pub(crate) async fn trust_as(
         &self,
         files: &TrustFiles,
         scrutiny: Scrutiny,

@@ -24,7 +24,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{
-    Close, Contact, Deadline, Failure, Metered, Net, Scrutiny, TrustFiles, failure, read_secret, show,
+    Close, Contact, Deadline, Failure, Metered, Net, Scrutiny, TrustFiles, causes, read_secret, show,
 };
 
 /// Bytes accepted per session. Answers to the queries used here have a few lines.
@@ -100,7 +100,7 @@ impl SqlFailure {
             return Self::of_database(db, |words| classify_login(db.code(), peer, words));
         }
         // The client library exposes these two errors only as text.
-        match failure::innermost(error).as_str() {
+        match causes::innermost(error).as_str() {
             "password missing" if login.password.is_none() => {
                 let words = format!("{peer} wants a password of {}, and none is configured", login.user);
                 return Failure::denied(words).into();

@@ -88,7 +88,7 @@ pub async fn run(
 ///
 /// # Errors
 /// As for [`run`].
-pub async fn run_for(
+pub(crate) async fn run_for(
     output_max: usize,
     program: &str,
     arguments: &[String],

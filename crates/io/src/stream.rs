@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::{Contact, Failure, Meter, Metered, Trust, failure};
+use super::{Contact, Failure, Meter, Metered, Trust, causes};
 
 /// Any stream of bytes in both directions.
 pub(super) trait Bytes: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -41,7 +41,7 @@ pub(super) async fn secured(
 
 /// The failure for an error on an open connection, including one of TLS.
 pub(super) fn talk(error: &std::io::Error, peer: impl fmt::Display, heard: bool) -> Failure {
-    match failure::find::<rustls::Error>(error) {
+    match causes::find::<rustls::Error>(error) {
         Some(tls) => Failure::of_tls(tls, peer),
         None => Failure::of_talk(error, peer, heard),
     }

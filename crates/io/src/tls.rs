@@ -106,7 +106,7 @@ impl Trust {
     ///
     /// # Errors
     /// One of them cannot be read, or the key does not fit the certificate.
-    pub fn of_pem(
+    pub(crate) fn of_pem(
         ca: Option<&[u8]>,
         identity: Option<(&[u8], &[u8])>,
         scrutiny: Scrutiny,

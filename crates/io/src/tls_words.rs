@@ -6,7 +6,7 @@ use pointsman_base::Timestamp;
 use rustls::pki_types::UnixTime;
 use rustls::{CertificateError, Error as TlsError, PeerIncompatible};
 
-use super::failure;
+use super::causes;
 
 /// Describes a TLS error.
 pub(super) fn words(error: &TlsError) -> String {
@@ -30,7 +30,7 @@ pub(super) fn words(error: &TlsError) -> String {
         TlsError::DecryptError => "what it sends cannot be decrypted".to_owned(),
         TlsError::InconsistentKeys(_) => "key and certificate do not belong together".to_owned(),
         TlsError::General(words) => words.clone(),
-        TlsError::Other(why) => failure::innermost(why),
+        TlsError::Other(why) => causes::innermost(why),
         other => spelled(other),
     }
 }
@@ -89,9 +89,9 @@ fn of_certificate(why: &CertificateError) -> String {
                 .to_owned()
         }
         Why::BadEncoding => "it is not well formed".to_owned(),
-        Why::Other(other) => match failure::find::<webpki::Error>(other) {
+        Why::Other(other) => match causes::find::<webpki::Error>(other) {
             Some(why) => format!("it is not made as TLS wants it ({})", spelled(why)),
-            None => failure::innermost(other),
+            None => causes::innermost(other),
         },
         other => spelled(other),
     }

@@ -28,7 +28,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Version};
 
 /// How strictly a server's certificate is verified.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
-pub enum Scrutiny {
+pub(crate) enum Scrutiny {
     /// A trusted CA must have signed it for the server's name.
     #[default]
     Name,

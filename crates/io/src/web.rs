@@ -14,7 +14,7 @@ use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue};
 use reqwest::redirect::{Attempt, Policy};
 use reqwest::{Client, Method, StatusCode, Url};
 
-use super::{Clock, Deadline, Failure, Net, Resolver, TrustFiles, failure, http};
+use super::{Clock, Deadline, Failure, Net, Resolver, TrustFiles, causes, http};
 
 /// Bytes of an answer's body that are kept.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -149,7 +149,7 @@ async fn client(
         .connect_timeout(deadline.left() / 2)
         .build()
         .map_err(|error| {
-            Failure::unmeasured(format!("cannot make an HTTP client: {}", failure::innermost(&error)))
+            Failure::unmeasured(format!("cannot make an HTTP client: {}", causes::innermost(&error)))
         })
 }
 
@@ -176,7 +176,7 @@ fn follow(attempt: Attempt<'_>, safe: bool) -> reqwest::redirect::Action {
 
 fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {
     if error.is_builder() {
-        let why = failure::innermost(error);
+        let why = causes::innermost(error);
         return NoAnswer::NotSent(Failure::unmeasured(format!("cannot make a request for {place}: {why}")));
     }
     if error.is_connect() {
@@ -192,18 +192,18 @@ fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {
 }
 
 fn connect_failure(error: &reqwest::Error, place: &str) -> Failure {
-    if let Some(failure) = failure::find::<Failure>(error) {
+    if let Some(failure) = causes::find::<Failure>(error) {
         return failure.clone();
     }
     if error.is_timeout() {
         return Failure::silent(format!("no connection to {place} in time"));
     }
-    if let Some(tls) = failure::find::<rustls::Error>(error) {
+    if let Some(tls) = causes::find::<rustls::Error>(error) {
         return Failure::of_tls(tls, place);
     }
-    match failure::find::<std::io::Error>(error) {
+    match causes::find::<std::io::Error>(error) {
         Some(io) => Failure::of_connect(io, place),
-        None => Failure::unmeasured(format!("cannot connect to {place}: {}", failure::innermost(error))),
+        None => Failure::unmeasured(format!("cannot connect to {place}: {}", causes::innermost(error))),
     }
 }
 

@@ -6,7 +6,7 @@ use pointsman_io::{Clock, Contact, Failure, Net, dns, show};
 use pointsman_wire::{Class, Message, RecordType, ShowRdata};
 use pointsman_zone as zone;
 
-use super::finding;
+use super::finding::finding;
 
 /// The AA bit (RFC 1035 §4.1.1).
 const AUTHORITATIVE: u16 = 1 << 10;

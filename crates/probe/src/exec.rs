@@ -11,7 +11,7 @@ use pointsman_health::Finding;
 use pointsman_io::program::{Ended, NotRun, run};
 use pointsman_io::{Contact, Failure, Net, read_secret, show};
 
-use super::finding;
+use super::finding::finding;
 
 pub(super) async fn probe(net: &Net, check: &ExecCheck, contact: &mut Contact) -> Finding {
     match launch(net, check, &[], contact).await {

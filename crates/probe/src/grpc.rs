@@ -9,7 +9,7 @@ use pointsman_health::Finding;
 use pointsman_io::http::{Answer, Exchange, Request, whole_exchange};
 use pointsman_io::{Contact, Failure, Net, TrustFiles, grpc, show};
 
-use super::finding;
+use super::finding::finding;
 
 const PATH: &str = "/grpc.health.v1.Health/Check";
 /// A valid answer has seven octets; a longer one than this is not a health answer.

@@ -18,7 +18,7 @@ use pointsman_io::http::{Answer, Exchange, Request, authority, whole_exchange};
 use pointsman_io::{Contact, Failure, Net, Phases, TrustFiles, read_secret, show};
 use reqwest::Url;
 
-use super::finding;
+use super::finding::finding;
 
 pub(super) async fn probe(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Finding {
     follow(net, check, contact).await.unwrap_or_else(finding)

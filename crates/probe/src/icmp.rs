@@ -9,7 +9,7 @@ use pointsman_health::Finding;
 use pointsman_io::icmp::Echo;
 use pointsman_io::{Clock, Contact, Failure, Net, show};
 
-use super::finding;
+use super::finding::finding;
 
 /// Longest gap between two requests; shorter if the timeout requires it.
 const APART_MAX: Duration = Duration::from_millis(100);

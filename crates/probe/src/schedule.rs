@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{Id, JoinHandle, JoinSet};
 
 use super::timetable::{Pace, Phase, Slot, Timetable};
-use super::{Inbox, cluster};
+use super::{Inbox, Report, checks, cluster};
 
 /// Capacity of the channel for reports.
 const REPORTS_MAX: usize = 4096;
@@ -43,15 +43,6 @@ const STOOD_STILL: Duration = Duration::from_secs(1);
 
 /// How long the cleanup on servers may take when the daemon stops.
 const CLEANUP_MAX: Duration = Duration::from_secs(2);
-
-/// The result of probing one target.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Report {
-    /// The result of one check.
-    Sample(Sample),
-    /// The answers of one group's voters.
-    Round(Round),
-}
 
 /// All running probes of one configuration. Dropping it stops them.
 #[derive(Debug)]
@@ -337,7 +328,7 @@ impl Running {
                 None
             }),
             What::Check(id) => self.probing.spawn(async move {
-                let sample = super::check(&net, id, &config.checks[id].kind, timeout).await?;
+                let sample = checks::check(&net, id, &config.checks[id].kind, timeout).await?;
                 let answered = sample.heard.then_some(sample.took);
                 deliver(&reports, Report::Sample(sample)).await;
                 answered

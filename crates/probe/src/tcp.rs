@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
-use super::finding;
+use super::finding::finding;
 use super::tls::{hear_refusal, server_name};
 
 /// Bytes of a reply that are read at most. Banners and replies to a ping have a few hundred.

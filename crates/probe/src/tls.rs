@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
-use super::finding;
+use super::finding::finding;
 
 /// How long a peer may take to examine our client certificate, in addition to the round trip.
 const REFUSAL_WAIT: Duration = Duration::from_millis(100);

@@ -17,7 +17,7 @@ use pointsman_config::HostPort;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::{
+use super::types::{
     AGENT, Answer, ENCODING, Exchange, HEADER_BYTES_MAX, LAST_WORDS, LINES_MAX, Request, host, target,
     too_long,
 };

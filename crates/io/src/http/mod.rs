@@ -2,18 +2,20 @@
 //! the address that it was given, and time every phase.
 
 mod head;
+mod types;
 
-use std::borrow::Cow;
+pub(crate) use types::ENCODING;
+pub use types::{AGENT, Answer, Exchange, Request};
+
 use std::future::Future;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use http_body_util::{BodyExt, Full};
+use hyper::Version;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ACCEPT_ENCODING, CONNECTION, HOST, HeaderMap, HeaderValue, USER_AGENT};
+use hyper::header::{ACCEPT_ENCODING, CONNECTION, HOST, HeaderValue, USER_AGENT};
 use hyper::rt::Executor;
-use hyper::{Method, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use pointsman_config::{HostPort, HttpVersion};
 use reqwest::Url;
@@ -21,11 +23,8 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
-use super::{Close, Contact, Failure, Late, Meter, Metered, Net, Trust, TrustFiles, failure};
-
-/// Longest header of an answer in bytes, and its most lines. These limits are passed to hyper as well.
-const HEADER_BYTES_MAX: usize = 16 * 1024;
-const LINES_MAX: usize = 100;
+use self::types::{HEADER_BYTES_MAX, LAST_WORDS, host, target, too_long};
+use super::{Contact, Failure, Late, Meter, Metered, Net, causes};
 
 /// Bytes of a body that a peer may send over HTTP/2 before they are read.
 const WINDOW_BYTES: u32 = 64 * 1024 - 1;
@@ -33,83 +32,6 @@ const WINDOW_BYTES: u32 = 64 * 1024 - 1;
 /// ALPN names of HTTP/2 and HTTP/1.1 (RFC 7301 §6).
 const H2: &[u8] = b"h2";
 const H1: &[u8] = b"http/1.1";
-
-/// How long to wait for the peer's reason after an exchange has failed.
-const LAST_WORDS: Duration = Duration::from_millis(100);
-
-/// The `User-Agent` that targets see.
-pub const AGENT: &str = concat!("pointsman/", env!("CARGO_PKG_VERSION"));
-
-/// The `Accept-Encoding` sent to targets: bodies must not be compressed. Without this header a server may
-/// choose any encoding (RFC 9110 §12.5.3), and some then compress.
-pub const ENCODING: &str = "identity";
-
-/// An HTTP request, and how to send it.
-#[derive(Clone, Debug)]
-pub struct Request<'a> {
-    /// HTTP versions to offer.
-    pub version: HttpVersion,
-    /// Method of the request.
-    pub method: Method,
-    /// URL of the request, `http` or `https`.
-    pub url: &'a Url,
-    /// Further headers. A `host` among them replaces the URL's.
-    pub headers: HeaderMap,
-    /// Body of the request.
-    pub body: Bytes,
-    /// Address to connect to instead of the URL's host. SNI and `Host` keep the URL's name.
-    pub connect: Option<&'a HostPort>,
-    /// For `https`: trusted CA certificates, and a client certificate if there is one.
-    pub trust: &'a TrustFiles,
-    /// A TLS configuration to use in place of those files.
-    pub own_trust: Option<Arc<Trust>>,
-    /// Bytes of the answer's body to read. Any further ones are left unread.
-    pub body_bytes_max: usize,
-    /// How to close the connection.
-    pub close: Close,
-}
-
-impl<'a> Request<'a> {
-    /// A request over HTTP/1.1 without a body, whose answer's body is not read.
-    pub fn new(method: Method, url: &'a Url, trust: &'a TrustFiles) -> Self {
-        Self {
-            version: HttpVersion::V1_1,
-            method,
-            url,
-            headers: HeaderMap::new(),
-            body: Bytes::new(),
-            connect: None,
-            trust,
-            own_trust: None,
-            body_bytes_max: 0,
-            close: Close::Abruptly,
-        }
-    }
-}
-
-/// An answer, with as much of its body as was asked for.
-#[derive(Clone, Debug)]
-pub struct Answer {
-    /// Status code.
-    pub status: StatusCode,
-    /// Headers of the answer.
-    pub headers: HeaderMap,
-    /// The body, or its beginning if it exceeds the limit.
-    pub body: Bytes,
-    /// The body was longer than the limit.
-    pub cut: bool,
-}
-
-/// An answer with its trailers and HTTP version.
-#[derive(Clone, Debug)]
-pub struct Exchange {
-    /// The answer itself.
-    pub answer: Answer,
-    /// Headers after the body; `None` if the body was not read to its end.
-    pub trailers: Option<HeaderMap>,
-    /// HTTP version of the answer.
-    pub version: Version,
-}
 
 /// The host and port that a URL leads to.
 pub fn authority(url: &Url) -> Option<HostPort> {
@@ -301,10 +223,10 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
         return too_long(peer);
     }
     if error.is_parse() {
-        return Failure::rubbish(format!("{peer} answers what is not {what}: {}", failure::innermost(error)));
+        return Failure::rubbish(format!("{peer} answers what is not {what}: {}", causes::innermost(error)));
     }
     // An error in HTTP/2 itself. I/O errors below it are classified as for any other connection.
-    if let Some(h2) = failure::find::<h2::Error>(error) {
+    if let Some(h2) = causes::find::<h2::Error>(error) {
         return match h2.get_io() {
             Some(io) => Failure::of_talk(io, peer, heard),
             None => Failure::rubbish(format!("{peer} breaks {what} off, or does not speak it: {h2}")),
@@ -312,7 +234,7 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
     }
     // TLS errors are checked first: a rejected certificate also ends in a closed connection, like many other
     // failures.
-    if let Some(tls) = failure::find::<rustls::Error>(error) {
+    if let Some(tls) = causes::find::<rustls::Error>(error) {
         return Failure::of_tls(tls, peer);
     }
     let closed = error.is_incomplete_message() || error.is_closed() || error.is_canceled();
@@ -323,31 +245,8 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
     }
 }
 
-fn too_long(peer: &HostPort) -> Failure {
-    Failure::rubbish(format!(
-        "{peer} answers with a header of more than {HEADER_BYTES_MAX} bytes or {LINES_MAX} lines"
-    ))
-}
-
 fn unusable(request: &Request<'_>) -> Failure {
     Failure::unmeasured(format!("{} is not a URL to connect to", request.url))
-}
-
-/// Path and query, as the request line has them.
-fn target(url: &Url) -> Cow<'_, str> {
-    match url.query() {
-        Some(query) => Cow::Owned(format!("{}?{query}", url.path())),
-        None => Cow::Borrowed(url.path()),
-    }
-}
-
-/// Value of the `Host` header.
-fn host(url: &Url) -> Cow<'_, str> {
-    let host = url.host_str().unwrap_or_default();
-    match url.port() {
-        Some(port) => Cow::Owned(format!("{host}:{port}")),
-        None => Cow::Borrowed(host),
-    }
 }
 
 /// The request in hyper's form.

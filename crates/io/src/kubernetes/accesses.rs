@@ -3,54 +3,32 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
-use hyper::{Method, StatusCode};
+use hyper::header::HeaderMap;
 use pointsman_base::Mono;
-use pointsman_config::Kubernetes;
-use serde_json::Value;
+use pointsman_config::HostPort;
+use reqwest::Url;
 
-use super::{Api, Trouble};
-use crate::{Clock, Contact, Net};
+use crate::Trust;
 
-/// For how long an access is used.
-const FRESH: Duration = Duration::from_secs(60);
+/// Access to the API of one cluster.
+#[derive(Clone, Debug)]
+pub struct Api {
+    pub(super) server: Url,
+    /// Where to connect to, if that is not the URL's host.
+    pub(super) connect: Option<HostPort>,
+    pub(super) trust: Arc<Trust>,
+    pub(super) headers: HeaderMap,
+    /// The namespace that counts where none is named.
+    pub namespace: String,
+}
 
 /// Access to each cluster, by kubeconfig file and context, and when it was opened.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Accesses(Arc<Mutex<BTreeMap<String, (Api, Mono)>>>);
 
 impl Accesses {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Api, Mono)>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Api, Mono)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Reads an object or a list from a cluster.
-///
-/// # Errors
-/// See [`Trouble`].
-pub async fn read(
-    net: &Net,
-    cluster: &Kubernetes,
-    path: &str,
-    contact: &mut Contact,
-) -> Result<Value, Trouble> {
-    let (key, now) = (format!("{:?} {:?}", cluster.kubeconfig, cluster.context), Clock.mono());
-    let known = net.kubernetes.lock().get(&key).cloned();
-    let api = match known.filter(|(_, since)| now.since(*since) < FRESH) {
-        Some((api, _)) => api,
-        None => {
-            let api = Api::open(cluster.kubeconfig.as_ref(), cluster.context.as_deref(), contact.deadline())
-                .await?;
-            net.kubernetes.lock().insert(key.clone(), (api.clone(), now));
-            api
-        }
-    };
-    let found = api.ask(net, Method::GET, path, None, contact).await;
-    // A token may have ended before its time.
-    if found.as_ref().is_err_and(|trouble| trouble.is(StatusCode::UNAUTHORIZED)) {
-        net.kubernetes.lock().remove(&key);
-    }
-    found
 }

@@ -13,7 +13,7 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::Api;
+use super::accesses::Api;
 use crate::program::{self, NotRun};
 use crate::{Deadline, Failure, Scrutiny, Trust, http, read_secret};
 

@@ -4,40 +4,30 @@ mod accesses;
 mod config;
 
 pub(super) use accesses::Accesses;
-pub use accesses::read;
+pub use accesses::Api;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, StatusCode};
 use pointsman_base::SecretRef;
-use pointsman_config::HostPort;
+use pointsman_config::Kubernetes;
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::http::{Request, exchange};
-use super::{Close, Contact, Deadline, Failure, Net, Trust, TrustFiles};
+use super::{Clock, Close, Contact, Deadline, Failure, Net, TrustFiles};
 
+/// For how long an access is used.
+const FRESH: Duration = Duration::from_secs(60);
 /// Largest answer that is read: a list of some thousand objects.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Time limit of one request, so that others can follow one that hangs.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// Who changes fields, as the API server notes it at each of them.
 const MANAGER: &str = "pointsman";
-
-/// Access to the API of one cluster.
-#[derive(Clone, Debug)]
-pub struct Api {
-    server: Url,
-    /// Where to connect to, if that is not the URL's host.
-    connect: Option<HostPort>,
-    trust: Arc<Trust>,
-    headers: HeaderMap,
-    /// The namespace that counts where none is named.
-    pub namespace: String,
-}
 
 /// Why the API does not do what it was asked for.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -159,4 +149,33 @@ impl Api {
 
 fn contact(deadline: Deadline) -> Contact {
     Contact::new(deadline.left().min(REQUEST_TIME_MAX))
+}
+
+/// Reads an object or a list from a cluster.
+///
+/// # Errors
+/// See [`Trouble`].
+pub async fn read(
+    net: &Net,
+    cluster: &Kubernetes,
+    path: &str,
+    contact: &mut Contact,
+) -> Result<Value, Trouble> {
+    let (key, now) = (format!("{:?} {:?}", cluster.kubeconfig, cluster.context), Clock.mono());
+    let known = net.kubernetes.lock().get(&key).cloned();
+    let api = match known.filter(|(_, since)| now.since(*since) < FRESH) {
+        Some((api, _)) => api,
+        None => {
+            let api = Api::open(cluster.kubeconfig.as_ref(), cluster.context.as_deref(), contact.deadline())
+                .await?;
+            net.kubernetes.lock().insert(key.clone(), (api.clone(), now));
+            api
+        }
+    };
+    let found = api.ask(net, Method::GET, path, None, contact).await;
+    // A token may have ended before its time.
+    if found.as_ref().is_err_and(|trouble| trouble.is(StatusCode::UNAUTHORIZED)) {
+        net.kubernetes.lock().remove(&key);
+    }
+    found
 }

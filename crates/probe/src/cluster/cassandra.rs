@@ -224,7 +224,7 @@ pub(super) async fn linearizable(
     let mut contact = Contact::new(options.linearizable_timeout);
     match read(net, options, address, &mut contact).await {
         Ok(result) => result,
-        Err(failure) => super::unanswered(failure, &contact),
+        Err(failure) => super::unanswered::unanswered(failure, &contact),
     }
 }
 

@@ -28,7 +28,7 @@ use pointsman_io::{Class, Contact, Failure, Net};
 use reqwest::Url;
 
 use super::api::Api;
-use super::unanswered;
+use super::unanswered::unanswered;
 
 /// A node has some thousands of metrics: 1 to 2 MB with their histograms.
 const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -20,7 +20,7 @@ use serde::Deserialize;
 
 use super::api::{Api, excerpt};
 use super::hashicorp::RaftStats;
-use super::unanswered;
+use super::unanswered::unanswered;
 
 /// `/v1/agent/self` contains the whole running configuration: some 20 kB, more with many listeners and addresses.
 const BODY_BYTES_MAX: usize = 512 * 1024;

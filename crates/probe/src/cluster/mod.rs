@@ -27,6 +27,7 @@ mod redis;
 mod redis_cluster;
 mod search;
 mod tikv;
+mod unanswered;
 mod vault;
 mod yugabytedb;
 mod zookeeper;
@@ -36,7 +37,7 @@ use std::time::Duration;
 
 use pointsman_cluster::{Facts, LinearizableResult, NodeView};
 use pointsman_config::{Cluster, ClusterKind, Group, Member};
-use pointsman_io::{Class, Contact, Failure, Net};
+use pointsman_io::{Class, Failure, Net};
 
 /// Asks every voter of a group at once; one view per member, in their order. Each is asked
 /// once and for `timeout` at most, so that a voter that hangs never has two questions open.
@@ -157,15 +158,6 @@ fn probes<'a>(
         ClusterKind::Tikv(of) => Probes::status(tikv::status(net, of, at.url()?, timeout))
             .and_linearizable(etcd::linearizable(net, &of.pd, at.url()?)),
     })
-}
-
-/// What to conclude when the linearizable probe got no answer.
-fn unanswered(failure: Failure, contact: &Contact) -> LinearizableResult {
-    // A probe hangs only at a member that accepted the connection.
-    match failure.class == Class::Silent && contact.phases.connected.is_some() {
-        true => LinearizableResult::Hung,
-        false => LinearizableResult::Unmeasured(failure.words),
-    }
 }
 
 #[cfg(test)]

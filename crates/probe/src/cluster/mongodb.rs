@@ -33,7 +33,7 @@ use pointsman_io::bson::{Document, Value};
 use pointsman_io::mongodb::{Login, MongoFailure, Session};
 use pointsman_io::{Class, Contact, Failure, Net, TrustFiles, read_secret};
 
-use super::unanswered;
+use super::unanswered::unanswered;
 
 /// MaxTimeMSExpired: no majority answered in time, because the read waits for nothing else.
 const FOR_WANT_OF_A_MAJORITY: i64 = 50;

@@ -22,7 +22,7 @@ use reqwest::Url;
 use serde::Deserialize;
 
 use super::api::Api;
-use super::unanswered;
+use super::unanswered::unanswered;
 
 /// `/jsz` has a kilobyte for each stream on the server; the other answers are small.
 const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -12,7 +12,7 @@ use reqwest::Url;
 use serde_json::Value;
 
 use super::api::{Api, excerpt};
-use super::unanswered;
+use super::unanswered::unanswered;
 
 /// Systems that include their whole configuration in the answer need some 100 kB.
 const BODY_BYTES_MAX: usize = 1024 * 1024;

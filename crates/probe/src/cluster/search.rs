@@ -24,7 +24,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
 use super::api::Api;
-use super::unanswered;
+use super::unanswered::unanswered;
 
 /// A shard takes some 60 bytes and an index as many more: enough for 100 000 shards.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;

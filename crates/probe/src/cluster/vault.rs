@@ -23,7 +23,7 @@ use reqwest::Url;
 use serde::Deserialize;
 
 use super::api::{Api, excerpt};
-use super::unanswered;
+use super::unanswered::unanswered;
 
 /// Both answers have some 500 bytes.
 const BODY_BYTES_MAX: usize = 64 * 1024;

@@ -17,7 +17,7 @@ use pointsman_config::{HostPort, ZooKeeperOptions};
 use pointsman_io::wire::Wire;
 use pointsman_io::{Contact, Failure, Net, TrustFiles};
 
-use super::unanswered;
+use super::unanswered::unanswered;
 
 /// The answer to `srvr` is ten short lines.
 const ANSWER_BYTES_MAX: usize = 4096;

@@ -27,8 +27,7 @@ use pointsman_config::{Alertmanager, LabelMatcher};
 use pointsman_health::Finding;
 use serde::Deserialize;
 
-use super::refused::Refusals;
-use super::show;
+use super::refused::{Refusals, show};
 use super::word::plain;
 
 /// Supported version of the message (Alertmanager, "Configuration", `<webhook_config>`).

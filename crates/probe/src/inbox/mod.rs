@@ -24,6 +24,7 @@ mod reporter;
 mod word;
 
 pub use alerts::Notification;
+pub use reporter::Refusal;
 pub use word::{Said, Says};
 
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use metrics::{counter, gauge};
-use pointsman_base::{CheckId, Mono, RegionId, SecretRef, show_span};
+use pointsman_base::{CheckId, Mono, RegionId, SecretRef};
 use pointsman_config::{Alertmanager, CheckKind, Config, LabelMatcher};
 use pointsman_health::{Finding, Sample};
 use tokio::sync::mpsc;
@@ -86,49 +87,6 @@ impl AlertmanagerFeed {
     fn wants(&self, labels: &BTreeMap<String, String>) -> bool {
         let mut listeners = self.listeners.values();
         listeners.any(|listener| listener.matchers.iter().all(|matcher| matcher.holds(labels)))
-    }
-}
-
-/// Why a report or a notification was not accepted.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Refusal {
-    /// No report is expected under that name, or not any more.
-    #[error("no check expects reports under that name")]
-    Unexpected,
-    /// The daemon is stopping, or hands over to another process.
-    #[error(
-        "this daemon accepts nothing more: it is stopping, or handing over to a new process; send it again"
-    )]
-    Closed,
-    /// Reports arrive faster than they are processed.
-    #[error("the daemon is too busy; send it again")]
-    Busy,
-    /// The previous report arrived less than `GAP_MIN` ago.
-    #[error("the report before came less than {}ms ago; send it again in a moment", reporter::GAP_MIN.as_millis())]
-    TooSoon,
-    /// The report is older than one that was accepted, or the same again.
-    #[error(
-        "a report of sequence {newest} was accepted already: each must have a greater one. If your sequence has started \
-         again from a smaller number, keep sending: it is accepted once it has grown for {}", show_span(*ttl)
-    )]
-    Replayed {
-        /// The greatest sequence number that was accepted.
-        newest: u64,
-        /// How long a report stays valid.
-        ttl: Duration,
-    },
-}
-
-impl Refusal {
-    /// The reason as one word, for metric labels.
-    pub fn word(&self) -> &'static str {
-        match self {
-            Self::Unexpected => "unexpected",
-            Self::Closed => "closed",
-            Self::Busy => "busy",
-            Self::TooSoon => "too_soon",
-            Self::Replayed { .. } => "replayed",
-        }
     }
 }
 
@@ -322,11 +280,6 @@ impl Room {
 
 fn sample(check: CheckId, finding: Finding, heard: bool, took: Duration) -> Sample {
     Sample { check, finding, heard, dated: false, took }
-}
-
-/// Formats a duration in whole seconds, which is enough for ages.
-fn show(span: Duration) -> String {
-    show_span(Duration::from_secs(span.as_secs()))
 }
 
 #[cfg(test)]

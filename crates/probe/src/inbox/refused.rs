@@ -1,8 +1,8 @@
 //! Counts refused messages, so that an operator who looks into a silence finds the reason.
 
-use pointsman_base::Mono;
+use std::time::Duration;
 
-use super::show;
+use pointsman_base::{Mono, show_span};
 
 /// Refusals since a message was last accepted.
 #[derive(Clone, Default, Debug)]
@@ -41,4 +41,9 @@ impl Refusals {
             None => String::new(),
         }
     }
+}
+
+/// Formats a duration in whole seconds, which is enough for ages.
+pub(super) fn show(span: Duration) -> String {
+    show_span(Duration::from_secs(span.as_secs()))
 }

@@ -6,8 +6,8 @@ use pointsman_base::{CheckId, Mono, RegionId, show_span};
 use pointsman_config::{PushCheck, Silence};
 use pointsman_health::Finding;
 
-use super::refused::Refusals;
-use super::{Refusal, Said, show};
+use super::refused::{Refusals, show};
+use super::word::Said;
 
 /// Minimum time between two reports of one target.
 pub(super) const GAP_MIN: Duration = Duration::from_millis(100);
@@ -139,5 +139,48 @@ impl Reporter {
         // The reporter is alive and presents the right token: whatever is wrong, it is not silent.
         let speaks = self.known.overtaken.is_some_and(|row| now.since(row.at) <= self.rule.ttl);
         Stand::Silent { words, fails: is_over && !speaks && self.rule.silence == Silence::Fail }
+    }
+}
+
+/// Why a report or a notification was not accepted.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Refusal {
+    /// No report is expected under that name, or not any more.
+    #[error("no check expects reports under that name")]
+    Unexpected,
+    /// The daemon is stopping, or hands over to another process.
+    #[error(
+        "this daemon accepts nothing more: it is stopping, or handing over to a new process; send it again"
+    )]
+    Closed,
+    /// Reports arrive faster than they are processed.
+    #[error("the daemon is too busy; send it again")]
+    Busy,
+    /// The previous report arrived less than `GAP_MIN` ago.
+    #[error("the report before came less than {}ms ago; send it again in a moment", GAP_MIN.as_millis())]
+    TooSoon,
+    /// The report is older than one that was accepted, or the same again.
+    #[error(
+        "a report of sequence {newest} was accepted already: each must have a greater one. If your sequence has started \
+         again from a smaller number, keep sending: it is accepted once it has grown for {}", show_span(*ttl)
+    )]
+    Replayed {
+        /// The greatest sequence number that was accepted.
+        newest: u64,
+        /// How long a report stays valid.
+        ttl: Duration,
+    },
+}
+
+impl Refusal {
+    /// The reason as one word, for metric labels.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Self::Unexpected => "unexpected",
+            Self::Closed => "closed",
+            Self::Busy => "busy",
+            Self::TooSoon => "too_soon",
+            Self::Replayed { .. } => "replayed",
+        }
     }
 }

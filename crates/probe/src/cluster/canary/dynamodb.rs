@@ -22,7 +22,7 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{fresh, outcome};
+use super::result::{fresh, outcome};
 
 /// The answer is one small item.
 const BODY_BYTES_MAX: usize = 64 * 1024;

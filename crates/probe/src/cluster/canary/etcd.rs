@@ -12,8 +12,9 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{fresh, outcome};
-use crate::cluster::etcd::{api, complaint, gateway_error, user};
+use super::result::{fresh, outcome};
+use crate::cluster::etcd::gateway::{api, complaint, gateway_error};
+use crate::cluster::etcd::user;
 
 /// Writes the value and reads it back.
 pub(in crate::cluster) async fn status(

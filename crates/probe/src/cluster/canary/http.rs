@@ -12,7 +12,7 @@ use pointsman_io::http::Answer;
 use pointsman_io::{Clock, Contact, Failure, Net};
 use reqwest::Url;
 
-use super::{fresh, outcome};
+use super::result::{fresh, outcome};
 use crate::cluster::api::{Api, excerpt};
 
 /// The answer is the value that was sent, perhaps with some JSON around it.

@@ -11,13 +11,14 @@ pub(super) mod http;
 pub(super) mod mysql;
 pub(super) mod postgres;
 pub(super) mod redis;
+mod result;
 pub(super) mod spanner;
 
 use std::time::Duration;
 
-use pointsman_cluster::{CanaryFacts, Facts};
+use pointsman_cluster::Facts;
 use pointsman_config::{Canary, Endpoint, Member};
-use pointsman_io::{Class, Contact, Failure, Net};
+use pointsman_io::{Failure, Net};
 
 /// Writes to one member and reads the value back.
 pub(super) async fn status(
@@ -48,30 +49,5 @@ pub(super) async fn status(
             member.endpoint,
             canary.word()
         ))),
-    }
-}
-
-/// Turns the result into facts. A member that accepted the connection and then did not answer is a canary that hangs.
-fn outcome(contact: &Contact, done: Result<CanaryFacts, Failure>) -> Result<Facts, Failure> {
-    match done {
-        Err(failure) if failure.class == Class::Silent && contact.phases.connected.is_some() => {
-            Ok(Facts::Canary(CanaryFacts::Hung))
-        }
-        done => done.map(Facts::Canary),
-    }
-}
-
-/// Whether the value read is at most `differ` older than the value written; both are in ms since 1970.
-fn fresh(place: &str, written: i64, read: Option<i64>, differ: Duration) -> CanaryFacts {
-    let differ = i64::try_from(differ.as_millis()).unwrap_or(i64::MAX);
-    match read {
-        None => CanaryFacts::Failed(format!("{place} confirms a write, but a read does not return it")),
-        Some(read) if read >= written.saturating_sub(differ) => CanaryFacts::Passed,
-        Some(read) => {
-            let before = written.saturating_sub(read) / 1000;
-            CanaryFacts::Failed(format!(
-                "{place} confirms a write, but a read returns what was written {before}s before"
-            ))
-        }
     }
 }

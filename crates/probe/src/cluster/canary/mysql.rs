@@ -11,7 +11,7 @@ use pointsman_config::{HostPort, MysqlCanary};
 use pointsman_io::mysql::{MysqlFailure, quoted};
 use pointsman_io::{Clock, Contact, Failure, Net};
 
-use super::{fresh, outcome};
+use super::result::{fresh, outcome};
 use crate::cluster::mysql_session::open;
 
 /// Writes the value and reads it back.

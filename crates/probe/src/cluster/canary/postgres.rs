@@ -14,7 +14,7 @@ use pointsman_config::{DatabaseTarget, PostgresCanary};
 use pointsman_io::postgres::{Login, Session, SqlFailure};
 use pointsman_io::{Clock, Contact, Failure, Net};
 
-use super::{fresh, outcome};
+use super::result::{fresh, outcome};
 
 /// Writes the value and reads it back.
 pub(in crate::cluster) async fn status(

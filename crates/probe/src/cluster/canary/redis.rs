@@ -11,7 +11,7 @@ use pointsman_config::{HostPort, RedisCanary};
 use pointsman_io::redis::{Login, Reply, ask};
 use pointsman_io::{Class, Clock, Contact, Failure, Net, TrustFiles};
 
-use super::{fresh, outcome};
+use super::result::{fresh, outcome};
 
 /// Errors of a Redis that answers but cannot accept a write: too few replicas
 /// (`min-replicas-to-write`), it cannot save to disk, its cluster is down, its master is down, it is still

@@ -21,7 +21,7 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{fresh, outcome};
+use super::result::{fresh, outcome};
 use crate::cluster::api::{Api, excerpt};
 
 /// The answer is one row and its metadata.

@@ -7,19 +7,13 @@ use pointsman_io::grpc::{self, Value, fields};
 use pointsman_io::http::{Answer, whole_exchange};
 use pointsman_io::{Contact, Failure, TrustFiles};
 
-use super::{BODY_BYTES_MAX, GatewayError, Header, Status};
+use super::gateway::{BODY_BYTES_MAX, GatewayError, Header, Status, for_want_of_a_name};
 use crate::cluster::api::{Api, excerpt};
-use crate::cluster::unanswered;
+use crate::cluster::unanswered::unanswered;
 
 /// Whether the gateway refused because it has no user name, while we have a certificate to show over gRPC.
 pub(super) fn is_wanted(api: &Api<'_>, answer: &Answer) -> bool {
     api.access.identity.is_some() && for_want_of_a_name(&excerpt(answer))
-}
-
-/// Whether the request lacked a user: the gateway does not pass on a common name, and complains if a
-/// certificate has one.
-pub(super) fn for_want_of_a_name(words: &str) -> bool {
-    words.contains("user name is empty") || words.contains("CommonName of client")
 }
 
 /// Calls `Maintenance/Status`.

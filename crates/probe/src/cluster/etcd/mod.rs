@@ -6,6 +6,7 @@
 //! (`?serializable=true`), hangs like the linearizable read, or, in 3.4, writes to the log on every call.
 
 mod certificate;
+pub(super) mod gateway;
 pub(super) mod user;
 
 use std::time::Duration;
@@ -16,15 +17,12 @@ use pointsman_config::EtcdOptions;
 use pointsman_io::http::Answer;
 use pointsman_io::{Contact, Failure, Net};
 use reqwest::Url;
-use serde::Deserialize;
-use serde::de::{self, Deserializer, Visitor};
+use serde::de::{self};
 
-use self::certificate::for_want_of_a_name;
-use super::api::{Api, excerpt};
-use super::unanswered;
+use self::gateway::{Range, Status, api, complaint, gateway_error};
+use super::api::Api;
+use super::unanswered::unanswered;
 
-/// A status has a few hundred bytes, including the list of alarms.
-const BODY_BYTES_MAX: usize = 64 * 1024;
 /// Errors of a member that are kept.
 const ERRORS_MAX: usize = 16;
 
@@ -93,117 +91,6 @@ pub(super) async fn linearizable(net: &Net, options: &EtcdOptions, url: &Url) ->
         },
         Err(failure) => unanswered(failure, contact),
     }
-}
-
-pub(super) fn api<'a>(net: &'a Net, options: &'a EtcdOptions, base: &'a Url) -> Api<'a> {
-    Api { net, access: &options.access, base, system: "etcd", body_bytes_max: BODY_BYTES_MAX }
-}
-
-/// The failure for an answer other than 200.
-pub(super) fn complaint(api: &Api<'_>, answer: &Answer) -> Failure {
-    match gateway_error(answer) {
-        // With authentication enabled, a request without a user is reported as an invalid argument.
-        Some(error) if error.about_credentials() => {
-            Failure::denied(format!("{} answers {}: {}", api.place(), answer.status.as_u16(), error.message))
-        }
-        Some(error) => api.complaint(answer, &error.message),
-        None if for_want_of_a_name(&excerpt(answer)) => Failure::denied(format!(
-            "{} answers {}: {}",
-            api.place(),
-            answer.status.as_u16(),
-            excerpt(answer)
-        )),
-        None => api.complaint(answer, &excerpt(answer)),
-    }
-}
-
-pub(super) fn gateway_error(answer: &Answer) -> Option<GatewayError> {
-    serde_json::from_slice(&answer.body).ok()
-}
-
-/// An error of the gateway: `{"code":14,"message":"etcdserver: request timed out"}`; 3.4 repeats the message
-/// as `error`.
-#[derive(Deserialize, Debug)]
-pub(super) struct GatewayError {
-    code: u32,
-    pub(super) message: String,
-}
-
-impl GatewayError {
-    /// Whether etcd gave up because it found no quorum. "leader changed" does not count: such a request may
-    /// be repeated at once.
-    pub(super) fn for_want_of_a_quorum(&self) -> bool {
-        let message = &self.message;
-        let tired = message.contains("request timed out") || message.contains("context deadline exceeded");
-        tired || message.contains("no leader")
-    }
-
-    /// Whether etcd has no space left for a write. This is a definite answer, not throttling.
-    pub(super) fn for_want_of_space(&self) -> bool {
-        self.message.contains("database space exceeded")
-    }
-
-    /// gRPC: 7 is PERMISSION_DENIED, 8 RESOURCE_EXHAUSTED, 16 UNAUTHENTICATED; 3 is
-    /// INVALID_ARGUMENT, which etcd uses for "user name is empty" and for a wrong password.
-    fn about_credentials(&self) -> bool {
-        let named = for_want_of_a_name(&self.message) || self.message.contains("authentication failed");
-        matches!(self.code, 7 | 8 | 16) || (self.code == 3 && named) || self.about_the_token()
-    }
-
-    /// Whether the token is no longer valid; a new one may be.
-    fn about_the_token(&self) -> bool {
-        self.message.contains("invalid auth token") || self.message.contains("revision of auth store is old")
-    }
-}
-
-/// `StatusResponse`. In proto3 JSON zeros are left out and 64-bit numbers are strings.
-#[derive(Deserialize, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-struct Status {
-    header: Header,
-    #[serde(default, deserialize_with = "number")]
-    leader: u64,
-    #[serde(default, deserialize_with = "number")]
-    raft_index: u64,
-    #[serde(default, deserialize_with = "number")]
-    raft_term: u64,
-    #[serde(default, deserialize_with = "number")]
-    raft_applied_index: u64,
-    #[serde(default)]
-    errors: Vec<String>,
-    #[serde(default)]
-    is_learner: bool,
-}
-
-#[derive(Deserialize, Debug)]
-struct Range {
-    header: Header,
-}
-
-#[derive(Deserialize, Debug, Default)]
-struct Header {
-    #[serde(default, deserialize_with = "number")]
-    cluster_id: u64,
-    #[serde(default, deserialize_with = "number")]
-    member_id: u64,
-}
-
-/// Reads a 64-bit number that is written as a string or as a number.
-fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    struct Number;
-    impl Visitor<'_> for Number {
-        type Value = u64;
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("a number of 64 bits, as a string")
-        }
-        fn visit_str<E: de::Error>(self, text: &str) -> Result<u64, E> {
-            text.parse().map_err(E::custom)
-        }
-        fn visit_u64<E: de::Error>(self, number: u64) -> Result<u64, E> {
-            Ok(number)
-        }
-    }
-    deserializer.deserialize_any(Number)
 }
 
 #[cfg(test)]

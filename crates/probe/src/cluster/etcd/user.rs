@@ -13,7 +13,7 @@ use pointsman_io::{Contact, Failure, read_secret};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{complaint, gateway_error};
+use super::gateway::{complaint, gateway_error};
 use crate::cluster::api::Api;
 
 /// Sends JSON with POST as this user. If the login fails for lack of a quorum, returns the answer to the

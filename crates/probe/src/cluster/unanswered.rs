@@ -1,0 +1,13 @@
+//! Judges a linearizable probe that got no answer.
+
+use pointsman_cluster::LinearizableResult;
+use pointsman_io::{Class, Contact, Failure};
+
+/// What to conclude when the linearizable probe got no answer.
+pub(super) fn unanswered(failure: Failure, contact: &Contact) -> LinearizableResult {
+    // A probe hangs only at a member that accepted the connection.
+    match failure.class == Class::Silent && contact.phases.connected.is_some() {
+        true => LinearizableResult::Hung,
+        false => LinearizableResult::Unmeasured(failure.words),
+    }
+}

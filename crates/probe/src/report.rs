@@ -1,0 +1,13 @@
+//! The results that probes and the inbox send to the controller.
+
+use pointsman_cluster::Round;
+use pointsman_health::Sample;
+
+/// The result of probing one target.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Report {
+    /// The result of one check.
+    Sample(Sample),
+    /// The answers of one group's voters.
+    Round(Round),
+}
