@@ -143,7 +143,7 @@ async fn a_store_in_every_mood() {
     };
     assert!(failed(within(Mood::NoMajority).await).contains("refuses the write with 503: no leader"));
     assert!(failed(within(Mood::Forgets).await).contains("a read does not return it"));
-    assert!(failed(within(Mood::Stale).await).contains("returns what was written"));
+    assert!(failed(within(Mood::Stale).await).contains("returns a value that is"));
     // A store that takes the request and never answers has failed; one that denies access says nothing about
     // its health.
     assert_eq!(within(Mood::Hangs).await, canary(CanaryFacts::Hung));
@@ -341,7 +341,7 @@ async fn a_postgresql_in_every_state() {
          AS 'BEGIN NEW.written_at_ms = NEW.written_at_ms - 5000; RETURN NEW; END';
          CREATE TRIGGER keep BEFORE UPDATE ON pointsman_canary FOR EACH ROW EXECUTE FUNCTION keep()",
     );
-    failed(&ask(&config).await, "returns what was written 5s before");
+    failed(&ask(&config).await, "returns a value that is 5s older");
     server.sql("DROP TRIGGER keep ON pointsman_canary");
     assert_eq!(ask(&config).await, passed());
 
@@ -970,7 +970,7 @@ async fn a_spanner_that_wants_to_know_who_we_are() {
     // Endpoints that return an old value, or an error.
     failed(
         &views(&[COMMITTED, (200, r#"{"metadata":{},"rows":[["1000"]]}"#)]).await,
-        "returns what was written",
+        "returns a value that is",
     );
     failed(&views(&[COMMITTED, (200, r#"{"metadata":{}}"#)]).await, "a read does not return it");
     let unavailable = r#"{"error":{"code":503,"message":"no","status":"UNAVAILABLE"}}"#;
@@ -998,7 +998,7 @@ async fn a_spanner_that_wants_to_know_who_we_are() {
     // A token endpoint without TLS, or a broken key, gets no request.
     for (key, complaint) in [
         (std::fs::read_to_string(&account).unwrap().replace("https://", "http://"), "without TLS"),
-        ("-----BEGIN PRIVATE KEY-----\nhunter2".to_owned(), "not such a key's JSON file"),
+        ("-----BEGIN PRIVATE KEY-----\nhunter2".to_owned(), "not a valid JSON key file"),
     ] {
         std::fs::write(&account, key).unwrap();
         let view = views(&[]).await;

@@ -79,7 +79,8 @@ async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
     servers[1].sql("STOP SLAVE SQL_THREAD");
     servers[0]
         .sql("INSERT INTO shop.orders (note) VALUES ('a'); INSERT INTO shop.orders (note) VALUES ('b')");
-    let behind = watch.until(Standing::Degraded, "does not follow the writer: it applies nothing").await;
+    let behind =
+        watch.until(Standing::Degraded, "does not follow the writer: its applier thread is stopped").await;
     assert_eq!(behind.evidence.lag_max, Some(2));
     servers[1].sql("START SLAVE SQL_THREAD");
     watch.until(Standing::Quorum, "").await;
@@ -100,7 +101,7 @@ async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
     servers[0].kill();
     watch.until(Standing::NoQuorum, "refuses connections").await;
     servers[0].start();
-    let restarted = watch.until(Standing::NoQuorum, "accepts no writes and follows nobody").await;
+    let restarted = watch.until(Standing::NoQuorum, "accepts no writes and has no replication source").await;
     let standings: Vec<Standing> = restarted.regions.values().map(|(standing, _)| *standing).collect();
     assert_eq!(standings, [Standing::NoQuorum, Standing::Degraded], "{restarted:?}");
     servers[0].sql("SET GLOBAL read_only = OFF");

@@ -219,7 +219,7 @@ async fn who_does_not_let_us_in_is_not_down() {
     assert!(!format!("{view:?}").contains("hunter2"));
     let view = ask_one(&options(None), primary.target()).await;
     assert!(
-        matches!(&view, NodeView::Denied(why) if why.contains("wants a password of pointsman")),
+        matches!(&view, NodeView::Denied(why) if why.contains("requires a password for pointsman")),
         "{view:?}"
     );
     let missing = SecretRef::File(primary.directory().join("none"));

@@ -302,7 +302,7 @@ async fn the_fence_is_proven_as_well_as_it_can_be() {
     pair.east.sql("ALTER ROLE app LOGIN; DROP OWNED BY web; DROP ROLE web");
     not_applied(observe(DEMOTE, with(None)).await, Retry::Backoff, "not fenced");
     let done = applied(apply(DEMOTE, with(None)).await, "by the catalog alone");
-    assert!(done.detail.contains("wants a password of app"), "{}", done.detail);
+    assert!(done.detail.contains("requires a password for app"), "{}", done.detail);
     // A wrong password proves nothing either.
     pair.east.sql("ALTER ROLE app LOGIN");
     let wrong = Some(("app".to_owned(), Some(pair.east.password("wrong", "pears"))));

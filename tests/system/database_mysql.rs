@@ -440,7 +440,7 @@ async fn what_could_not_end_well_is_refused_before_anything_is_changed() {
     west.sql("STOP SLAVE SQL_THREAD");
     east.sql("INSERT INTO shop.orders (note) VALUES ('x')");
     refused("START REPLICA there").await;
-    finds("west receives nothing from east: it applies nothing").await;
+    finds("west receives nothing from east: its applier thread is stopped").await;
     west.sql("START SLAVE");
     east.wait_for(west);
 

@@ -415,7 +415,7 @@ fn a_change_in_between_is_not_undone() {
     for (text, words) in [
         (text.replace("./issue", "./nothing"), "nothing`: No such file"),
         (text.replace("current-context: x", "current-context: y"), "it has no context `y`"),
-        ("clusters: 7".to_owned(), "it is no such file"),
+        ("clusters: 7".to_owned(), "it is not a valid kubeconfig file"),
         (text.replace("server:", "proxy-url: \"http://p\", server:"), "it asks for a proxy"),
     ] {
         std::fs::write(&config, text).unwrap();

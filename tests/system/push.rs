@@ -116,7 +116,7 @@ fn a_target_reports_itself_and_its_answers_follow() {
     site.until_west("unknown");
     assert_eq!(site.daemon.region("west")["last_known"], "unreachable");
     assert_eq!(site.daemon.addresses("shop.gtm.example.com"), ["192.0.2.2"]);
-    let words = "(one stands for 2s); the last one says fail: disk full";
+    let words = "(a report is valid for 2s); the last one says fail: disk full";
     assert!(site.why().contains(words), "{}", site.why());
 
     // After ten intervals the log reports that once, and once more when it is over.

@@ -27,25 +27,25 @@ const STEADY: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Default)]
 pub struct Dates {
     last: Option<Now>,
-    stepped: Option<Step>,
+    stepped: Option<ClockStep>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct ClockStep {
     at: Mono,
     /// Sum of all steps since the clock was last steady, in milliseconds; negative if it was set back.
     by: i128,
 }
 
 impl Dates {
-    /// Records both clocks and detects a step between this call and the previous one.
+    /// Records both clocks, and detects a step of the wall clock since the previous call.
     pub fn look(&mut self, now: Now) {
         let Some(last) = self.last.replace(now) else { return };
         let wall = i128::from(now.wall.as_millisecond()) - i128::from(last.wall.as_millisecond());
         let apart = wall - now.mono.since(last.mono).as_millis() as i128;
         if is_step(apart) {
             let by = self.stepped.map_or(0, |step| step.by) + apart;
-            self.stepped = is_step(by).then_some(Step { at: now.mono, by });
+            self.stepped = is_step(by).then_some(ClockStep { at: now.mono, by });
         } else if self.stepped.is_some_and(|step| now.mono.since(step.at) >= STEADY) {
             self.stepped = None;
         }

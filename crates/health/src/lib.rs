@@ -1,11 +1,14 @@
-//! Samples → verdicts: how many results in a row make a check pass or fail.
+//! Turns the results of probes (samples) into verdicts: a check passes or fails after enough equal results in a row.
+//!
+//! The crate does no I/O and reads no clock; callers pass the time in. A result that could not be measured never
+//! counts as a pass or as a failure.
 
 mod dates;
-mod look;
+mod target;
 mod sample;
 mod window;
 
 pub use dates::Dates;
-pub use look::{EarlyProbe, Target};
 pub use sample::{Finding, Sample};
+pub use target::{EarlyProbe, Target};
 pub use window::{Verdict, Window};

@@ -11,12 +11,11 @@ pub struct Sample {
     pub check: CheckId,
     /// What the probe found.
     pub finding: Finding,
-    /// The target sent something back, even if only a refusal. When it did not, our own network may be at
-    /// fault instead.
+    /// The target sent something back, even if only a refusal. If it did not, our own network may be at fault.
     pub heard: bool,
-    /// The failure rests on the validity dates of a certificate, judged by our own clock.
+    /// The failure depends on the validity dates of a certificate, and thus on our own clock.
     pub dated: bool,
-    /// How long the probe took. For a target that stopped reporting by itself: its `ttl`.
+    /// How long the probe took. For a `push` target that stopped reporting: its `ttl`.
     pub took: Duration,
 }
 
@@ -27,8 +26,8 @@ pub enum Finding {
     Pass(String),
     /// The target does not work.
     Fail(String),
-    /// The target could not be measured, which is not a failure: our own network failed, a credential was
-    /// refused, or the answer made no sense.
+    /// The target could not be measured, which is not a failure: our own network failed, a credential was refused, or
+    /// the response was invalid.
     Unknown(String),
     /// The target is recovering and not ready yet: the previous verdict stands.
     Hold(String),
@@ -52,7 +51,7 @@ impl Finding {
         }
     }
 
-    /// The kind of finding as one word, for metric labels.
+    /// The kind of finding as a metric label.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Pass(_) => "pass",

@@ -69,7 +69,7 @@ pub struct Window {
     unknown: u32,
     /// When the first of these Unknown results arrived.
     unknown_since: Option<Mono>,
-    /// Explanations: of the newest result, and of the result that the verdict rests on.
+    /// Descriptions of the newest result, and of the result that decided the verdict.
     newest: String,
     reason: String,
 }
@@ -94,7 +94,7 @@ impl Window {
         }
     }
 
-    /// Presumes that the check passes or fails, though nothing was measured by this window.
+    /// Presumes that the check passes or fails until this window has results of its own.
     pub fn presume(&mut self, pass: bool) {
         self.presumed = Some(pass);
     }
@@ -114,7 +114,7 @@ impl Window {
                 }
             }
             Finding::Hold(words) => {
-                self.lift();
+                self.clear_unknown();
                 self.against = 0;
                 words.clone_into(&mut self.reason);
             }
@@ -124,7 +124,7 @@ impl Window {
     }
 
     fn result(&mut self, pass: bool, words: &str) {
-        self.lift();
+        self.clear_unknown();
         let needed = if pass { self.rise } else { self.fall };
         let believed = self.known.or(self.presumed);
         if believed != Some(pass) {
@@ -138,7 +138,7 @@ impl Window {
         words.clone_into(&mut self.reason);
     }
 
-    fn lift(&mut self) {
+    fn clear_unknown(&mut self) {
         self.unknown = 0;
         self.unknown_since = None;
     }
@@ -179,8 +179,8 @@ impl Window {
         (gap < self.interval && (self.against > 0 || hides)).then_some(gap)
     }
 
-    /// The same while `waiting` failures are held back until the self-check has ruled out a fault of our own
-    /// site. `None` once they are enough to change the verdict.
+    /// Like [`again_in`](Self::again_in), while `waiting` failures are held back until the self-check has ruled out a
+    /// fault of our own site. `None` once there are enough of them to change the verdict.
     pub fn doubted_in(&self, waiting: u32) -> Option<Duration> {
         let falls = self.known.or(self.presumed)? && self.against + waiting < self.fall;
         (falls && self.falling < self.interval).then_some(self.falling)
@@ -198,7 +198,7 @@ impl Window {
         self.interval * needed.saturating_sub(self.against).max(1)
     }
 
-    /// Why the verdict is what it is: the explanation of the result that it rests on.
+    /// The reason for the verdict: the description of the result that decided it.
     pub fn reason(&self) -> &str {
         &self.reason
     }
@@ -293,11 +293,11 @@ mod tests {
     }
 
     #[test]
-    fn looks_again_at_once_until_it_knows() {
+    fn probes_early_until_the_verdict_is_decided() {
         let (rise, fall) = (Duration::from_millis(100), Duration::from_millis(200));
         let retry = Retry { rise, fall, asked: false };
         let schedule = Schedule { interval: SECOND, rise: 3, fall: 2, retry, ..Schedule::DEFAULT };
-        let looks = |schedule: &Schedule, results: &str| {
+        let early_probes = |schedule: &Schedule, results: &str| {
             let mut window = Window::new(schedule);
             let each = results.split_inclusive(|_| true).map(|result| {
                 run(&mut window, result);
@@ -310,15 +310,15 @@ mod tests {
             each.collect::<String>()
         };
         // Whatever the results are, the window soon returns to the regular interval.
-        assert_eq!(looks(&schedule, "ppfpffppfppp"), "..f.f.rr.rr.");
-        assert_eq!(looks(&schedule, "pupuuup"), ".f.f...");
-        assert_eq!(looks(&schedule, "uuu"), "...", "of what was never known nothing can change");
+        assert_eq!(early_probes(&schedule, "ppfpffppfppp"), "..f.f.rr.rr.");
+        assert_eq!(early_probes(&schedule, "pupuuup"), ".f.f...");
+        assert_eq!(early_probes(&schedule, "uuu"), "...", "of what was never known nothing can change");
         let patient = Schedule { retry: Retry::NEVER, ..schedule };
-        assert_eq!(looks(&patient, "ppfpffpppp"), "..........");
+        assert_eq!(early_probes(&patient, "ppfpffpppp"), "..........");
     }
 
     #[test]
-    fn tells_when_it_could_change() {
+    fn computes_when_the_verdict_could_change() {
         let mut window = window();
         run(&mut window, "p");
         assert_eq!(window.could_change_in(), SECOND * 2);

@@ -20,7 +20,7 @@ use super::{Close, Contact, Failure, Net, TrustFiles, failure};
 
 /// Longest frame that is accepted; the methods used here are far shorter.
 const FRAME_BYTES_MAX: usize = 64 * 1024;
-/// Frames read per connection before the server's answer counts as rubbish.
+/// Frames read per connection before the server's response counts as invalid.
 const FRAMES_MAX: usize = 64;
 /// How long to wait for the server's `close-ok`. Without an orderly close the server logs a warning.
 const CLEANUP_MAX: Duration = Duration::from_millis(300);
@@ -94,8 +94,9 @@ pub async fn publish(contact: &mut Contact, net: &Net, target: Target<'_>) -> Re
         Some(files) => {
             let trust = net.trust(files, contact.deadline()).await?;
             let host = target.address.host.clone();
-            let name = ServerName::try_from(host)
-                .map_err(|_| Failure::unmeasured(format!("{} has no name for TLS", target.address)))?;
+            let name = ServerName::try_from(host).map_err(|_| {
+                Failure::unmeasured(format!("{} is not a name that TLS can verify", target.address))
+            })?;
             let stream = contact.secure(&trust, name, target.address, stream).await?;
             talk(contact, stream, target).await
         }
@@ -141,7 +142,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         self.frame(METHOD, 0, &body.0).await?;
         let tune = self.expect(TUNE).await?;
         // Accepts the server's limits, and turns heartbeats off: the connection is short-lived.
-        let limits = tune.get(4..10).ok_or_else(|| self.odd("connection.tune is too short"))?.to_vec();
+        let limits =
+            tune.get(4..10).ok_or_else(|| self.invalid_response("connection.tune is too short"))?.to_vec();
         let mut body = Writer::method(TUNE_OK);
         body.0.extend_from_slice(&limits);
         body.0.extend_from_slice(&0u16.to_be_bytes());
@@ -212,11 +214,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
             return Ok(body);
         }
         self.refuse(method, &body)?;
-        Err(self.odd(&format!("method {}.{} instead of {}.{}", method.0, method.1, wanted.0, wanted.1)))
+        Err(self.invalid_response(&format!(
+            "method {}.{} instead of {}.{}",
+            method.0, method.1, wanted.0, wanted.1
+        )))
     }
 
-    /// Turns a close of the connection or the channel into a failure with the server's reason. Other methods
-    /// pass.
+    /// Turns a close of the connection or the channel into a failure with the server's reason. Ignores other methods.
     fn refuse(&self, method: (u16, u16), body: &[u8]) -> Result<(), Failure> {
         if method != CLOSE && method != CHANNEL_CLOSE {
             return Ok(());
@@ -235,12 +239,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
     /// The next method. Skips other frames: heartbeats, and the content of a returned message.
     async fn method(&mut self) -> Result<((u16, u16), Vec<u8>), Failure> {
         loop {
-            self.left = self.left.checked_sub(1).ok_or_else(|| self.odd("too many frames"))?;
+            self.left = self.left.checked_sub(1).ok_or_else(|| self.invalid_response("too many frames"))?;
             let (kind, body) = self.read().await?;
             if kind != METHOD {
                 continue;
             }
-            let Some(head) = body.get(..4) else { return Err(self.odd("a method without a number")) };
+            let Some(head) = body.get(..4) else {
+                return Err(self.invalid_response("a method without a number"));
+            };
             let method = (u16::from_be_bytes([head[0], head[1]]), u16::from_be_bytes([head[2], head[3]]));
             return Ok((method, body));
         }
@@ -251,20 +257,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         self.read_exact(&mut head).await?;
         // A server that does not speak this version answers with the protocol header of its own.
         if &head[..4] == b"AMQP" {
-            return Err(self.odd("the header of another version"));
+            return Err(self.invalid_response("the header of another version"));
         }
         if failure::is_tls(&head) {
             return Err(Failure::rubbish(format!("{} speaks TLS: add `tls: true`", self.peer)));
         }
         let size = u32::from_be_bytes([head[3], head[4], head[5], head[6]]) as usize;
         if !matches!(head[0], 1..=3 | 8) || size > FRAME_BYTES_MAX {
-            return Err(self.odd("what is no frame"));
+            return Err(self.invalid_response("an invalid frame"));
         }
         let mut body = vec![0; size + 1];
         self.read_exact(&mut body).await?;
         match body.pop() {
             Some(FRAME_END) => Ok((head[0], body)),
-            _ => Err(self.odd("a frame without an end")),
+            _ => Err(self.invalid_response("a frame without an end")),
         }
     }
 
@@ -296,8 +302,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         sent.await.map_err(|why| Failure::of_talk(&why, self.peer, self.heard))
     }
 
-    fn odd(&self, what: &str) -> Failure {
-        Failure::rubbish(format!("{} answers what is not AMQP 0-9-1: {what}", self.peer))
+    fn invalid_response(&self, what: &str) -> Failure {
+        Failure::rubbish(format!("{} does not speak AMQP 0-9-1: {what}", self.peer))
     }
 }
 

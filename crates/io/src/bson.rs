@@ -44,7 +44,7 @@ impl Document {
         self.0.iter().map(|(_, value)| value)
     }
 
-    /// The same document with one more element at its end.
+    /// Appends an element.
     #[must_use]
     pub fn with(mut self, name: &str, value: Value) -> Self {
         self.0.push((name.to_owned(), value));

@@ -22,7 +22,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::tls::{Stamp, certificates, certified, not_after, private_key, stamp};
-use super::tls_words;
+use super::tls_errors;
 
 /// Mode bits that let every user of the machine read or write a file.
 const EVERYBODY: u32 = 0o006;
@@ -52,10 +52,10 @@ pub struct Identity {
 /// Why a certificate and its key cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unusable {
-    /// The file with the certificate is at fault: missing, unreadable, no PEM, no certificate.
+    /// The certificate file is missing, unreadable, not PEM, or contains no certificate.
     #[error("{0}")]
     Certificate(String),
-    /// The file with the key is at fault, or it is the key of another certificate.
+    /// The key file is unusable, or the key belongs to another certificate.
     #[error("{0}")]
     Key(String),
 }
@@ -68,10 +68,7 @@ impl Identity {
     pub fn read(files: &PemFiles) -> Result<Self, Unusable> {
         let chain = certificates(&files.certificate).map_err(Unusable::Certificate)?;
         let ends = chain.first().and_then(|own| not_after(own)).ok_or_else(|| {
-            Unusable::Certificate(format!(
-                "{}: does not say until when it is valid",
-                files.certificate.display()
-            ))
+            Unusable::Certificate(format!("{}: the expiry date cannot be read", files.certificate.display()))
         })?;
         let key = private_key(&files.key).map_err(Unusable::Key)?;
         let key = certified(chain, key).map_err(|why| match why {
@@ -83,10 +80,10 @@ impl Identity {
             // PEM decoding succeeded before, so this is a certificate that rustls cannot parse. Any other
             // error means a key that it cannot use.
             rustls::Error::InvalidCertificate(_) => {
-                let why = tls_words::words(&why);
+                let why = tls_errors::describe(&why);
                 Unusable::Certificate(format!("{}: {why}", files.certificate.display()))
             }
-            why => Unusable::Key(format!("{}: {}", files.key.display(), tls_words::words(&why))),
+            why => Unusable::Key(format!("{}: {}", files.key.display(), tls_errors::describe(&why))),
         })?;
         Ok(Self { key: Arc::new(key), ends })
     }
@@ -247,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_sound_pair_replaces_the_one_in_use() {
+    fn only_a_valid_pair_replaces_the_one_in_use() {
         let (directory, now) = (Directory::new("certificate"), year(2026));
         directory.put_pair(2031);
         let certificate = Certificate::open(directory.files()).unwrap();

@@ -10,11 +10,11 @@ use super::Deadline;
 /// Most cleanups kept. Further ones are dropped: servers free their resources after a while anyway.
 const CLEANUPS_MAX: usize = 256;
 
-type Words = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Cleanup = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The cleanups to run at exit. Cheap to clone; clones share them.
 #[derive(Clone, Default)]
-pub struct Cleanups(Arc<Mutex<HashMap<String, Words>>>);
+pub struct Cleanups(Arc<Mutex<HashMap<String, Cleanup>>>);
 
 impl fmt::Debug for Cleanups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -24,18 +24,18 @@ impl fmt::Debug for Cleanups {
 
 impl Cleanups {
     /// Keeps a cleanup to run at exit. It replaces the one with the same key.
-    pub fn keep(&self, key: &str, words: impl Future<Output = ()> + Send + 'static) {
+    pub fn keep(&self, key: &str, cleanup: impl Future<Output = ()> + Send + 'static) {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if kept.len() < CLEANUPS_MAX || kept.contains_key(key) {
-            kept.insert(key.to_owned(), Box::pin(words));
+            kept.insert(key.to_owned(), Box::pin(cleanup));
         }
     }
 
     /// Runs all cleanups concurrently.
     pub async fn say(&self, deadline: Deadline) {
         let kept = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut saying: tokio::task::JoinSet<()> = kept.into_values().collect();
-        let all = async { while saying.join_next().await.is_some() {} };
+        let mut running: tokio::task::JoinSet<()> = kept.into_values().collect();
+        let all = async { while running.join_next().await.is_some() {} };
         // Cleanups that are not finished at the deadline are dropped.
         let _ = deadline.bound(all).await;
     }

@@ -67,7 +67,7 @@ impl Phases {
     }
 }
 
-/// An event during a contact, for an operator who tries a check by hand.
+/// An event during a contact, shown to an operator who runs a check manually.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Note {
     /// Time since the contact's start.
@@ -98,7 +98,7 @@ pub struct Contact {
     pub phases: Phases,
     /// TLS failed because a certificate is expired or not yet valid by this machine's clock.
     pub dated: bool,
-    /// Events of this contact; `None` if nobody wants to see them.
+    /// Events of this contact; `None` if they are not recorded.
     notes: Option<Vec<Note>>,
 }
 
@@ -118,7 +118,7 @@ impl Contact {
         Self { notes: Some(Vec::new()), ..Self::new(budget) }
     }
 
-    /// Notes an event. `words` is called only if this contact keeps notes.
+    /// Records an event. The closure is called only if this contact keeps notes.
     pub fn note(&mut self, phase: &'static str, words: impl FnOnce() -> String) {
         let at = self.took();
         if let Some(notes) = self.notes.as_mut().filter(|notes| notes.len() < NOTES_MAX) {
@@ -152,7 +152,7 @@ impl Contact {
         self.phases.heard.get_or_insert(moment.since(self.started));
     }
 
-    /// The failure for a budget that is used up; names the last phase completed.
+    /// The timeout error for this contact. It names the last phase that was completed.
     pub fn silence(&self) -> Failure {
         let budget = show_span(self.budget);
         Failure::silent(match self.phases {
@@ -287,13 +287,13 @@ impl Contact {
         let stream = self.bound(connector.connect(name, stream)).await?;
         let stream = stream.map_err(|error| match causes::find::<rustls::Error>(&error) {
             Some(tls) => {
-                self.dated = failure::is_of_dates(tls);
+                self.dated = failure::is_date_error(tls);
                 Failure::of_tls(tls, peer)
             }
             None => Failure::of_talk(&error, format!("{peer} (TLS)"), false),
         })?;
         self.phases.secured = Some(self.took());
-        self.note("TLS", || session_words(stream.get_ref().1));
+        self.note("TLS", || describe_session(stream.get_ref().1));
         Ok(stream)
     }
 }
@@ -320,16 +320,17 @@ impl Addresses {
 
     /// Why none of the addresses answered.
     pub fn failure(self) -> Failure {
-        // A failure of the target says more than one of this machine, such as missing IPv6.
-        let speaks = |failure: &Failure| failure.class != Class::Unmeasured;
-        let telling = |told, next| if !speaks(&told) && speaks(&next) { next } else { told };
-        let told = self.failures.into_iter().reduce(telling);
-        told.unwrap_or_else(|| Failure::unmeasured("the name has no address"))
+        // A failure of the target is more informative than a local one, such as missing IPv6.
+        let concerns_target = |failure: &Failure| failure.class != Class::Unmeasured;
+        let more_informative =
+            |chosen, next| if !concerns_target(&chosen) && concerns_target(&next) { next } else { chosen };
+        let chosen = self.failures.into_iter().reduce(more_informative);
+        chosen.unwrap_or_else(|| Failure::unmeasured("the name has no address"))
     }
 }
 
 /// What the TLS session negotiated, and when the server's certificate expires.
-fn session_words(session: &ClientConnection) -> String {
+fn describe_session(session: &ClientConnection) -> String {
     let version = session.protocol_version().and_then(|version| Some(version.as_str()?.replace('_', ".")));
     let suite = session.negotiated_cipher_suite().and_then(|suite| suite.suite().as_str().map(str::to_owned));
     let protocol = session.alpn_protocol().map(|name| String::from_utf8_lossy(name).into_owned());
@@ -356,7 +357,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn words_tell_how_far_it_got() {
+    async fn timeout_names_the_last_phase() {
         let net = Net::new();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

@@ -20,7 +20,7 @@ const COLUMNS_MAX: usize = 64;
 /// Levels of nested types in the description of a column.
 const DEPTH_MAX: usize = 8;
 /// Characters kept of a node's error message.
-const WORDS_MAX: usize = 300;
+const MESSAGE_CHARS_MAX: usize = 300;
 
 const VERSION: u8 = 4;
 const ANSWER: u8 = 0x80;
@@ -69,7 +69,7 @@ pub struct Session<'a> {
 pub enum Answer {
     /// The rows of the result.
     Rows(Vec<Row>),
-    /// The node's error instead of a result.
+    /// The node returned an error.
     Error(Complaint),
 }
 
@@ -83,8 +83,8 @@ pub struct Complaint {
     pub code: u32,
     /// The node's message.
     pub words: String,
-    /// Replicas needed, and replicas there were: for `Unavailable` those alive by the node's gossip, for a
-    /// timeout or a failure those that answered.
+    /// The number of replicas required, and the number available: for `Unavailable` those that the node's gossip
+    /// shows as alive, for a timeout or a failure those that answered.
     pub replicas: Option<(i32, i32)>,
 }
 
@@ -106,7 +106,7 @@ impl Complaint {
         let Self { code, words, replicas } = self;
         match (*code, replicas) {
             (Self::UNAVAILABLE, Some((required, alive))) => {
-                format!("Unavailable, {alive} of {required} replicas are alive by its gossip")
+                format!("Unavailable, {alive} of {required} replicas are alive according to its gossip")
             }
             (Self::READ_TIMEOUT, Some((required, heard))) => {
                 format!("Read_timeout, {heard} of {required} replicas have answered it")
@@ -132,24 +132,24 @@ pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) ->
     string(&mut hello, "CQL_VERSION");
     string(&mut hello, "3.0.0");
     session.wire.send(contact, &frame(opcode::STARTUP, 0, &hello)).await?;
-    let Frame { opcode, body, .. } = session.hear(contact).await?;
+    let Frame { opcode, body, .. } = session.receive(contact).await?;
     match opcode {
         opcode::READY => return Ok(Login::In(session)),
         opcode::AUTHENTICATE => {}
         opcode::ERROR => {
             let words = session.complaint(&body)?.line();
-            return Err(Failure::rubbish(format!("{to} takes no connection: {words}")));
+            return Err(Failure::rubbish(format!("{to} refuses the connection: {words}")));
         }
-        _ => return Err(session.odd("its first answer")),
+        _ => return Err(session.invalid_response("its first answer")),
     }
     let Some((user, password)) = target.plain else {
-        return Err(Failure::denied(format!("{to} wants a user and a password")));
+        return Err(Failure::denied(format!("{to} requires a user and a password")));
     };
     let token = format!("\0{user}\0{}", password.reveal());
     let mut answer = length(token.len()).to_be_bytes().to_vec();
     answer.extend_from_slice(token.as_bytes());
     session.wire.send(contact, &frame(opcode::AUTH_RESPONSE, 0, &answer)).await?;
-    let Frame { opcode, body, .. } = match session.hear(contact).await {
+    let Frame { opcode, body, .. } = match session.receive(contact).await {
         // The node answered before, so now it is waiting for the replicas of `system_auth`.
         Err(failure) if contact.deadline().over() => return Ok(Login::Lost(failure.words)),
         heard => heard?,
@@ -161,10 +161,10 @@ pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) ->
             let line = complaint.line();
             match is_lost(&complaint) {
                 true => Ok(Login::Lost(line)),
-                false => Err(Failure::denied(format!("{to} does not let `{user}` in: {line}"))),
+                false => Err(Failure::denied(format!("{to} refuses the login of `{user}`: {line}"))),
             }
         }
-        _ => Err(Failure::denied(format!("{to} wants more than a user and a password"))),
+        _ => Err(Failure::denied(format!("{to} requires more than a user and a password"))),
     }
 }
 
@@ -188,7 +188,7 @@ impl Session<'_> {
     /// order.
     ///
     /// # Errors
-    /// The node does not answer in time, or its answer makes no sense.
+    /// The node does not answer in time, or its answer is invalid.
     pub async fn ask(
         &mut self,
         contact: &mut Contact,
@@ -206,26 +206,26 @@ impl Session<'_> {
         self.wire.send(contact, &request).await?;
         let mut answers: Vec<Option<Answer>> = vec![None; questions.len()];
         for _ in questions {
-            let Frame { opcode, stream, body } = self.hear(contact).await?;
+            let Frame { opcode, stream, body } = self.receive(contact).await?;
             let answer = match opcode {
-                opcode::RESULT => Answer::Rows(rows(&body).ok_or_else(|| self.odd("rows"))?),
+                opcode::RESULT => Answer::Rows(rows(&body).ok_or_else(|| self.invalid_response("rows"))?),
                 opcode::ERROR => Answer::Error(self.complaint(&body)?),
-                _ => return Err(self.odd("an answer")),
+                _ => return Err(self.invalid_response("an answer")),
             };
             let place = usize::try_from(stream).ok().and_then(|stream| answers.get_mut(stream));
-            *place.ok_or_else(|| self.odd("a stream number"))? = Some(answer);
+            *place.ok_or_else(|| self.invalid_response("a stream number"))? = Some(answer);
         }
-        answers.into_iter().collect::<Option<Vec<_>>>().ok_or_else(|| self.odd("an answer"))
+        answers.into_iter().collect::<Option<Vec<_>>>().ok_or_else(|| self.invalid_response("an answer"))
     }
 
-    async fn hear(&mut self, contact: &mut Contact) -> Result<Frame, Failure> {
+    async fn receive(&mut self, contact: &mut Contact) -> Result<Frame, Failure> {
         let header: [u8; 9] =
             self.wire.take(contact, 9).await?.try_into().expect("as many as were asked for");
         let [version, flags, high, low, opcode, size @ ..] = header;
         let size = usize::try_from(i32::from_be_bytes(size)).ok().filter(|size| *size <= BYTES_MAX);
         // A node that does not speak this version answers in its own, with an error.
         let size = size.filter(|_| version & ANSWER != 0 && (version == VERSION | ANSWER || opcode == 0));
-        let Some(size) = size else { return Err(self.odd("a frame")) };
+        let Some(size) = size else { return Err(self.invalid_response("a frame")) };
         let mut body = self.wire.take(contact, size).await?;
         if flags & TRACING != 0 {
             body = body.get(16..).unwrap_or_default();
@@ -245,11 +245,11 @@ impl Session<'_> {
     }
 
     fn complaint(&self, body: &[u8]) -> Result<Complaint, Failure> {
-        complaint(body).ok_or_else(|| self.odd("an error"))
+        complaint(body).ok_or_else(|| self.invalid_response("an error"))
     }
 
-    fn odd(&self, what: &str) -> Failure {
-        Failure::rubbish(format!("{} speaks no CQL that we know: cannot read {what}", self.to))
+    fn invalid_response(&self, what: &str) -> Failure {
+        Failure::rubbish(format!("{} does not speak CQL version 4: cannot read {what}", self.to))
     }
 }
 
@@ -296,7 +296,7 @@ fn consistency(level: Level) -> u16 {
 fn complaint(body: &[u8]) -> Option<Complaint> {
     let mut reader = Reader(body);
     let code = u32::from_be_bytes(reader.bytes(4)?.try_into().ok()?);
-    let words: String = String::from_utf8_lossy(reader.string()?).chars().take(WORDS_MAX).collect();
+    let words: String = String::from_utf8_lossy(reader.string()?).chars().take(MESSAGE_CHARS_MAX).collect();
     let replicas = match code {
         Complaint::UNAVAILABLE => {
             reader.u16()?;
@@ -436,12 +436,12 @@ mod tests {
     }
 
     #[test]
-    fn errors_tell_of_replicas() {
+    fn errors_report_replica_counts() {
         // LOCAL_QUORUM needs 2 replicas, 1 is alive.
         let unavailable = error(0x1000, "Cannot achieve", &[0, 6, 0, 0, 0, 2, 0, 0, 0, 1]);
         let read = complaint(&unavailable).unwrap();
         assert_eq!(read.replicas, Some((2, 1)));
-        assert_eq!(read.line(), "Unavailable, 1 of 2 replicas are alive by its gossip");
+        assert_eq!(read.line(), "Unavailable, 1 of 2 replicas are alive according to its gossip");
         // One of the two replicas needed has answered, and it did not send the data itself.
         let timeout = error(0x1200, "Operation timed out", &[0, 6, 0, 0, 0, 1, 0, 0, 0, 2, 0]);
         assert_eq!(complaint(&timeout).unwrap().replicas, Some((2, 1)));

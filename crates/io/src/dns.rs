@@ -50,22 +50,26 @@ pub async fn ask_server(
     let connection = connected.map_err(|why| format!("{server}: {why}"))?;
     let answer = deadline.bound(stream(connection, &query)).await.map_err(late)?;
     let message = answer.map_err(|why| format!("{server}: {why}"))?;
-    if fits(&message) { Ok(message) } else { Err(format!("{server} answers something else than was asked")) }
+    if fits(&message) {
+        Ok(message)
+    } else {
+        Err(format!("{server} sends a response that does not match the query"))
+    }
 }
 
-/// Why a server did not answer a message that changes something.
+/// Why a server did not answer an update message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotTold {
-    /// Nothing of it was sent.
+    /// The message was not sent.
     Before(String),
-    /// It was sent, and may have arrived.
+    /// The message was sent and may have arrived.
     After(String),
 }
 
-/// Sends a message over TCP, and returns the answer as it came.
+/// Sends a message over TCP and returns the raw response.
 ///
 /// # Errors
-/// There is no answer in time.
+/// There is no response in time.
 pub async fn tell_server(server: SocketAddr, message: &[u8], deadline: Deadline) -> Result<Vec<u8>, NotTold> {
     let before = |why: String| NotTold::Before(format!("{server}: {why}"));
     let length = u16::try_from(message.len()).map_err(|_| before("the message is too long".to_owned()))?;
@@ -78,7 +82,7 @@ pub async fn tell_server(server: SocketAddr, message: &[u8], deadline: Deadline)
         let mut answer = vec![0; usize::from(length)];
         connection.read_exact(&mut answer).await.map(|_| answer)
     };
-    let after = |why: String| NotTold::After(format!("{server} took the message, and then: {why}"));
+    let after = |why: String| NotTold::After(format!("{server} accepted the message, and then: {why}"));
     let answer = deadline.bound(talk).await.map_err(|_| after("no answer in time".to_owned()))?;
     answer.map_err(|why| after(why.to_string()))
 }
@@ -118,7 +122,7 @@ pub async fn query(
                 return Ok(Answered { message, over_tcp: false });
             }
             Ok(_) => {
-                contact.note("hear", || "truncated: once more over TCP".to_owned());
+                contact.note("hear", || "truncated: retrying over TCP".to_owned());
                 return query_over_tcp(contact, net, server, &query, question).await;
             }
             Err(failure) => {
@@ -164,7 +168,7 @@ async fn query_over_udp(
                     return Ok(message);
                 }
                 // Not an answer to this question: a spoofed packet, or a server that does not speak DNS.
-                _ => contact.note("hear", || format!("{length} bytes that are no answer to this")),
+                _ => contact.note("hear", || format!("{length} bytes that do not answer this query")),
             }
         }
     }
@@ -182,7 +186,9 @@ async fn query_over_tcp(
     let answer = contact.bound(stream(connection, query)).await?;
     let message = answer.map_err(|why| Failure::rubbish(format!("{server} over TCP: {why}")))?;
     if !is_answer(&message, id, name, rtype) {
-        return Err(Failure::rubbish(format!("{server} answers something else than was asked over TCP")));
+        return Err(Failure::rubbish(format!(
+            "{server} sends a response that does not match the query over TCP"
+        )));
     }
     Ok(Answered { message, over_tcp: true })
 }

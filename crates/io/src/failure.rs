@@ -1,9 +1,9 @@
-//! Why a target could not be asked, classified in one place for the whole program.
+//! Classifies connection and protocol errors, in one place for the whole program.
 //!
-//! The class decides what may be concluded. A refusal or silence is evidence against the target. A rejected
-//! credential, a busy target or an unexpected answer says nothing about its health. A failure on this machine
-//! says nothing about the target at all: a health checker that blames the target for its own broken uplink
-//! takes a whole service down.
+//! The class decides what may be concluded. A refusal or a timeout is evidence against the target. A rejected
+//! credential, a busy target or an unexpected response says nothing about its health. A local failure says nothing
+//! about the target at all: a health checker that blames the target for its own broken uplink takes a whole service
+//! down.
 
 use std::borrow::Cow;
 use std::error::Error;
@@ -14,7 +14,7 @@ use pointsman_base::legible;
 use rustls::{AlertDescription, CertificateError};
 
 use super::causes::{find, innermost};
-use super::tls_words::{self, spelled};
+use super::tls_errors::{self, split_identifier};
 
 /// Kind of a failure, which decides what it says about the target.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -23,7 +23,7 @@ pub enum Class {
     Unmeasured,
     /// The target rejected our credentials, or is too busy to serve us.
     Denied,
-    /// The target's answer makes no sense for the protocol.
+    /// The target's response violates the protocol.
     Rubbish,
     /// No answer in time.
     Silent,
@@ -44,7 +44,7 @@ impl Class {
     }
 }
 
-/// Why a target could not be asked.
+/// Why a request to a target failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{words}")]
 pub struct Failure {
@@ -55,7 +55,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Escapes what is not legible: the words may quote the target.
+    /// Escapes unprintable characters, because the description may quote the target.
     fn new(class: Class, words: impl Into<String>) -> Self {
         let words = words.into();
         match legible(&words) {
@@ -74,7 +74,7 @@ impl Failure {
         Self::new(Class::Denied, words)
     }
 
-    /// The target's answer makes no sense for the protocol.
+    /// The target's response violates the protocol.
     pub fn rubbish(words: impl Into<String>) -> Self {
         Self::new(Class::Rubbish, words)
     }
@@ -93,9 +93,9 @@ impl Failure {
     pub(crate) fn of_source(error: &io::Error, source: impl fmt::Display) -> Self {
         match error.kind() {
             io::ErrorKind::AddrNotAvailable => Self::unmeasured(format!(
-                "cannot come from {source}: it is not an address of this machine (`source`)"
+                "cannot connect from {source}: it is not an address of this machine (`source`)"
             )),
-            _ => Self::unmeasured(format!("cannot come from {source}: {error}")),
+            _ => Self::unmeasured(format!("cannot connect from {source}: {error}")),
         }
     }
 
@@ -122,7 +122,7 @@ impl Failure {
             return Self::of_tls(tls, peer);
         }
         let Some(io) = find::<io::Error>(error) else {
-            return Self::rubbish(format!("{peer} answers what makes no sense: {}", innermost(error)));
+            return Self::rubbish(format!("{peer} sends an invalid response: {}", innermost(error)));
         };
         match io.kind() {
             // This error's own text says only that more bytes were expected.
@@ -141,7 +141,7 @@ impl Failure {
             io::ErrorKind::HostUnreachable => Self::silent(format!("{peer} can no longer be reached")),
             // An error without an OS error number comes from the code that parsed the answer.
             _ if io.raw_os_error().is_none() => {
-                Self::rubbish(format!("{peer} answers what makes no sense: {io}"))
+                Self::rubbish(format!("{peer} sends an invalid response: {io}"))
             }
             _ => Self::unmeasured(format!("cannot talk to {peer}: {io}")),
         }
@@ -164,30 +164,32 @@ impl Failure {
                 | Alert::UnknownCA
                 | Alert::DecryptError
                 | Alert::AccessDenied),
-            ) => Self::denied(format!("{peer} does not accept our certificate ({})", spelled(alert))),
+            ) => {
+                Self::denied(format!("{peer} does not accept our certificate ({})", split_identifier(alert)))
+            }
             rustls::Error::FailedToGetCurrentTime | rustls::Error::FailedToGetRandomBytes => {
                 Self::unmeasured(format!("cannot talk TLS to {peer}: {error}"))
             }
             rustls::Error::InvalidCertificate(_) => Self::rubbish(format!(
                 "the certificate of {peer} is not accepted: {}",
-                tls_words::words(error)
+                tls_errors::describe(error)
             )),
-            _ if tls_words::is_of_version(error) => {
+            _ if tls_errors::is_version_error(error) => {
                 Self::rubbish(format!("{peer} speaks no TLS 1.2 or later"))
             }
             rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => {
-                Self::rubbish(format!("{peer} speaks none of what we offer over TLS (ALPN)"))
+                Self::rubbish(format!("{peer} supports none of the protocols that we offer (ALPN)"))
             }
             rustls::Error::InvalidMessage(_) | rustls::Error::PeerSentOversizedRecord => {
-                Self::rubbish(format!("{peer} answers what is not TLS: is clear text spoken there?"))
+                Self::rubbish(format!("{peer} does not speak TLS: is this a clear-text port?"))
             }
-            _ => Self::rubbish(format!("TLS with {peer} fails: {}", tls_words::words(error))),
+            _ => Self::rubbish(format!("TLS with {peer} fails: {}", tls_errors::describe(error))),
         }
     }
 }
 
 /// Whether TLS failed because a certificate is expired or not yet valid.
-pub(super) fn is_of_dates(error: &rustls::Error) -> bool {
+pub(super) fn is_date_error(error: &rustls::Error) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     matches!(
         error,
@@ -212,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_targets_own_signs_speak_of_the_target() {
+    fn only_refusals_and_timeouts_count_against_the_target() {
         assert_eq!(os(libc::ECONNREFUSED), Class::Refused);
         assert_eq!(os(libc::ECONNRESET), Class::Refused);
         assert_eq!(os(libc::ETIMEDOUT), Class::Silent);

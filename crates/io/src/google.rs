@@ -17,7 +17,7 @@ use serde_json::json;
 use super::http::{Answer, Request, exchange};
 use super::{Clock, Contact, Failure, Net, TrustFiles};
 
-/// Largest answer that is read: a token and a few fields beside it.
+/// Largest response that is read: a token and a few other fields.
 const BODY_BYTES_MAX: usize = 32 * 1024;
 /// Lifetime of an assertion in seconds. Google accepts one hour at most.
 const ASSERTION_GOOD_FOR: i64 = 3600;
@@ -63,16 +63,16 @@ pub async fn by_key(
     scope: &str,
     trust: &TrustFiles,
 ) -> Result<Given, Failure> {
-    let odd = |what: &str| Failure::unmeasured(format!("the service account's key {what}"));
+    let invalid_response = |what: &str| Failure::unmeasured(format!("the service account's key {what}"));
     // The parser's own error could quote the key, so it is not shown.
     let account: Account =
-        serde_json::from_str(key.reveal()).map_err(|_| odd("is not such a key's JSON file"))?;
-    let url: Url = account.token_uri.parse().map_err(|_| odd("names no token endpoint"))?;
+        serde_json::from_str(key.reveal()).map_err(|_| invalid_response("is not a valid JSON key file"))?;
+    let url: Url = account.token_uri.parse().map_err(|_| invalid_response("names no token endpoint"))?;
     if url.scheme() != "https" {
-        return Err(odd("names a token endpoint without TLS"));
+        return Err(invalid_response("names a token endpoint without TLS"));
     }
-    let assertion =
-        assertion(&account, scope, Clock.now().wall).ok_or_else(|| odd("holds no RSA key in PKCS #8"))?;
+    let assertion = assertion(&account, scope, Clock.now().wall)
+        .ok_or_else(|| invalid_response("holds no RSA key in PKCS #8"))?;
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
     // Form encoding changes nothing in these two values except the colons.
@@ -119,7 +119,7 @@ fn given(answer: &Answer, who: &str) -> Result<Given, Failure> {
     if answer.status == StatusCode::OK {
         // The body is never quoted in a failure, because it holds a secret.
         let token: Option<Token> = serde_json::from_slice(&answer.body).ok();
-        let token = token.ok_or_else(|| Failure::rubbish(format!("{who} brings no token")))?;
+        let token = token.ok_or_else(|| Failure::rubbish(format!("{who} returns no token")))?;
         let span = Duration::from_secs(token.expires_in);
         // A token that lives shorter than twice the reserve is used for half of its lifetime.
         let good_for = span.saturating_sub(RESERVE).max(span / 2);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_instead_of_a_token() {
+    fn token_errors_are_classified() {
         let answer = |status: u16, body: &str| Answer {
             status: StatusCode::from_u16(status).unwrap(),
             headers: HeaderMap::new(),

@@ -61,8 +61,8 @@ impl Echo {
     /// Opens a socket that pings `peer`, from the address `source` if one is given.
     ///
     /// # Errors
-    /// Neither kind of socket is permitted (the failure says how to permit one), the source address does not
-    /// exist here, or there is no route.
+    /// Neither kind of socket is permitted (the error says how to permit one), the source address is not local, or
+    /// there is no route.
     pub async fn open(peer: IpAddr, source: Option<IpAddr>) -> Result<Self, Failure> {
         let random = ring::rand::generate::<[u8; TOKEN_OCTETS]>(&ring::rand::SystemRandom::new())
             .map_err(|_| Failure::unmeasured("cannot ping: no random octets"))?;
@@ -153,7 +153,7 @@ fn open(peer: IpAddr) -> Result<(Socket, Kind), Failure> {
     match Socket::new(domain, Type::RAW, Some(protocol)) {
         Ok(socket) => Ok((socket, Kind::Raw)),
         Err(why) if refused(&why) => Err(Failure::unmeasured(format!(
-            "cannot ping {peer}: the daemon may not. Allow its group (sysctl -w net.ipv4.ping_group_range=\"0 2147483647\"), \
+            "cannot ping {peer}: permission denied. Allow the daemon's group (sysctl -w net.ipv4.ping_group_range=\"0 2147483647\"), \
              or add CAP_NET_RAW to AmbientCapabilities= and CapabilityBoundingSet= of its unit"
         ))),
         Err(why) => Err(Failure::unmeasured(format!("cannot ping {peer}: {why}"))),

@@ -139,8 +139,9 @@ impl Broker<Box<dyn Wire>> {
             None => Box::new(stream),
             Some(files) => {
                 let trust = net.trust(files, contact.deadline()).await?;
-                let name = ServerName::try_from(target.address.host.clone())
-                    .map_err(|_| Failure::unmeasured(format!("{} has no name for TLS", target.address)))?;
+                let name = ServerName::try_from(target.address.host.clone()).map_err(|_| {
+                    Failure::unmeasured(format!("{} is not a name that TLS can verify", target.address))
+                })?;
                 Box::new(contact.secure(&trust, name, target.address, stream).await?)
             }
         };
@@ -173,10 +174,11 @@ impl<S: Wire> Broker<S> {
                 return Err(Failure::denied(format!("{peer} does not offer {wanted}, but {offered}")));
             }
             (Some(ILLEGAL_SASL_STATE), _) => {
-                let words = format!("{} wants no login on this port, which has no SASL", self.peer);
+                let words =
+                    format!("{} does not support SASL on this port: remove `user` and `password`", self.peer);
                 return Err(Failure::denied(words));
             }
-            _ => return Err(self.odd("SASL handshake")),
+            _ => return Err(self.invalid_response("SASL handshake")),
         }
         let hash = match mechanism {
             KafkaMechanism::Plain => {
@@ -192,8 +194,8 @@ impl<S: Wire> Broker<S> {
         let (said, password) = (String::from_utf8_lossy(&said).into_owned(), password.clone());
         let hashing = tokio::task::spawn_blocking(move || scram.answer(&said, password.reveal()));
         let proof = contact.bound(hashing).await?.map_err(|why| Failure::unmeasured(why.to_string()))?;
-        let proof =
-            proof.map_err(|why| Failure::rubbish(format!("{} does not log us in: {why}", self.peer)))?;
+        let proof = proof
+            .map_err(|why| Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer)))?;
         let said = contact.bound(self.token(user, proof.last.as_bytes())).await??;
         match proof.is_answered_by(&String::from_utf8_lossy(&said)) {
             true => Ok(()),
@@ -211,10 +213,10 @@ impl<S: Wire> Broker<S> {
         let answer = self.ask(SASL_AUTHENTICATE, &request).await?;
         let mut reader = Reader(&answer);
         match (reader.i16(), reader.string()) {
-            (Some(0), _) => reader.bytes().ok_or_else(|| self.odd("SASL message")),
+            (Some(0), _) => reader.bytes().ok_or_else(|| self.invalid_response("SASL message")),
             (_, why) => {
                 let why = why.unwrap_or_default();
-                Err(Failure::denied(format!("{} does not let `{user}` in: {why}", self.peer)))
+                Err(Failure::denied(format!("{} refuses the login of `{user}`: {why}", self.peer)))
             }
         }
     }
@@ -222,25 +224,25 @@ impl<S: Wire> Broker<S> {
     /// The metadata that the broker has in memory. Asking never creates a topic.
     ///
     /// # Errors
-    /// No answer, or one that makes no sense.
+    /// No answer, or an invalid one.
     pub async fn metadata(&mut self) -> Result<Metadata, Failure> {
         // An array of length -1 means all topics; the last byte forbids creating any.
         let answer = self.ask(METADATA, &[0xff, 0xff, 0xff, 0xff, 0]).await;
         let answer = answer.map_err(|failure| match self.anonymous && failure.class == Class::Rubbish {
             true => Failure::denied(format!(
-                "{} hangs up on us, who have not logged in: give `user` and `password` if it wants SASL",
+                "{} closed the connection without a login: set `user` and `password` if it requires SASL",
                 self.peer
             )),
             false => failure,
         })?;
-        read_metadata(&mut Reader(&answer)).ok_or_else(|| self.odd("metadata"))
+        read_metadata(&mut Reader(&answer)).ok_or_else(|| self.invalid_response("metadata"))
     }
 
     /// `min.insync.replicas` of these topics, in the same order; `None` for a topic that we may not ask
     /// about.
     ///
     /// # Errors
-    /// No answer, or one that makes no sense.
+    /// No answer, or an invalid one.
     pub async fn min_isr(&mut self, topics: &[&str]) -> Result<Vec<Option<usize>>, Failure> {
         let mut request = length(topics.len()).to_be_bytes().to_vec();
         for topic in topics {
@@ -252,7 +254,8 @@ impl<S: Wire> Broker<S> {
         // Without synonyms, which are other sources of the same setting.
         request.push(0);
         let answer = self.ask(DESCRIBE_CONFIGS, &request).await?;
-        let found = read_min_isr(&mut Reader(&answer)).ok_or_else(|| self.odd("configurations"))?;
+        let found =
+            read_min_isr(&mut Reader(&answer)).ok_or_else(|| self.invalid_response("configurations"))?;
         let of = |topic: &&str| found.iter().find(|(name, _)| name == topic).and_then(|(_, isr)| *isr);
         Ok(topics.iter().map(of).collect())
     }
@@ -261,14 +264,14 @@ impl<S: Wire> Broker<S> {
     /// finds none, `leader` is -1.
     ///
     /// # Errors
-    /// No answer, or one that makes no sense.
+    /// No answer, or an invalid one.
     pub async fn quorum(&mut self) -> Result<Quorum, Failure> {
         // One topic with one partition, number 0. Compact lengths are written plus one.
         let mut request = vec![2, u8::try_from(METADATA_TOPIC.len() + 1).unwrap_or(u8::MAX)];
         request.extend_from_slice(METADATA_TOPIC.as_bytes());
         request.extend_from_slice(&[2, 0, 0, 0, 0, 0, 0, 0]);
         let answer = self.ask(DESCRIBE_QUORUM, &request).await?;
-        match read_quorum(&mut Reader(&answer)).ok_or_else(|| self.odd("DescribeQuorum"))? {
+        match read_quorum(&mut Reader(&answer)).ok_or_else(|| self.invalid_response("DescribeQuorum"))? {
             Ok(quorum) => Ok(quorum),
             // CLUSTER_AUTHORIZATION_FAILED, TOPIC_AUTHORIZATION_FAILED
             Err(31 | 29) => Err(Failure::denied(format!("{} denies us DescribeQuorum", self.peer))),
@@ -306,14 +309,14 @@ impl<S: Wire> Broker<S> {
         }
         let size = u32::from_be_bytes(size) as usize;
         if !(4..=FRAME_BYTES_MAX).contains(&size) {
-            return Err(self.odd("impossible length"));
+            return Err(self.invalid_response("impossible length"));
         }
         let mut answer = vec![0; size];
         self.read_exact(&mut answer).await?;
         self.heard = true;
         let head = if flexible { 5 } else { 4 };
         if answer.len() < head || answer[..4] != self.number.to_be_bytes() {
-            return Err(self.odd("answer to another request"));
+            return Err(self.invalid_response("answer to another request"));
         }
         Ok(answer.split_off(head))
     }
@@ -323,7 +326,7 @@ impl<S: Wire> Broker<S> {
         read.map(drop).map_err(|why| Failure::of_talk(&why, &self.peer, self.heard))
     }
 
-    fn odd(&self, what: &str) -> Failure {
+    fn invalid_response(&self, what: &str) -> Failure {
         Failure::rubbish(format!("{} does not answer like Kafka ({what})", self.peer))
     }
 }
@@ -495,7 +498,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads `count` items. Every item takes at least one byte, so a count beyond the bytes left is a lie.
+    /// Reads `count` items. Every item takes at least one byte, so a count above the remaining bytes is invalid.
     fn items<T>(&mut self, count: usize, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         if count > self.0.len() {
             return None;

@@ -1,10 +1,10 @@
-//! Access to the outside, shared by probes, agents and the other modules of the rim: clocks, secrets, name
-//! resolution, connections, TLS, and clients for AMQP, CQL, DNS, etcd, gRPC, HTTP, Kafka, MongoDB, MySQL,
-//! PostgreSQL and Redis.
+//! Network and system access for probes, agents and stores: clocks, secrets, name resolution, connections, TLS, child
+//! processes, and clients for AMQP, CQL, DNS, etcd, gRPC, HTTP, Kafka, Kubernetes, MongoDB, MySQL, PostgreSQL and
+//! Redis.
 //!
-//! Everything here is bounded in time by a [`Deadline`] and in memory by a named limit. Errors are a
-//! [`Failure`], classified in one place for all callers. Proxies from the environment are never used: a check
-//! that goes through a proxy checks the proxy.
+//! Every operation is bounded in time by a [`Deadline`] and in memory by a named limit. Errors are classified in one
+//! place, as a [`Failure`]. Proxies from the environment are never used, because a check through a proxy would test
+//! the proxy.
 
 pub mod amqp;
 pub mod bson;
@@ -36,7 +36,7 @@ mod secret;
 pub mod sigv4;
 mod stream;
 mod tls;
-mod tls_words;
+mod tls_errors;
 mod tokens;
 mod verifier;
 pub mod web;
@@ -53,4 +53,4 @@ pub use resolve::Resolver;
 pub use secret::{read_secret, read_secret_now};
 pub use tls::{Trust, TrustFiles, not_after};
 pub use tokens::{TokenPlace, Tokens};
-pub(crate) use verifier::Scrutiny;
+pub(crate) use verifier::Verification;

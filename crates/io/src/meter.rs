@@ -37,7 +37,7 @@ impl Meter {
         self.first_at().is_some()
     }
 
-    /// Counts from zero again, so that the limit holds for what comes from now on.
+    /// Resets the byte count, so that the limit applies to each response separately.
     pub(crate) fn restart(&self) {
         self.0.bytes.store(0, Ordering::Relaxed);
     }
@@ -73,11 +73,6 @@ impl<S> Metered<S> {
     #[must_use]
     pub(crate) fn closing(self, close: Close) -> Self {
         Self { close, ..self }
-    }
-
-    /// The stream below the meter.
-    pub(crate) fn get_ref(&self) -> &S {
-        &self.stream
     }
 }
 

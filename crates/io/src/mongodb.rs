@@ -113,7 +113,7 @@ impl<'a> Session<'a> {
         let answer = answered.unwrap_or_else(|_| Err(contact.silence()))?;
         match answer.is("ok") {
             true => Ok(answer),
-            false => Err(complaint(self.peer, &answer)),
+            false => Err(server_error(self.peer, &answer)),
         }
     }
 
@@ -126,17 +126,16 @@ impl<'a> Session<'a> {
         self.wire.flush().await.map_err(failed)?;
         let mut header = [0; HEADER_BYTES];
         self.wire.read_exact(&mut header).await.map_err(failed)?;
-        let length = body_length(&header, self.asked).ok_or_else(|| odd(peer))?;
+        let length = body_length(&header, self.asked).ok_or_else(|| invalid_response(peer))?;
         let mut body = vec![0; length];
         self.wire.read_exact(&mut body).await.map_err(|error| talk(&error, peer, true))?;
-        answer(&body).ok_or_else(|| odd(peer))
+        answer(&body).ok_or_else(|| invalid_response(peer))
     }
 
-    /// Logs in. `offered`: the mechanisms that the server says it has for this user.
+    /// Logs in. `offered` lists the mechanisms that the server supports for this user.
     ///
     /// # Errors
-    /// The server rejects the login or does not answer in time. A server that does not prove that it knows
-    /// the password too is taken for an impostor, and the login fails.
+    /// The server rejects the login, does not answer in time, or fails to prove that it knows the password too.
     pub async fn log_in(
         &mut self,
         contact: &mut Contact,
@@ -171,12 +170,12 @@ impl<'a> Session<'a> {
             );
         let mut answer = self.command(contact, login.database, start).await?;
         let conversation = answer.get("conversationId").cloned().unwrap_or(Value::Number(1));
-        let said = payload(&answer).ok_or_else(|| odd(self.peer))?;
+        let said = payload(&answer).ok_or_else(|| invalid_response(self.peer))?;
         // Hashing takes a while, so it must not block the async threads.
         let hashing = tokio::task::spawn_blocking(move || scram.answer(&said, &password));
         let proof = contact.bound(hashing).await?.map_err(|why| Failure::unmeasured(why.to_string()))?;
-        let proof =
-            proof.map_err(|why| Failure::rubbish(format!("{} does not log us in: {why}", self.peer)))?;
+        let proof = proof
+            .map_err(|why| Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer)))?;
         let mut ours = proof.last.clone().into_bytes();
         let mut proven = false;
         for _ in 0..EXCHANGES_MAX {
@@ -194,7 +193,7 @@ impl<'a> Session<'a> {
                 return Ok(());
             }
         }
-        Err(odd(self.peer).into())
+        Err(invalid_response(self.peer).into())
     }
 
     /// Logs in with the client certificate of the TLS session (MONGODB-X509).
@@ -272,12 +271,12 @@ fn answer(body: &[u8]) -> Option<Document> {
     }
 }
 
-fn odd(peer: &HostPort) -> Failure {
+fn invalid_response(peer: &HostPort) -> Failure {
     Failure::rubbish(format!("{peer} does not answer like MongoDB"))
 }
 
 /// Classifies the server's error (`error_codes.yml` of MongoDB).
-fn complaint(peer: &HostPort, answer: &Document) -> MongoFailure {
+fn server_error(peer: &HostPort, answer: &Document) -> MongoFailure {
     let code = answer.number("code");
     let name = answer.text("codeName").map_or_else(String::new, |name| format!(" ({name})"));
     let words = format!("{peer} says: {}{name}", answer.text("errmsg").unwrap_or("no"));
@@ -330,11 +329,11 @@ mod tests {
     }
 
     #[test]
-    fn complaints_are_no_sign_of_health() {
+    fn server_errors_are_classified() {
         let peer = HostPort { host: "db".to_owned(), port: 27017 };
         let class = |code: i64| {
             let answer = Document::default().with("code", Value::Number(code));
-            complaint(&peer, &answer).failure.class
+            server_error(&peer, &answer).failure.class
         };
         assert_eq!([13, 18].map(class), [Class::Denied; 2]);
         assert_eq!(class(11600), Class::Refused);

@@ -1,4 +1,4 @@
-//! Shared state for outgoing connections of all parts of the rim.
+//! State that all outgoing connections share.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::kubernetes::Accesses;
 use super::tls::Trusts;
-use super::{Cleanups, Deadline, Failure, Resolver, Scrutiny, Tokens, Trust, TrustFiles};
+use super::{Cleanups, Deadline, Failure, Resolver, Tokens, Trust, TrustFiles, Verification};
 
 /// Name resolution, TLS configurations, login tokens, cleanups and source addresses for outgoing connections.
 /// Cheap to clone; clones share all but the source.
@@ -36,7 +36,7 @@ impl Default for Turns {
 }
 
 impl Net {
-    /// With empty caches.
+    /// Creates the state with empty caches.
     pub fn new() -> Self {
         Self::default()
     }
@@ -85,7 +85,7 @@ impl Net {
     /// # Errors
     /// A file is missing or unusable, which is always a failure on this machine.
     pub async fn trust(&self, files: &TrustFiles, deadline: Deadline) -> Result<Arc<Trust>, Failure> {
-        self.trust_as(files, Scrutiny::Name, deadline).await
+        self.trust_as(files, Verification::Name, deadline).await
     }
 
     /// Like [`trust`](Self::trust), with a chosen strictness of verification.
@@ -95,9 +95,9 @@ impl Net {
     pub(crate) async fn trust_as(
         &self,
         files: &TrustFiles,
-        scrutiny: Scrutiny,
+        verification: Verification,
         deadline: Deadline,
     ) -> Result<Arc<Trust>, Failure> {
-        self.trusts.get(files, scrutiny, deadline).await
+        self.trusts.get(files, verification, deadline).await
     }
 }

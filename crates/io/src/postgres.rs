@@ -24,7 +24,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{
-    Close, Contact, Deadline, Failure, Metered, Net, Scrutiny, TrustFiles, causes, read_secret, show,
+    Close, Contact, Deadline, Failure, Metered, Net, TrustFiles, Verification, causes, read_secret, show,
 };
 
 /// Bytes accepted per session. Answers to the queries used here have a few lines.
@@ -86,8 +86,8 @@ impl SqlFailure {
         self.state.as_ref() == Some(state)
     }
 
-    /// Whether the server refused the login because the role has no LOGIN right, which is what a fence brings
-    /// about. The SQLSTATE alone does not tell: `pg_hba.conf` causes the same one. The routine does
+    /// Whether the server refused the login because the role lacks the LOGIN privilege, which is the effect of a
+    /// fence. The SQLSTATE is ambiguous, because `pg_hba.conf` causes the same one, so the routine is compared too
     /// (`InitializeSessionUserId` in miscinit.c raises this error since PostgreSQL 7.3).
     pub fn not_permitted_to_log_in(&self) -> bool {
         self.is(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
@@ -102,12 +102,12 @@ impl SqlFailure {
         // The client library exposes these two errors only as text.
         match causes::innermost(error).as_str() {
             "password missing" if login.password.is_none() => {
-                let words = format!("{peer} wants a password of {}, and none is configured", login.user);
+                let words = format!("{peer} requires a password for {}, but none is configured", login.user);
                 return Failure::denied(words).into();
             }
             "server does not support TLS" => {
                 let words = format!(
-                    "{peer} offers no TLS: turn it on there (`ssl = on`), or say sslmode=disable or prefer here"
+                    "{peer} offers no TLS: turn it on there (`ssl = on`), or set sslmode=disable or prefer here"
                 );
                 return Failure::rubbish(words).into();
             }
@@ -357,13 +357,13 @@ async fn tls(contact: &Contact, net: &Net, login: &Login<'_>) -> Result<Tls, Fai
     let files = TrustFiles { identity: login.identity.cloned(), ..TrustFiles::ca(login.ca) };
     // `ca` applies in every mode: like libpq, this verifies the issuer whenever a file of CA certificates is
     // configured.
-    let scrutiny = match login.tls {
-        PostgresTls::VerifyFull => Scrutiny::Name,
-        PostgresTls::VerifyCa => Scrutiny::Issuer,
-        _ if login.ca.is_some() => Scrutiny::Issuer,
-        _ => Scrutiny::Nothing,
+    let verification = match login.tls {
+        PostgresTls::VerifyFull => Verification::Name,
+        PostgresTls::VerifyCa => Verification::Issuer,
+        _ if login.ca.is_some() => Verification::Issuer,
+        _ => Verification::Nothing,
     };
-    let trust = net.trust_as(&files, scrutiny, contact.deadline()).await?;
+    let trust = net.trust_as(&files, verification, contact.deadline()).await?;
     let host = login.address.host.clone();
     let name = ServerName::try_from(host)
         .map_err(|_| Failure::unmeasured(format!("{} is not a name that TLS can verify", login.address)))?;

@@ -44,8 +44,7 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// The result in words, such as "`promote.sh` exited with 1; stderr: …". `after`: the time limit that it
-    /// had.
+    /// Describes the result, such as "`promote.sh` exited with 1; stderr: …". `after` is the program's time limit.
     pub fn words(&self, after: Duration) -> String {
         let mut words = match self.status.map(|status| (status.code(), status.signal())) {
             None => format!("`{}` was killed after {}: its time was up", self.name, show(after)),

@@ -52,8 +52,8 @@ pub enum Reply {
 /// Sends all commands at once, and returns a reply to each.
 ///
 /// # Errors
-/// The server cannot be reached, rejects the login or a command for lack of rights, speaks another protocol,
-/// or does not answer in time. Any other error in reply to a command is returned as [`Reply::Error`].
+/// The server cannot be reached, rejects the login, denies permission for a command, speaks another protocol, or does
+/// not answer in time. Any other error in reply to a command is returned as [`Reply::Error`].
 pub async fn ask(
     contact: &mut Contact,
     net: &Net,
@@ -91,9 +91,12 @@ pub async fn ask(
             match read(&mut reader, peer, DEPTH_MAX).await? {
                 Reply::Text(word) if word == "OK" => {}
                 Reply::Error(words) => {
-                    return Err(Failure::denied(format!("{peer} says: {}", without(&words, password))));
+                    return Err(Failure::denied(format!(
+                        "{peer} says: {}",
+                        redact_password(&words, password)
+                    )));
                 }
-                _ => return Err(odd(peer)),
+                _ => return Err(invalid_response(peer)),
             }
         }
         let mut replies = Vec::with_capacity(commands.len());
@@ -117,14 +120,14 @@ pub async fn ask(
 
 /// The server's error message, unless it holds the password: a server that does not know `AUTH` (a Sentinel
 /// before 5.0.1, `rename-command`) quotes the unknown command with its arguments.
-fn without(words: &str, password: &Secret) -> String {
+fn redact_password(words: &str, password: &Secret) -> String {
     match words.contains(password.reveal()) {
         true => "it does not know AUTH, or not with this many arguments".to_owned(),
         false => words.to_owned(),
     }
 }
 
-/// Whether an error means that the server rejects our login or rights, or has too many clients.
+/// Whether an error means that the login failed, a permission is missing, or the server has too many clients.
 fn is_denial(words: &str) -> bool {
     const DENIALS: [&str; 5] = ["NOAUTH", "NOPERM", "WRONGPASS", "DENIED", "ERR max number of clients"];
     DENIALS.iter().any(|denial| words.starts_with(denial))
@@ -137,7 +140,7 @@ fn write(request: &mut Vec<u8>, command: &[&str]) {
     }
 }
 
-fn odd(peer: &HostPort) -> Failure {
+fn invalid_response(peer: &HostPort) -> Failure {
     Failure::rubbish(format!("{peer} does not answer like Redis"))
 }
 
@@ -151,10 +154,10 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, depth: usize) -
         if length == 0 {
             return Err(Failure::refused(format!("{peer} closed the connection without an answer")));
         }
-        let line = line.strip_suffix(b"\r\n").ok_or_else(|| odd(peer))?;
-        let (kind, rest) = line.split_first().ok_or_else(|| odd(peer))?;
+        let line = line.strip_suffix(b"\r\n").ok_or_else(|| invalid_response(peer))?;
+        let (kind, rest) = line.split_first().ok_or_else(|| invalid_response(peer))?;
         let text = String::from_utf8_lossy(rest).into_owned();
-        let number = || text.parse::<i64>().map_err(|_| odd(peer));
+        let number = || text.parse::<i64>().map_err(|_| invalid_response(peer));
         match kind {
             b'+' => Ok(Reply::Text(text)),
             b'-' => Ok(Reply::Error(text)),
@@ -162,19 +165,19 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, depth: usize) -
             b'$' if text == "-1" => Ok(Reply::Nil),
             b'*' if text == "-1" => Ok(Reply::Nil),
             b'$' => {
-                let length = usize::try_from(number()?).map_err(|_| odd(peer))?;
+                let length = usize::try_from(number()?).map_err(|_| invalid_response(peer))?;
                 if length > BULK_BYTES_MAX {
-                    return Err(odd(peer));
+                    return Err(invalid_response(peer));
                 }
                 let mut bytes = vec![0; length + 2];
                 reader.read_exact(&mut bytes).await.map_err(|error| talk(&error, peer, true))?;
-                let bytes = bytes.strip_suffix(b"\r\n").ok_or_else(|| odd(peer))?;
+                let bytes = bytes.strip_suffix(b"\r\n").ok_or_else(|| invalid_response(peer))?;
                 Ok(Reply::Text(String::from_utf8_lossy(bytes).into_owned()))
             }
             b'*' => {
-                let length = usize::try_from(number()?).map_err(|_| odd(peer))?;
+                let length = usize::try_from(number()?).map_err(|_| invalid_response(peer))?;
                 if length > ARRAY_MAX || depth == 0 {
-                    return Err(odd(peer));
+                    return Err(invalid_response(peer));
                 }
                 let mut replies = Vec::with_capacity(length);
                 for _ in 0..length {
@@ -182,7 +185,7 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, depth: usize) -
                 }
                 Ok(Reply::Array(replies))
             }
-            _ => Err(odd(peer)),
+            _ => Err(invalid_response(peer)),
         }
     })
 }

@@ -91,7 +91,7 @@ impl Resolver {
         if let Some(answer) = state.under_way.get(host) {
             return answer.clone();
         }
-        let (tell, answer) = watch::channel(None);
+        let (sender, answer) = watch::channel(None);
         state.under_way.insert(host.to_owned(), answer.clone());
         drop(state);
 
@@ -111,14 +111,14 @@ impl Resolver {
                 }
             }
             drop(state);
-            tell.send_replace(Some(found));
+            sender.send_replace(Some(found));
         });
         answer
     }
 
     async fn ask(&self, host: String) -> Found {
         let _permit = self.lookups.acquire().await.map_err(|_| "shutting down".to_owned())?;
-        let looked = tokio::task::spawn_blocking(move || {
+        let lookup = tokio::task::spawn_blocking(move || {
             let found = (host.as_str(), 0).to_socket_addrs().map_err(|why| why.to_string())?;
             let mut addresses: Vec<IpAddr> = Vec::new();
             for address in found.map(|address| address.ip()) {
@@ -131,7 +131,7 @@ impl Resolver {
                 false => Ok(Arc::from(addresses)),
             }
         });
-        looked.await.unwrap_or_else(|why| Err(why.to_string()))
+        lookup.await.unwrap_or_else(|why| Err(why.to_string()))
     }
 }
 

@@ -110,7 +110,7 @@ impl Scram {
                 Some(("r", text)) => nonce = Some(text),
                 Some(("s", text)) => salt = from_base64(text),
                 Some(("i", text)) => rounds = text.parse::<u32>().ok(),
-                Some(("m", _)) => return Err("it wants a SCRAM extension that is not supported"),
+                Some(("m", _)) => return Err("it requires a SCRAM extension that is not supported"),
                 _ => {}
             }
         }
@@ -122,7 +122,7 @@ impl Scram {
         }
         let rounds = Some(rounds).filter(|rounds| (ROUNDS_MIN..=ROUNDS_MAX).contains(rounds));
         let Some(rounds) = rounds.and_then(NonZeroU32::new) else {
-            return Err("it wants fewer than 4096 rounds, or more than 200000");
+            return Err("it requests fewer than 4096 rounds, or more than 200000");
         };
         let salted = salted(self.hash, password, &salt, rounds);
         let salted = hmac::Key::new(self.hash.hmac(), &salted);
@@ -218,10 +218,10 @@ mod tests {
     }
 
     #[test]
-    fn is_not_talked_into_anything() {
+    fn rejects_unsafe_server_parameters() {
         let scram = Scram::with_nonce(Hash::Sha256, "a=b,c", "ours".to_owned());
         assert_eq!(scram.first(), "n,,n=a=3Db=2Cc,r=ours");
-        for odd in [
+        for invalid_response in [
             "",
             "r=ours+theirs",
             "r=theirs,s=AAAA,i=4096",
@@ -231,7 +231,7 @@ mod tests {
             "r=ours+theirs,s=not base 64,i=4096",
             "m=more,r=ours+theirs,s=AAAA,i=4096",
         ] {
-            assert!(scram.answer(odd, "p").is_err(), "{odd}");
+            assert!(scram.answer(invalid_response, "p").is_err(), "{invalid_response}");
         }
         assert!(scram.answer("r=ours+theirs,s=AAAA,i=4096", "p").is_ok());
     }

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn takes_one_line_break_off_and_reads_anew_each_time() {
+    async fn strips_one_line_break_and_rereads_each_time() {
         let path = scratch("password");
         let place = SecretRef::File(path.clone());
         for (written, read_back) in

@@ -16,8 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, InconsistentKeys};
 
-use super::verifier::{Scrutiny, Verifier, key_of_first_version, parse};
-use super::{Clock, Deadline, Failure, tls_words};
+use super::verifier::{Verification, Verifier, key_of_first_version, parse};
+use super::{Clock, Deadline, Failure, tls_errors};
 
 /// Most certificates in one PEM file.
 const CERTIFICATES_MAX: usize = 2048;
@@ -82,20 +82,20 @@ impl Trust {
         }
     }
 
-    fn new(files: &TrustFiles, scrutiny: Scrutiny) -> Result<Self, String> {
-        let ca = files.ca.as_ref().filter(|_| scrutiny != Scrutiny::Nothing);
+    fn new(files: &TrustFiles, verification: Verification) -> Result<Self, String> {
+        let ca = files.ca.as_ref().filter(|_| verification != Verification::Nothing);
         let trusted = ca.map(|ca| certificates(ca)).transpose()?;
         let identity = match &files.identity {
             None => None,
             Some((certificate, key)) => {
                 let own = certified(certificates(certificate)?, private_key(key)?).map_err(|why| {
-                    let why = tls_words::words(&why);
+                    let why = tls_errors::describe(&why);
                     format!("{} does not fit {}: {why}", key.display(), certificate.display())
                 })?;
                 Some(own)
             }
         };
-        Self::of(trusted, identity, scrutiny).map_err(|why| match &files.ca {
+        Self::of(trusted, identity, verification).map_err(|why| match &files.ca {
             Some(ca) => format!("{}: {why}", ca.display()),
             None => why,
         })
@@ -109,36 +109,38 @@ impl Trust {
     pub(crate) fn of_pem(
         ca: Option<&[u8]>,
         identity: Option<(&[u8], &[u8])>,
-        scrutiny: Scrutiny,
+        verification: Verification,
     ) -> Result<Self, String> {
         let all = |text: &[u8]| {
-            CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>().map_err(|why| pem_words(&why))
+            CertificateDer::pem_slice_iter(text)
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(|why| describe_pem_error(&why))
         };
-        let trusted = ca.filter(|_| scrutiny != Scrutiny::Nothing).map(all).transpose()?;
+        let trusted = ca.filter(|_| verification != Verification::Nothing).map(all).transpose()?;
         let identity = match identity {
             None => None,
             Some((certificate, key)) => {
-                let key = PrivateKeyDer::from_pem_slice(key).map_err(|why| pem_words(&why))?;
-                Some(certified(all(certificate)?, key).map_err(|why| tls_words::words(&why))?)
+                let key = PrivateKeyDer::from_pem_slice(key).map_err(|why| describe_pem_error(&why))?;
+                Some(certified(all(certificate)?, key).map_err(|why| tls_errors::describe(&why))?)
             }
         };
-        Self::of(trusted, identity, scrutiny)
+        Self::of(trusted, identity, verification)
     }
 
     /// `trusted`: the CA certificates, or `None` for those of the system.
     fn of(
         trusted: Option<Vec<CertificateDer<'static>>>,
         identity: Option<CertifiedKey>,
-        scrutiny: Scrutiny,
+        verification: Verification,
     ) -> Result<Self, String> {
         let provider = Arc::new(ring::default_provider());
         let algorithms = provider.signature_verification_algorithms;
         let verifier = match trusted {
-            _ if scrutiny == Scrutiny::Nothing => Verifier::new(Vec::new(), algorithms, scrutiny),
-            Some(trusted) => Verifier::new(trusted, algorithms, scrutiny),
+            _ if verification == Verification::Nothing => Verifier::new(Vec::new(), algorithms, verification),
+            Some(trusted) => Verifier::new(trusted, algorithms, verification),
             None => Ok(Verifier::of_parsable(system_roots()?, algorithms)),
         };
-        let verifier = Arc::new(verifier.map_err(|why| tls_words::words(&why))?);
+        let verifier = Arc::new(verifier.map_err(|why| tls_errors::describe(&why))?);
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|why| why.to_string())?
@@ -169,8 +171,8 @@ fn system_roots() -> Result<Vec<CertificateDer<'static>>, String> {
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
     let mut found = Vec::new();
-    for certificate in CertificateDer::pem_file_iter(path).map_err(|why| fail(&pem_words(&why)))? {
-        found.push(certificate.map_err(|why| fail(&pem_words(&why)))?);
+    for certificate in CertificateDer::pem_file_iter(path).map_err(|why| fail(&describe_pem_error(&why)))? {
+        found.push(certificate.map_err(|why| fail(&describe_pem_error(&why)))?);
         if found.len() > CERTIFICATES_MAX {
             return Err(fail(&format!("more than {CERTIFICATES_MAX} certificates")));
         }
@@ -185,20 +187,20 @@ pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String>
     PrivateKeyDer::from_pem_file(path).map_err(|why| {
         let why = match why {
             pem::Error::NoItemsFound => "no private key in it, or one with a passphrase".to_owned(),
-            why => pem_words(&why),
+            why => describe_pem_error(&why),
         };
         format!("{}: {why}", path.display())
     })
 }
 
 /// Describes what is wrong with a PEM file without quoting its content.
-fn pem_words(why: &pem::Error) -> String {
+fn describe_pem_error(why: &pem::Error) -> String {
     match why {
         pem::Error::MissingSectionEnd { .. } => {
             "it is cut short: a line `-----END …-----` is missing".to_owned()
         }
         pem::Error::IllegalSectionStart { .. } => "a line `-----BEGIN …-----` is damaged".to_owned(),
-        pem::Error::Base64Decode(_) => "what stands between BEGIN and END is damaged".to_owned(),
+        pem::Error::Base64Decode(_) => "the text between BEGIN and END is damaged".to_owned(),
         pem::Error::Io(why) => why.to_string(),
         other => other.to_string(),
     }
@@ -234,7 +236,7 @@ struct Kept {
 /// rotated certificate needs no restart.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Trusts {
-    kept: Arc<Mutex<HashMap<(TrustFiles, Scrutiny), Kept>>>,
+    kept: Arc<Mutex<HashMap<(TrustFiles, Verification), Kept>>>,
     /// Held by whoever reads the system's roots, so that thousands of requests at once read them only once.
     reading_roots: Arc<Mutex<()>>,
 }
@@ -243,24 +245,24 @@ impl Trusts {
     pub(super) async fn get(
         &self,
         files: &TrustFiles,
-        scrutiny: Scrutiny,
+        verification: Verification,
         deadline: Deadline,
     ) -> Result<Arc<Trust>, Failure> {
         // On a blocking thread: the files may lie on a mount that hangs.
         let (this, owned) = (self.clone(), files.clone());
         let fail = |why: &str| Failure::unmeasured(format!("cannot prepare TLS: {why}"));
-        match deadline.bound(tokio::task::spawn_blocking(move || this.get_now(&owned, scrutiny))).await {
+        match deadline.bound(tokio::task::spawn_blocking(move || this.get_now(&owned, verification))).await {
             Ok(Ok(trust)) => trust.map_err(|why| fail(&why)),
             Ok(Err(why)) => Err(fail(&why.to_string())),
             Err(_) => Err(fail("reading the certificates takes too long")),
         }
     }
 
-    fn get_now(&self, files: &TrustFiles, scrutiny: Scrutiny) -> Result<Arc<Trust>, String> {
+    fn get_now(&self, files: &TrustFiles, verification: Verification) -> Result<Arc<Trust>, String> {
         let roots = files.paths().next().is_none().then(|| self.reading_roots.lock());
         let stamps = files.paths().map(stamp).collect::<Result<Vec<_>, _>>()?;
         let now = Clock.mono();
-        let key = (files.clone(), scrutiny);
+        let key = (files.clone(), verification);
         if let Some(kept) = self.lock().get(&key) {
             let fresh = files.ca.is_some() || now.since(kept.read_at) < SYSTEM_ROOTS_FRESH;
             if kept.stamps == stamps && fresh {
@@ -268,7 +270,7 @@ impl Trusts {
             }
         }
         // Read without holding the lock, so that others do not wait for these files.
-        let trust = Arc::new(Trust::new(files, scrutiny)?);
+        let trust = Arc::new(Trust::new(files, verification)?);
         let mut kept = self.lock();
         if kept.len() >= KEPT_MAX {
             kept.clear();
@@ -278,7 +280,7 @@ impl Trusts {
         Ok(trust)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(TrustFiles, Scrutiny), Kept>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(TrustFiles, Verification), Kept>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -324,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_has_no_end_and_does_no_harm() {
+    fn invalid_certificates_have_no_expiry_and_do_not_panic() {
         let (made, _) = certificate((2031, 2, 3));
         for cut in 0..made.der().len() {
             let _ = not_after(&made.der()[..cut]);
@@ -341,28 +343,28 @@ mod tests {
         let path = directory.join("ca.pem");
         let files = TrustFiles::ca(Some(&path));
         let trusts = Trusts::default();
-        assert!(trusts.get_now(&files, Scrutiny::Name).unwrap_err().contains("ca.pem"));
+        assert!(trusts.get_now(&files, Verification::Name).unwrap_err().contains("ca.pem"));
 
         std::fs::write(&path, certificate((2031, 1, 1)).0.pem()).unwrap();
-        let first = trusts.get_now(&files, Scrutiny::Name).unwrap();
-        assert!(Arc::ptr_eq(&first, &trusts.get_now(&files, Scrutiny::Name).unwrap()));
+        let first = trusts.get_now(&files, Verification::Name).unwrap();
+        assert!(Arc::ptr_eq(&first, &trusts.get_now(&files, Verification::Name).unwrap()));
         // Renewed by renaming, as cert-manager and certbot do.
         std::fs::write(directory.join("new"), certificate((2032, 1, 1)).0.pem()).unwrap();
         std::fs::rename(directory.join("new"), &path).unwrap();
-        assert!(!Arc::ptr_eq(&first, &trusts.get_now(&files, Scrutiny::Name).unwrap()));
+        assert!(!Arc::ptr_eq(&first, &trusts.get_now(&files, Verification::Name).unwrap()));
 
         let whole = certificate((2031, 1, 1)).0.pem();
         for (text, words) in [
             (&whole[..whole.len() - 30], "it is cut short"),
-            (&whole.replace('M', "?"), "what stands between BEGIN and END is damaged"),
+            (&whole.replace('M', "?"), "the text between BEGIN and END is damaged"),
             (&whole.replace("CERTIFICATE-----", "CERTIFICATE"), "is damaged"),
         ] {
             std::fs::write(&path, text).unwrap();
-            let why = trusts.get_now(&files, Scrutiny::Name).unwrap_err();
+            let why = trusts.get_now(&files, Verification::Name).unwrap_err();
             assert!(why.contains(words), "{why}");
         }
         std::fs::write(&path, "nothing").unwrap();
-        assert!(trusts.get_now(&files, Scrutiny::Name).unwrap_err().contains("no certificate"));
+        assert!(trusts.get_now(&files, Verification::Name).unwrap_err().contains("no certificate"));
         std::fs::remove_dir_all(&directory).unwrap();
     }
 }

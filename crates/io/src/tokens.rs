@@ -3,8 +3,8 @@
 //! (etcd: a bcrypt of about 100 ms of CPU time).
 //!
 //! ```text
-//! none ──issued──▶ good ──refused or expired──▶ none; no new login within AGAIN of the last one
-//!   └──denied──▶ denied ──after AGAIN, or with another password──▶ none
+//! none ──issued──▶ good ──refused or expired──▶ none; no new login within LOGIN_BACKOFF of the last one
+//!   └──denied──▶ denied ──after LOGIN_BACKOFF, or with another password──▶ none
 //! ```
 
 use std::collections::HashMap;
@@ -18,7 +18,7 @@ use super::{Clock, Deadline, Failure, show};
 
 /// How long to wait before another login after a denied one, or after a token that was refused soon after it
 /// was issued.
-const AGAIN: Duration = Duration::from_secs(10);
+const LOGIN_BACKOFF: Duration = Duration::from_secs(10);
 /// Most tokens kept, one for each member of a cluster. When the limit is reached all are dropped, including
 /// those of former configurations.
 const PLACES_MAX: usize = 4096;
@@ -35,8 +35,8 @@ pub struct TokenPlace(OwnedMutexGuard<Kept>);
 
 #[derive(Default, Debug)]
 struct Kept {
-    /// The credential for which the token was issued. With another one everything starts anew.
-    shown: Option<Secret>,
+    /// The credential for which the token was issued. A different credential resets the state.
+    credential: Option<Secret>,
     state: State,
 }
 
@@ -50,7 +50,7 @@ enum State {
         until: Option<Mono>,
     },
     /// The login was denied, or its token was refused soon after it was issued: no new login until `again`.
-    Not {
+    Blocked {
         words: String,
         again: Mono,
     },
@@ -63,7 +63,7 @@ impl Tokens {
     /// Another probe is logging in, and that takes too long.
     pub async fn place(&self, key: &str, deadline: Deadline) -> Result<TokenPlace, Failure> {
         let held = deadline.bound(self.kept(key).lock_owned()).await;
-        held.map(TokenPlace).map_err(|_| Failure::unmeasured("another probe is logging in, and takes long"))
+        held.map(TokenPlace).map_err(|_| Failure::unmeasured("another probe is still logging in"))
     }
 
     /// Access to the first unused token among those of `key`, with its full key: for sessions that serve only
@@ -89,21 +89,21 @@ impl Tokens {
 }
 
 impl TokenPlace {
-    /// The token, if there is a good one. `None`: log in with `shown`, and [`keep`](Self::keep) the new
+    /// The token, if there is a good one. `None`: log in with `credential`, and [`keep`](Self::keep) the new
     /// token.
     ///
     /// # Errors
     /// It is too early for another login.
-    pub fn token(&mut self, shown: &Secret) -> Result<Option<Secret>, Failure> {
-        if self.0.shown.as_ref() != Some(shown) {
-            *self.0 = Kept { shown: Some(shown.clone()), state: State::None };
+    pub fn token(&mut self, credential: &Secret) -> Result<Option<Secret>, Failure> {
+        if self.0.credential.as_ref() != Some(credential) {
+            *self.0 = Kept { credential: Some(credential.clone()), state: State::None };
         }
         let now = Clock.mono();
         match &self.0.state {
             State::Good { token, until, .. } if until.is_none_or(|until| now < until) => {
                 Ok(Some(token.clone()))
             }
-            State::Not { words, again } if now < *again => {
+            State::Blocked { words, again } if now < *again => {
                 let left = show(again.since(now));
                 Err(Failure::denied(format!("{words}; the next login is in {left}")))
             }
@@ -119,7 +119,7 @@ impl TokenPlace {
 
     /// Records that the login was denied.
     pub fn denied(&mut self, words: &str) {
-        self.0.state = State::Not { words: words.to_owned(), again: Clock.mono() + AGAIN };
+        self.0.state = State::Blocked { words: words.to_owned(), again: Clock.mono() + LOGIN_BACKOFF };
     }
 
     /// Records that the server refuses this token. If it was issued only recently, the next login has to
@@ -128,9 +128,9 @@ impl TokenPlace {
         if let State::Good { token: kept, given, .. } = &self.0.state
             && kept == token
         {
-            let words = format!("a token that was just given is refused: {words}");
-            self.0.state = match Clock.mono().since(*given) < AGAIN {
-                true => State::Not { words, again: *given + AGAIN },
+            let words = format!("a token that was just issued is refused: {words}");
+            self.0.state = match Clock.mono().since(*given) < LOGIN_BACKOFF {
+                true => State::Blocked { words, again: *given + LOGIN_BACKOFF },
                 false => State::None,
             };
         }
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_is_asked_again_and_again() {
+    async fn logins_back_off_after_a_denial() {
         let tokens = Tokens::default();
         let mut here = place(&tokens).await;
         assert_eq!(here.token(&secret("wrong")).unwrap(), None);
@@ -183,11 +183,11 @@ mod tests {
         here.keep(secret("token"), None);
         here.refused(&secret("token"), "invalid");
         let failure = here.token(&secret("right")).unwrap_err();
-        assert!(failure.words.contains("just given is refused: invalid"), "{failure}");
+        assert!(failure.words.contains("just issued is refused: invalid"), "{failure}");
     }
 
     #[tokio::test]
-    async fn what_serves_one_at_a_time_is_given_to_one() {
+    async fn idle_sessions_are_exclusive() {
         let tokens = Tokens::default();
         let ((first, mut one), (second, _two)) = (tokens.idle_place("session"), tokens.idle_place("session"));
         assert_ne!(first, second);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_gets_the_same() {
+    async fn concurrent_callers_share_one_token() {
         let tokens = Tokens::default();
         let here = place(&tokens).await;
         let late = tokens.place("etcd", Clock.deadline(Duration::from_millis(20))).await;

@@ -28,7 +28,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Version};
 
 /// How strictly a server's certificate is verified.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
-pub(crate) enum Scrutiny {
+pub(crate) enum Verification {
     /// A trusted CA must have signed it for the server's name.
     #[default]
     Name,
@@ -45,7 +45,7 @@ pub(super) struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
-    scrutiny: Scrutiny,
+    verification: Verification,
 }
 
 impl Verifier {
@@ -53,11 +53,11 @@ impl Verifier {
     pub(super) fn new(
         trusted: Vec<CertificateDer<'static>>,
         algorithms: WebPkiSupportedAlgorithms,
-        scrutiny: Scrutiny,
+        verification: Verification,
     ) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
-        Ok(Self { trusted, roots, algorithms, scrutiny })
+        Ok(Self { trusted, roots, algorithms, verification })
     }
 
     /// Trusts those of these certificates that can be parsed.
@@ -67,10 +67,10 @@ impl Verifier {
     ) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
-        Self { trusted, roots, algorithms, scrutiny: Scrutiny::Name }
+        Self { trusted, roots, algorithms, verification: Verification::Name }
     }
 
-    fn vouch(
+    fn verify_issuer(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -126,10 +126,10 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.scrutiny != Scrutiny::Nothing {
-            self.vouch(leaf, intermediates, now)?;
+        if self.verification != Verification::Nothing {
+            self.verify_issuer(leaf, intermediates, now)?;
         }
-        if self.scrutiny == Scrutiny::Name {
+        if self.verification == Verification::Name {
             is_named(leaf, name)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -206,24 +206,24 @@ fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Erro
     let parsed = parse(leaf)?;
     let alternatives = parsed.subject_alternative_name().ok().flatten();
     let alternatives = alternatives.iter().flat_map(|names| &names.value.general_names);
-    let (mut presented, mut is_told) = (Vec::new(), false);
+    let (mut presented, mut has_alternative_name) = (Vec::new(), false);
     for alternative in alternatives {
         match alternative {
             GeneralName::DNSName(other) => {
-                is_told |= matches!(name, ServerName::DnsName(_));
+                has_alternative_name |= matches!(name, ServerName::DnsName(_));
                 presented.push((*other).to_owned());
             }
             GeneralName::IPAddress(octets) => {
-                is_told |= matches!(name, ServerName::IpAddress(_));
+                has_alternative_name |= matches!(name, ServerName::IpAddress(_));
                 presented.extend(address(octets).map(|address| address.to_string()));
             }
             _ => {}
         }
     }
-    if !is_told {
+    if !has_alternative_name {
         let common = parsed.subject().iter_common_name().filter_map(|common| common.as_str().ok());
         for common in common {
-            if stands_for(common, name) {
+            if common_name_matches(common, name) {
                 return Ok(());
             }
             presented.push(common.to_owned());
@@ -238,7 +238,7 @@ fn address(octets: &[u8]) -> Option<IpAddr> {
 }
 
 /// Whether a common name matches this server. A leading `*` matches exactly one label.
-fn stands_for(common: &str, name: &ServerName<'_>) -> bool {
+fn common_name_matches(common: &str, name: &ServerName<'_>) -> bool {
     match name {
         ServerName::IpAddress(address) => {
             common.parse::<IpAddr>().is_ok_and(|common| common == IpAddr::from(*address))
@@ -271,23 +271,23 @@ mod tests {
     }
 
     fn judge(trusted: &CertificateDer<'static>, shown: &CertificateDer<'_>, name: &str, year: u64) -> String {
-        judge_as(Scrutiny::Name, trusted, shown, name, year)
+        judge_as(Verification::Name, trusted, shown, name, year)
     }
 
     fn judge_as(
-        scrutiny: Scrutiny,
+        verification: Verification,
         trusted: &CertificateDer<'static>,
         shown: &CertificateDer<'_>,
         name: &str,
         year: u64,
     ) -> String {
         let algorithms = ring::default_provider().signature_verification_algorithms;
-        let verifier = Verifier::new(vec![trusted.clone()], algorithms, scrutiny).unwrap();
+        let verifier = Verifier::new(vec![trusted.clone()], algorithms, verification).unwrap();
         let (name, mid_year) = (ServerName::try_from(name).unwrap(), (year - 1970) * 31_556_952 + 15_000_000);
         let now = UnixTime::since_unix_epoch(Duration::from_secs(mid_year));
         match verifier.verify_server_cert(shown, &[], &name, &[], now) {
             Ok(_) => "trusted".to_owned(),
-            Err(why) => crate::tls_words::words(&why),
+            Err(why) => crate::tls_errors::describe(&why),
         }
     }
 
@@ -311,12 +311,14 @@ mod tests {
     }
 
     #[test]
-    fn as_much_is_asked_as_is_wanted() {
+    fn verification_follows_the_configured_level() {
         let (own, other) = (made("db1.example"), made("db2.example"));
-        for (scrutiny, elsewhere, stranger) in
-            [(Scrutiny::Name, false, false), (Scrutiny::Issuer, true, false), (Scrutiny::Nothing, true, true)]
-        {
-            let trusts = |shown, name| judge_as(scrutiny, &own, shown, name, 2030) == "trusted";
+        for (verification, elsewhere, stranger) in [
+            (Verification::Name, false, false),
+            (Verification::Issuer, true, false),
+            (Verification::Nothing, true, true),
+        ] {
+            let trusts = |shown, name| judge_as(verification, &own, shown, name, 2030) == "trusted";
             assert_eq!((trusts(&own, "db3.example"), trusts(&other, "db2.example")), (elsewhere, stranger));
         }
     }
@@ -333,7 +335,11 @@ mod tests {
             ("192.0.2.1", "192.0.2.2", false),
             ("2001:DB8::1", "2001:db8::1", true),
         ] {
-            assert_eq!(stands_for(common, &ServerName::try_from(name).unwrap()), fits, "{common} {name}");
+            assert_eq!(
+                common_name_matches(common, &ServerName::try_from(name).unwrap()),
+                fits,
+                "{common} {name}"
+            );
         }
     }
 }

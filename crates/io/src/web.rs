@@ -1,8 +1,8 @@
-//! HTTP for workflow steps, whose requests change something at the receiver.
+//! HTTP for workflow stages, whose requests have side effects.
 //!
-//! It matters whether a request without an answer may have arrived. Until the connection is ready nothing of
-//! it has been sent; after that it may have arrived, whatever happened to the answer. So there is one
-//! connection per request, no automatic retry, no proxy, and no redirect to another host.
+//! Callers need to know whether a request without a response may have arrived. Nothing is sent until the connection
+//! is ready; after that the request may have arrived, whatever happened to the response. So there is one connection
+//! per request, no automatic retry, no proxy, and no redirect to another host.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -184,7 +184,7 @@ fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {
     }
     if error.is_timeout() {
         return NoAnswer::Lost(Failure::silent(format!(
-            "{place} took the request and did not answer in time"
+            "{place} accepted the request but did not answer in time"
         )));
     }
     let failed = Failure::of_talk(error, place, false);

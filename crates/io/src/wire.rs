@@ -1,4 +1,4 @@
-//! A connection, in clear text or over TLS, for the minimal protocol clients of this folder.
+//! A connection, in clear text or over TLS, for the minimal protocol clients.
 
 use pointsman_config::HostPort;
 use rustls::pki_types::ServerName;
@@ -37,7 +37,7 @@ impl<'a> Wire<'a> {
             Some(trust) => {
                 let trust = net.trust(trust, contact.deadline()).await?;
                 let name = ServerName::try_from(to.host.clone())
-                    .map_err(|_| Failure::unmeasured(format!("{to} has no name for TLS")))?;
+                    .map_err(|_| Failure::unmeasured(format!("{to} is not a name that TLS can verify")))?;
                 Box::new(contact.secure(&trust, name, to, stream).await?)
             }
         };
@@ -87,7 +87,7 @@ impl<'a> Wire<'a> {
     /// The connection ends before that, or the budget is used up.
     pub async fn take(&mut self, contact: &mut Contact, length: usize) -> Result<&[u8], Failure> {
         while self.heard.len() - self.taken < length {
-            self.hear(contact).await?;
+            self.receive(contact).await?;
         }
         let start = self.taken;
         self.taken += length;
@@ -106,7 +106,7 @@ impl<'a> Wire<'a> {
                 self.taken += end + 1;
                 return Ok(line);
             }
-            self.hear(contact).await?;
+            self.receive(contact).await?;
         }
     }
 
@@ -116,7 +116,7 @@ impl<'a> Wire<'a> {
     /// The server closes without sending anything, sends more than the limit, or the budget is used up.
     pub async fn rest(&mut self, contact: &mut Contact) -> Result<&[u8], Failure> {
         loop {
-            match self.hear(contact).await {
+            match self.receive(contact).await {
                 Ok(()) => {}
                 Err(_) if !contact.deadline().over() && !self.heard.is_empty() => {
                     if self.heard.len() >= self.bytes_max {
@@ -129,7 +129,7 @@ impl<'a> Wire<'a> {
         }
     }
 
-    async fn hear(&mut self, contact: &mut Contact) -> Result<(), Failure> {
+    async fn receive(&mut self, contact: &mut Contact) -> Result<(), Failure> {
         let room = self.bytes_max - self.heard.len();
         if room == 0 {
             return Err(self.too_much());

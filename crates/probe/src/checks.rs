@@ -10,8 +10,8 @@ use pointsman_io::{Contact, Net, Note};
 
 use super::{dns, exec, grpc, http, icmp, kubernetes, prometheus, tcp, tls};
 
-/// Probes the target of one check once. `None` for clusters, which are probed as a group, and for targets
-/// that report by themselves ([`Inbox`](crate::Inbox)).
+/// Probes the target of one check once. `None` for clusters, which are probed as a group, and for checks that receive
+/// reports ([`Inbox`](crate::Inbox)).
 pub async fn check(net: &Net, id: CheckId, kind: &CheckKind, timeout: Duration) -> Option<Sample> {
     let mut contact = Contact::new(timeout);
     let finding = probe(net, kind, &mut contact).await?;
@@ -49,7 +49,7 @@ async fn probe(net: &Net, kind: &CheckKind, contact: &mut Contact) -> Option<Fin
         CheckKind::Exec(check) => Box::pin(exec::probe(net, check, contact)).await,
         CheckKind::Push(_) | CheckKind::Alertmanager(_) | CheckKind::Cluster(_) => return None,
     };
-    // The words may quote the target: make them safe to print.
+    // The description may quote the target, so make it safe to print.
     Some(match legible(finding.words()) {
         Cow::Borrowed(_) => finding,
         Cow::Owned(words) => finding.with(words),

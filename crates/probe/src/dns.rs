@@ -11,7 +11,7 @@ use super::finding::finding;
 /// The AA bit (RFC 1035 §4.1.1).
 const AUTHORITATIVE: u16 = 1 << 10;
 /// Records of an answer that are shown to people.
-const TOLD_MAX: usize = 4;
+const SHOWN_RECORDS_MAX: usize = 4;
 
 pub(super) async fn probe(net: &Net, check: &DnsCheck, contact: &mut Contact) -> Finding {
     ask(net, check, contact).await.unwrap_or_else(finding)
@@ -36,18 +36,18 @@ async fn ask(net: &Net, check: &DnsCheck, contact: &mut Contact) -> Result<Findi
 fn judge(check: &DnsCheck, message: &Message) -> Result<String, String> {
     let expect = &check.expect;
     let records = answers(message, check.rtype);
-    let told = told(check.rtype, &records);
+    let found_records = describe_records(check.rtype, &records);
     if message.rcode() != expect.rcode {
         return Err(format!("{}, wanted {}", message.rcode(), expect.rcode));
     }
     let is_authoritative = message.flags & AUTHORITATIVE != 0;
     if let Some(wanted) = expect.authoritative.filter(|wanted| *wanted != is_authoritative) {
         let not = if wanted { "not " } else { "" };
-        return Err(format!("the answer is {not}authoritative ({told})"));
+        return Err(format!("the answer is {not}authoritative ({found_records})"));
     }
     let lacks = |wanted: &[ExpectedRecord]| {
         let missing = wanted.iter().find(|wanted| !records.contains(&wanted.rdata));
-        missing.map_or(Ok(()), |missing| Err(format!("there is no `{}`: {told}", missing.text)))
+        missing.map_or(Ok(()), |missing| Err(format!("there is no `{}`: {found_records}", missing.text)))
     };
     match &expect.records {
         DnsRecords::Whatever => {}
@@ -59,11 +59,11 @@ fn judge(check: &DnsCheck, message: &Message) -> Result<String, String> {
         DnsRecords::Equals(wanted) => {
             lacks(wanted)?;
             if records.iter().any(|record| !wanted.iter().any(|wanted| wanted.rdata == *record)) {
-                return Err(format!("there is more than was wanted: {told}"));
+                return Err(format!("there are more records than expected: {found_records}"));
             }
         }
     }
-    Ok(format!("{}, {told}", message.rcode()))
+    Ok(format!("{}, {found_records}", message.rcode()))
 }
 
 /// Data of the records of the requested type, with names in lower case as in the configuration. The owner
@@ -79,11 +79,11 @@ fn canonical(rtype: RecordType, rdata: &[u8]) -> Vec<u8> {
     zone::parse_rdata(rtype, &text, &[0]).unwrap_or_else(|_| rdata.to_vec())
 }
 
-fn told(rtype: RecordType, records: &[Vec<u8>]) -> String {
+fn describe_records(rtype: RecordType, records: &[Vec<u8>]) -> String {
     let mut shown: Vec<String> =
-        records.iter().take(TOLD_MAX).map(|rdata| ShowRdata { rtype, rdata }.to_string()).collect();
-    if records.len() > TOLD_MAX {
-        shown.push(format!("{} more", records.len() - TOLD_MAX));
+        records.iter().take(SHOWN_RECORDS_MAX).map(|rdata| ShowRdata { rtype, rdata }.to_string()).collect();
+    if records.len() > SHOWN_RECORDS_MAX {
+        shown.push(format!("{} more", records.len() - SHOWN_RECORDS_MAX));
     }
     match shown.is_empty() {
         true => format!("no {rtype} record"),

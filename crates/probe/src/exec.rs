@@ -65,13 +65,14 @@ pub(super) fn judge(check: &ExecCheck, ended: &Ended, contact: &Contact) -> Find
         let budget = show(contact.budget());
         return Finding::Fail(format!(
             "`{name}` had not ended within {budget} and was killed{}",
-            said(ended)
+            output_summary(ended)
         ));
     };
     let Some(code) = status.code() else {
         return Finding::Unknown(ended.words(contact.budget()));
     };
-    let words = format!("`{name}` exited with {code} after {}{}", show(contact.took()), said(ended));
+    let words =
+        format!("`{name}` exited with {code} after {}{}", show(contact.took()), output_summary(ended));
     match (check.codes, code) {
         (ExitCodes::Plain, 0) | (ExitCodes::Nagios, 0 | 1) => Finding::Pass(words),
         (ExitCodes::Plain, 1) | (ExitCodes::Nagios, 2) => Finding::Fail(words),
@@ -80,7 +81,7 @@ pub(super) fn judge(check: &ExecCheck, ended: &Ended, contact: &Contact) -> Find
 }
 
 /// The first line of the program's output, without the performance data that Nagios plugins append after a `|`.
-fn said(ended: &Ended) -> String {
+fn output_summary(ended: &Ended) -> String {
     let output = if ended.stdout.is_empty() { &ended.stderr } else { &ended.stdout };
     let line = output.lines().next().unwrap_or_default();
     match line.split('|').next().unwrap_or_default().trim() {

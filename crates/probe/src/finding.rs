@@ -3,8 +3,8 @@
 use pointsman_health::Finding;
 use pointsman_io::{Class, Failure};
 
-/// What a failure to get an answer means for a check. An answer that makes no sense counts as a failure,
-/// because clients of the service see the same. (Voters of a cluster are judged more cautiously.)
+/// What a failed request means for a check. An invalid response counts as a failure, because clients of the service
+/// get it too. (Voters of a cluster are judged more cautiously.)
 pub(super) fn finding(failure: Failure) -> Finding {
     match failure.class {
         Class::Refused | Class::Silent | Class::Rubbish => Finding::Fail(failure.words),

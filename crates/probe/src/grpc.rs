@@ -64,8 +64,8 @@ fn serving(body: &[u8]) -> Option<u64> {
         [] => Some(0),
         [0x08, number @ ..] if number.len() <= 9 => {
             let (last, more) = number.split_last()?;
-            let sound = *last < 0x80 && more.iter().all(|octet| *octet >= 0x80);
-            sound.then(|| number.iter().rev().fold(0, |value, octet| value << 7 | u64::from(octet & 0x7f)))
+            let valid = *last < 0x80 && more.iter().all(|octet| *octet >= 0x80);
+            valid.then(|| number.iter().rev().fold(0, |value, octet| value << 7 | u64::from(octet & 0x7f)))
         }
         _ => None,
     }
@@ -74,7 +74,7 @@ fn serving(body: &[u8]) -> Option<u64> {
 fn judge(check: &GrpcCheck, exchange: &Exchange, contact: &Contact) -> Finding {
     let answer = &exchange.answer;
     let Some((status, message)) = grpc::status(exchange) else { return not_grpc(answer) };
-    let said = match message.as_str() {
+    let detail = match message.as_str() {
         "" => String::new(),
         message => format!(": {}", shown(message.as_bytes())),
     };
@@ -94,14 +94,16 @@ fn judge(check: &GrpcCheck, exchange: &Exchange, contact: &Contact) -> Finding {
             Some(3) => Finding::Fail(format!("{service} is not there (SERVICE_UNKNOWN)")),
             _ => Finding::Fail("the answer is not one of grpc.health.v1".to_owned()),
         },
-        code::NOT_FOUND => Finding::Fail(format!("{service} is not registered for health{said}")),
+        code::NOT_FOUND => Finding::Fail(format!("{service} is not registered for health{detail}")),
         // The server may be healthy; it just does not implement the health service.
-        code::UNIMPLEMENTED => Finding::Unknown(format!("it does not offer grpc.health.v1{said}")),
+        code::UNIMPLEMENTED => Finding::Unknown(format!("it does not offer grpc.health.v1{detail}")),
         code::PERMISSION_DENIED | code::UNAUTHENTICATED => {
-            Finding::Unknown(format!("it does not let us ask (grpc-status {status}){said}"))
+            Finding::Unknown(format!("the server denies the health request (grpc-status {status}){detail}"))
         }
-        code::RESOURCE_EXHAUSTED => Finding::Unknown(format!("it throttles us (grpc-status {status}){said}")),
-        _ => Finding::Fail(format!("the health request failed (grpc-status {status}){said}")),
+        code::RESOURCE_EXHAUSTED => {
+            Finding::Unknown(format!("the target throttles us (grpc-status {status}){detail}"))
+        }
+        _ => Finding::Fail(format!("the health request failed (grpc-status {status}){detail}")),
     }
 }
 
@@ -110,11 +112,11 @@ fn not_grpc(answer: &Answer) -> Finding {
     let status = answer.status.as_u16();
     match answer.status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-            Finding::Unknown(format!("it does not let us ask (status {status})"))
+            Finding::Unknown(format!("the server denies the health request (status {status})"))
         }
         StatusCode::TOO_MANY_REQUESTS => Finding::Unknown("status 429: the target throttles us".to_owned()),
         StatusCode::NOT_FOUND => Finding::Unknown("it does not offer grpc.health.v1 (status 404)".to_owned()),
-        StatusCode::OK => Finding::Fail("it answers what is not gRPC: no grpc-status".to_owned()),
+        StatusCode::OK => Finding::Fail("the response is not gRPC: no grpc-status".to_owned()),
         _ => Finding::Fail(format!("status {status}, and no gRPC")),
     }
 }

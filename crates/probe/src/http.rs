@@ -27,33 +27,44 @@ pub(super) async fn probe(net: &Net, check: &HttpCheck, contact: &mut Contact) -
 async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<Finding, Failure> {
     let mut hop =
         Hop { url: Cow::Borrowed(&check.url), method: method(check.method), body: check.body.clone().into() };
-    let mut way = Vec::new();
+    let mut redirects_followed = Vec::new();
     loop {
-        let answer = ask(net, check, &hop, contact).await.map_err(|failure| along(&way, failure))?;
+        let answer = ask(net, check, &hop, contact)
+            .await
+            .map_err(|failure| failure_with_redirects(&redirects_followed, failure))?;
         let is_expected = passes(check, answer.status);
         if is_expected || check.redirects == 0 || !answer.status.is_redirection() {
-            return Ok(told(&way, judge(check, &answer, contact)));
+            return Ok(with_redirects(&redirects_followed, judge(check, &answer, contact)));
         }
         let next = match next(&hop, &answer) {
             Ok(next) => next,
             Err(why) => {
                 let status = answer.status.as_u16();
-                return Ok(told(&way, Finding::Fail(format!("status {status} {why}"))));
+                return Ok(with_redirects(
+                    &redirects_followed,
+                    Finding::Fail(format!("status {status} {why}")),
+                ));
             }
         };
-        if let Some(why) = nearer(net, check, &hop, &next.url, contact).await {
+        if let Some(why) = forbidden_redirect(net, check, &hop, &next.url, contact).await {
             let status = answer.status.as_u16();
-            return Ok(told(&way, Finding::Fail(format!("status {status} to {} {why}", next.url))));
+            return Ok(with_redirects(
+                &redirects_followed,
+                Finding::Fail(format!("status {status} to {} {why}", next.url)),
+            ));
         }
         contact.note("redirect", || format!("status {} to {}", answer.status.as_u16(), next.url));
-        way.push(hop.url.to_string());
-        if way.contains(&next.url.to_string()) && next.method == hop.method {
-            return Ok(told(&way, Finding::Fail(format!("redirects in a circle, to {} again", next.url))));
+        redirects_followed.push(hop.url.to_string());
+        if redirects_followed.contains(&next.url.to_string()) && next.method == hop.method {
+            return Ok(with_redirects(
+                &redirects_followed,
+                Finding::Fail(format!("redirect loop, to {} again", next.url)),
+            ));
         }
-        if way.len() > check.redirects {
+        if redirects_followed.len() > check.redirects {
             let most = check.redirects;
-            return Ok(told(
-                &way,
+            return Ok(with_redirects(
+                &redirects_followed,
                 Finding::Fail(format!("more than {most} redirects; the next is {}", next.url)),
             ));
         }
@@ -85,7 +96,7 @@ fn method(method: HttpMethod) -> Method {
 /// The request that a redirect leads to (RFC 9110 §15.4).
 fn next(hop: &Hop<'_>, answer: &Answer) -> Result<Hop<'static>, String> {
     let location = answer.headers.get(LOCATION).ok_or("without a target to follow")?;
-    let text = location.to_str().map_err(|_| "to what is not a URL")?;
+    let text = location.to_str().map_err(|_| "to an invalid URL")?;
     let at = shown(text.as_bytes());
     let mut url = hop.url.join(text).map_err(|why| format!("to `{at}`, which is not a URL: {why}"))?;
     if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none_or(str::is_empty) {
@@ -111,11 +122,10 @@ fn next(hop: &Hop<'_>, answer: &Answer) -> Result<Hop<'static>, String> {
     })
 }
 
-/// Explains why a redirect must not be followed: it leads to an address that only this machine, or its link,
-/// can reach, and comes from farther away. A target could otherwise make us fetch and display data that is
-/// not meant for it, such as a cloud's credentials (169.254.169.254) or a service that listens on loopback
-/// alone. `None` if the redirect may be followed.
-async fn nearer(
+/// Explains why a redirect must not be followed: it leads from a remote host to a loopback or link-local address. A
+/// target could otherwise make us fetch and display data that is not meant for it, such as a cloud's credentials
+/// (169.254.169.254) or a service that listens only on loopback. `None` if the redirect may be followed.
+async fn forbidden_redirect(
     net: &Net,
     check: &HttpCheck,
     hop: &Hop<'_>,
@@ -127,25 +137,25 @@ async fn nearer(
     let to = authority(next)?;
     // If the name does not resolve, the redirect cannot be followed anyway.
     let addresses = net.resolver().resolve(&to.host, to.port, contact.deadline()).await.ok()?;
-    let near = addresses.iter().map(SocketAddr::ip).find_map(|ip| Some((ip, Nearness::of(ip)?)));
-    let (ip, nearness) = near?;
+    let near = addresses.iter().map(SocketAddr::ip).find_map(|ip| Some((ip, LocalScope::of(ip)?)));
+    let (ip, scope) = near?;
     let before = net.resolver().resolve(&from.host, from.port, contact.deadline()).await.ok()?;
-    let as_near = before.iter().all(|address| Nearness::of(address.ip()) == Some(nearness));
+    let as_near = before.iter().all(|address| LocalScope::of(address.ip()) == Some(scope));
     (!as_near).then(|| {
-        format!("at {ip}, which means this machine or its link: it is not followed there from elsewhere")
+        format!("at {ip}, which is a loopback or link-local address: such a redirect from a remote host is not followed")
     })
 }
 
 /// Kinds of addresses that mean a different host on every machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Nearness {
+enum LocalScope {
     /// Addresses of this machine itself.
     Own,
     /// Addresses on this machine's link.
     Link,
 }
 
-impl Nearness {
+impl LocalScope {
     fn of(ip: IpAddr) -> Option<Self> {
         match ip.to_canonical() {
             ip if ip.is_loopback() || ip.is_unspecified() => Some(Self::Own),
@@ -164,16 +174,16 @@ impl Nearness {
 const METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 
 async fn ask(net: &Net, check: &HttpCheck, hop: &Hop<'_>, contact: &mut Contact) -> Result<Answer, Failure> {
-    let at_home = *hop.url == check.url || hop.url.origin() == check.url.origin();
+    let same_origin = *hop.url == check.url || hop.url.origin() == check.url.origin();
     // Our client certificate is not shown to other origins.
-    let trust = TrustFiles { ca: check.ca.clone(), identity: check.identity.clone().filter(|_| at_home) };
-    let headers = headers(check, contact, at_home).await?;
+    let trust = TrustFiles { ca: check.ca.clone(), identity: check.identity.clone().filter(|_| same_origin) };
+    let headers = headers(check, contact, same_origin).await?;
     contact.note("request", || format!("{} {}", hop.method, hop.url));
     let request = Request {
         version: check.version,
         headers,
         body: hop.body.clone(),
-        connect: check.connect.as_ref().filter(|_| at_home),
+        connect: check.connect.as_ref().filter(|_| same_origin),
         body_bytes_max: if check.expect.is_some() { check.body_bytes_max } else { 0 },
         ..Request::new(hop.method.clone(), &hop.url, &trust)
     };
@@ -189,17 +199,17 @@ async fn ask(net: &Net, check: &HttpCheck, hop: &Hop<'_>, contact: &mut Contact)
 }
 
 /// The check's headers. For other origins than the check's own, secrets, credentials, cookies and `Host` are left out.
-async fn headers(check: &HttpCheck, contact: &Contact, at_home: bool) -> Result<HeaderMap, Failure> {
+async fn headers(check: &HttpCheck, contact: &Contact, same_origin: bool) -> Result<HeaderMap, Failure> {
     let mut headers = HeaderMap::new();
     for (name, value) in &check.headers {
         let unfit = |what: &str| Failure::unmeasured(format!("{what} cannot be sent as the header `{name}`"));
         let name = HeaderName::try_from(name.as_str()).map_err(|_| unfit("this name"))?;
-        if !at_home && (name == HOST || name == AUTHORIZATION || name == COOKIE) {
+        if !same_origin && (name == HOST || name == AUTHORIZATION || name == COOKIE) {
             continue;
         }
         let value = match value {
             HeaderValue::Plain(text) => Value::from_str(text).map_err(|_| unfit("its text"))?,
-            HeaderValue::Secret(_) if !at_home => continue,
+            HeaderValue::Secret(_) if !same_origin => continue,
             HeaderValue::Secret(place) => {
                 let secret = read_secret(place, contact.deadline()).await?;
                 let mut value =
@@ -254,7 +264,9 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
             answer.headers.get(CONTENT_ENCODING).filter(|encoding| *encoding != "identity")
     {
         let encoding = shown(encoding.as_bytes());
-        return Err(format!("its body is compressed ({encoding}), which nobody asked for"));
+        return Err(format!(
+            "its body is compressed ({encoding}), although the check did not request compression"
+        ));
     }
     let within = match answer.cut {
         true => format!(" in the first {} bytes", check.body_bytes_max),
@@ -281,15 +293,17 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
 }
 
 /// Adds the chain of redirects that led to the finding.
-fn told(way: &[String], finding: Finding) -> Finding {
-    let Some((first, rest)) = way.split_first() else { return finding };
-    let way = rest.iter().fold(format!("from {first}"), |way, hop| format!("{way} to {hop}"));
-    let words = format!("{} (redirected {way})", finding.words());
+fn with_redirects(redirects_followed: &[String], finding: Finding) -> Finding {
+    let Some((first, rest)) = redirects_followed.split_first() else { return finding };
+    let redirects_followed = rest
+        .iter()
+        .fold(format!("from {first}"), |redirects_followed, hop| format!("{redirects_followed} to {hop}"));
+    let words = format!("{} (redirected {redirects_followed})", finding.words());
     finding.with(words)
 }
 
-fn along(way: &[String], failure: Failure) -> Failure {
-    match way.last() {
+fn failure_with_redirects(redirects_followed: &[String], failure: Failure) -> Failure {
+    match redirects_followed.last() {
         None => failure,
         Some(last) => Failure { words: format!("{} (redirected there by {last})", failure.words), ..failure },
     }
@@ -316,13 +330,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_near() {
-        let of = |ip: &str| Nearness::of(ip.parse().unwrap());
+    fn recognizes_local_addresses() {
+        let of = |ip: &str| LocalScope::of(ip.parse().unwrap());
         for own in ["127.0.0.1", "127.9.9.9", "0.0.0.0", "0.1.2.3", "::1", "::", "::ffff:127.0.0.1"] {
-            assert_eq!(of(own), Some(Nearness::Own), "{own}");
+            assert_eq!(of(own), Some(LocalScope::Own), "{own}");
         }
         for link in ["169.254.169.254", "fe80::1", "::ffff:169.254.169.254", "fd00:ec2::254"] {
-            assert_eq!(of(link), Some(Nearness::Link), "{link}");
+            assert_eq!(of(link), Some(LocalScope::Link), "{link}");
         }
         for elsewhere in ["192.0.2.1", "10.0.0.1", "2001:db8::1", "fd00::1"] {
             assert_eq!(of(elsewhere), None, "{elsewhere}");
@@ -330,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_what_was_expected() {
+    fn describes_the_expected_statuses() {
         let range = |first, last| StatusRange { first, last };
         assert_eq!(expected(&[range(200, 200)]), "200");
         assert_eq!(expected(&[range(200, 299)]), "200-299");

@@ -1,6 +1,6 @@
 //! Counts the ready nodes of a Kubernetes cluster in each zone, by their topology labels.
 //!
-//! The API is not the target: pods go on serving without it. So if it cannot answer, the check is unknown, never failed.
+//! The API is not the target: pods keep serving without it. So if it cannot answer, the check is unknown, never failed.
 
 use std::collections::BTreeMap;
 
@@ -79,7 +79,7 @@ fn judge(check: &KubernetesCheck, nodes: &[Node]) -> Finding {
     }
 }
 
-/// A cordoned node counts: its pods go on serving, and upgrades cordon whole pools.
+/// A cordoned node counts: its pods keep serving, and upgrades cordon whole pools.
 fn is_ready(node: &Value) -> bool {
     let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
     conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")

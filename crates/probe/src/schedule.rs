@@ -23,12 +23,12 @@ use super::{Inbox, Report, checks, cluster};
 /// Capacity of the channel for reports.
 const REPORTS_MAX: usize = 4096;
 /// Capacity of the channel for requests to probe targets before their turn.
-const LOOKS_MAX: usize = 64;
+const EARLY_PROBES_MAX: usize = 64;
 /// How long a probe tries to deliver its report. Then the report is dropped: the next probe brings a newer one, and
 /// nothing is concluded from a missing report.
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Probes of one target that may be in flight at once.
-const BESIDE_MAX: u32 = 3;
+const PARALLEL_PROBES_MAX: u32 = 3;
 /// How long a round waits for the linearizable probe once all voters have answered: as long as the voters took,
 /// within these bounds. A healthy system answers both quickly, and the round then has all its evidence; a
 /// linearizable probe that hangs must not delay the voters' answers.
@@ -39,7 +39,7 @@ const LINEARIZABLE_WAIT: std::ops::RangeInclusive<Duration> =
 const ROUND_MAX: Duration = Duration::from_millis(500);
 /// … so a gap of this length means that the process did not run: it or its machine was suspended, or had no
 /// processor time.
-const STOOD_STILL: Duration = Duration::from_secs(1);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// How long the cleanup on servers may take when the daemon stops.
 const CLEANUP_MAX: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ const CLEANUP_MAX: Duration = Duration::from_secs(2);
 pub struct Probes {
     net: Net,
     inbox: Inbox,
-    looks: mpsc::Sender<Vec<EarlyProbe>>,
+    early_probes: mpsc::Sender<Vec<EarlyProbe>>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<Carried>,
 }
@@ -61,13 +61,13 @@ impl Probes {
         Self::start_with(net, &Inbox::default(), config)
     }
 
-    /// Does the same, and also takes in reports and alerts that arrive in `inbox`.
+    /// Like [`start`](Self::start), and also processes the reports and alerts that arrive in `inbox`.
     pub fn start_with(net: &Net, inbox: &Inbox, config: &Arc<Config>) -> (Self, mpsc::Receiver<Report>) {
         Self::resume(net, inbox, config, Carried::default())
     }
 
-    /// Continues with a new configuration; targets that did not change keep their rhythm. Discard the old receiver:
-    /// its reports may carry ids of the old configuration.
+    /// Applies a new configuration; unchanged targets keep their schedule. Discard the old receiver: its reports may
+    /// carry ids of the old configuration.
     pub async fn replace(self, config: &Arc<Config>) -> (Self, mpsc::Receiver<Report>) {
         let (net, inbox) = (self.net.clone(), self.inbox.clone());
         let carried = self.finish().await;
@@ -76,13 +76,13 @@ impl Probes {
 
     /// Requests probes of targets before their turn. If too many requests are waiting, these are dropped: each
     /// target still has its regular turn.
-    pub fn look(&self, looks: Vec<EarlyProbe>) {
-        if !looks.is_empty() {
-            let _ = self.looks.try_send(looks);
+    pub fn look(&self, early_probes: Vec<EarlyProbe>) {
+        if !early_probes.is_empty() {
+            let _ = self.early_probes.try_send(early_probes);
         }
     }
 
-    /// Stops for good. When it returns, no probe is in flight and servers have released what they kept for us.
+    /// Stops all probes. On return, no probe is in flight and servers have released our sessions.
     pub async fn stop(self) {
         let net = self.net.clone();
         self.finish().await;
@@ -97,21 +97,21 @@ impl Probes {
     ) -> (Self, mpsc::Receiver<Report>) {
         let (reports, receiver) = mpsc::channel(REPORTS_MAX);
         let (stop, stopped) = oneshot::channel();
-        let (looks, wanted) = mpsc::channel(LOOKS_MAX);
+        let (early_probes, wanted) = mpsc::channel(EARLY_PROBES_MAX);
         inbox.open(config, &reports, Clock.mono());
         let running = Running::new(net, inbox, config, reports, carried);
         let task = tokio::spawn(running.run(stopped, wanted));
-        (Self { net: net.clone(), inbox: inbox.clone(), looks, stop, task }, receiver)
+        (Self { net: net.clone(), inbox: inbox.clone(), early_probes, stop, task }, receiver)
     }
 
     async fn finish(self) -> Carried {
         drop(self.stop);
-        // The task ends by itself; it can only have been aborted by a runtime that shuts down.
+        // The task ends when `stop` is dropped. An error can only mean that the runtime is shutting down.
         self.task.await.unwrap_or_default()
     }
 }
 
-/// State that a new configuration takes over from the previous one, keyed by the target's description.
+/// State that is carried over a reload, keyed by the target's description.
 #[derive(Default, Debug)]
 struct Carried {
     phases: HashMap<String, Vec<Phase>>,
@@ -120,21 +120,21 @@ struct Carried {
 
 #[derive(Debug)]
 struct Target {
-    what: What,
+    what: TargetKind,
     timeout: Duration,
     /// Connections that one probe of this target holds open.
     weight: usize,
 }
 
 #[derive(Clone, Debug)]
-enum What {
+enum TargetKind {
     Check(CheckId),
-    Group(GroupId, Arc<Mutex<Linear>>),
+    Group(GroupId, Arc<Mutex<LinearizableState>>),
 }
 
 /// State of a group's linearizable probe, which has its own time budget and pace.
 #[derive(Default, Debug)]
-struct Linear {
+struct LinearizableState {
     under_way: bool,
     newest: Option<Linearizable>,
     /// The member that was probed last.
@@ -143,7 +143,7 @@ struct Linear {
     answered: Vec<usize>,
 }
 
-impl Linear {
+impl LinearizableState {
     /// Picks the next member in turn among those that answer: only for a member that answers local queries does it
     /// mean something if the linearizable probe hangs.
     fn next(&mut self, members: usize) -> usize {
@@ -156,7 +156,7 @@ impl Linear {
     }
 }
 
-fn lock(linear: &Mutex<Linear>) -> std::sync::MutexGuard<'_, Linear> {
+fn lock(linear: &Mutex<LinearizableState>) -> std::sync::MutexGuard<'_, LinearizableState> {
     linear.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -172,7 +172,7 @@ struct Running {
     probing: JoinSet<Option<Duration>>,
     slots: HashMap<Id, Slot>,
     /// When the timetable was last examined.
-    looked: Mono,
+    examined_at: Mono,
     in_flight: usize,
     shown: Gauge,
     /// The limit on probes in flight delays a probe that is due. The metric counts each such period once.
@@ -191,15 +191,16 @@ impl Running {
         let mut rng = fastrand::Rng::new();
         let checks = config.checks.iter().filter(|(_, check)| !matches!(check.kind, CheckKind::Cluster(_)));
         let checks = checks.map(|(id, check)| Target {
-            what: What::Check(id),
+            what: TargetKind::Check(id),
             timeout: check.schedule.timeout,
             weight: 1,
         });
         let groups = config.groups.iter().map(|(id, group)| {
             let newest = carried.linearizable.remove(&describe_group(config, id));
-            let linear = Linear { newest, turn: group.members.len(), ..Linear::default() };
+            let linear =
+                LinearizableState { newest, turn: group.members.len(), ..LinearizableState::default() };
             Target {
-                what: What::Group(id, Arc::new(Mutex::new(linear))),
+                what: TargetKind::Group(id, Arc::new(Mutex::new(linear))),
                 timeout: config.clusters[group.cluster].schedule.timeout,
                 weight: group.members.len(),
             }
@@ -220,7 +221,7 @@ impl Running {
             rng,
             probing: JoinSet::new(),
             slots: HashMap::new(),
-            looked: Clock.mono(),
+            examined_at: Clock.mono(),
             in_flight: 0,
             shown: gauge!("pointsman_probes_in_flight"),
             held_up: false,
@@ -249,7 +250,7 @@ impl Running {
                         self.ended(ended);
                     }
                 }
-                Some(looks) = wanted.recv() => self.hasten(looks),
+                Some(early_probes) = wanted.recv() => self.hasten(early_probes),
                 Some(_) = self.linearizing.join_next() => {}
                 () = tokio::time::sleep(wait.min(ROUND_MAX)) => {}
             }
@@ -260,17 +261,17 @@ impl Running {
         self.carry()
     }
 
-    fn hasten(&mut self, looks: Vec<EarlyProbe>) {
-        for EarlyProbe { target, at } in looks {
+    fn hasten(&mut self, early_probes: Vec<EarlyProbe>) {
+        for EarlyProbe { target, at } in early_probes {
             // The targets are sorted: checks by id, then groups by id.
             let slot = match target {
                 Probed::Check(wanted) => self.targets.binary_search_by(|of| match of.what {
-                    What::Check(check) => check.cmp(&wanted),
-                    What::Group(..) => std::cmp::Ordering::Greater,
+                    TargetKind::Check(check) => check.cmp(&wanted),
+                    TargetKind::Group(..) => std::cmp::Ordering::Greater,
                 }),
                 Probed::Group(wanted) => self.targets.binary_search_by(|of| match of.what {
-                    What::Check(_) => std::cmp::Ordering::Less,
-                    What::Group(group, _) => group.cmp(&wanted),
+                    TargetKind::Check(_) => std::cmp::Ordering::Less,
+                    TargetKind::Group(group, _) => group.cmp(&wanted),
                 }),
             };
             if let Ok(slot) = slot {
@@ -281,10 +282,10 @@ impl Running {
 
     fn start_due(&mut self) {
         let now = Clock.mono();
-        let still = now.since(std::mem::replace(&mut self.looked, now));
-        if still >= STOOD_STILL {
+        let still = now.since(std::mem::replace(&mut self.examined_at, now));
+        if still >= PAUSE_MIN {
             pointsman_log::warn!(
-                "this process stood still for {}: targets that report themselves have their whole ttl from now",
+                "this process stood still for {}: the ttl of each `push` check restarts now",
                 show(still)
             );
             self.inbox.wake(now);
@@ -296,7 +297,7 @@ impl Running {
                     counter!("pointsman_probe_limit_hits_total").increment(1);
                     pointsman_log::warn!(
                         probes_max,
-                        "as many probes are under way as may be: those that are due wait"
+                        "the limit of concurrent probes (`probes_max`) is reached: probes that are due are delayed"
                     );
                 }
                 self.held_up = true;
@@ -315,25 +316,25 @@ impl Running {
         let net = self.net.from(schedule(&self.config, what).source);
         let (config, reports) = (Arc::clone(&self.config), self.reports.clone());
         let (what, timeout) = (what.clone(), *timeout);
-        if let What::Group(group, linear) = &what {
+        if let TargetKind::Group(group, linear) = &what {
             self.linearize(*group, linear);
         }
         let inbox = self.inbox.clone();
         let task = match what {
             // Judge silence as of `now`, when this process was known to be running.
-            What::Check(id) if config.checks[id].kind.is_told() => self.probing.spawn(async move {
-                if let Some(sample) = inbox.look(id, now) {
+            TargetKind::Check(id) if config.checks[id].kind.is_told() => self.probing.spawn(async move {
+                if let Some(sample) = inbox.current_sample(id, now) {
                     deliver(&reports, Report::Sample(sample)).await;
                 }
                 None
             }),
-            What::Check(id) => self.probing.spawn(async move {
+            TargetKind::Check(id) => self.probing.spawn(async move {
                 let sample = checks::check(&net, id, &config.checks[id].kind, timeout).await?;
                 let answered = sample.heard.then_some(sample.took);
                 deliver(&reports, Report::Sample(sample)).await;
                 answered
             }),
-            What::Group(id, linear) => self.probing.spawn(async move {
+            TargetKind::Group(id, linear) => self.probing.spawn(async move {
                 let round = round(&net, &config, id, &linear, timeout).await;
                 deliver(&reports, Report::Round(round)).await;
                 None
@@ -343,7 +344,7 @@ impl Running {
     }
 
     /// Starts the linearizable probe of a group, unless one is in flight.
-    fn linearize(&mut self, group: GroupId, linear: &Arc<Mutex<Linear>>) {
+    fn linearize(&mut self, group: GroupId, linear: &Arc<Mutex<LinearizableState>>) {
         let config = Arc::clone(&self.config);
         let kind = &config.clusters[config.groups[group].cluster].kind;
         if cluster::linearizable_budget(kind).is_none() {
@@ -361,7 +362,7 @@ impl Running {
         let (config, linear) = (Arc::clone(&self.config), Arc::clone(linear));
         self.linearizing.spawn(async move {
             // Clears `under_way` even if the task panics; otherwise no further probe would ever start.
-            let _over = Over(&linear);
+            let _over = InFlightGuard(&linear);
             let of = &config.groups[group];
             let kind = &config.clusters[of.cluster].kind;
             let result = cluster::linearizable(&net, kind, &of.members[member]).await;
@@ -378,9 +379,9 @@ impl Running {
         self.held_up = false;
         self.table.done(slot, answered, Clock.mono(), &mut self.rng);
         if let Err(why) = ended {
-            let words = "the probe broke off: this is a defect of the daemon";
+            let words = "the probe crashed: this is a bug in Pointsman";
             pointsman_log::error!(%why, target = describe(&self.config, &target.what), words);
-            if let What::Check(check) = target.what {
+            if let TargetKind::Check(check) = target.what {
                 let finding = Finding::Unknown(words.to_owned());
                 let sample = Sample { check, finding, heard: false, dated: false, took: Duration::ZERO };
                 let _ = self.reports.try_send(Report::Sample(sample));
@@ -392,7 +393,7 @@ impl Running {
         let mut carried = Carried::default();
         for (slot, target) in self.targets.iter().enumerate() {
             let described = describe(&self.config, &target.what);
-            if let What::Group(_, linear) = &target.what
+            if let TargetKind::Group(_, linear) = &target.what
                 && let Some(newest) = lock(linear).newest.clone()
             {
                 carried.linearizable.insert(described.clone(), newest);
@@ -404,16 +405,22 @@ impl Running {
 }
 
 /// Marks the linearizable probe of a group as ended when dropped.
-struct Over<'a>(&'a Mutex<Linear>);
+struct InFlightGuard<'a>(&'a Mutex<LinearizableState>);
 
-impl Drop for Over<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         lock(self.0).under_way = false;
     }
 }
 
 /// Queries every voter of a group once.
-async fn round(net: &Net, config: &Config, id: GroupId, linear: &Mutex<Linear>, timeout: Duration) -> Round {
+async fn round(
+    net: &Net,
+    config: &Config,
+    id: GroupId,
+    linear: &Mutex<LinearizableState>,
+    timeout: Duration,
+) -> Round {
     let started = Clock.mono();
     let group = &config.groups[id];
     let views = cluster::views(net, &config.clusters[group.cluster], group, timeout).await;
@@ -427,8 +434,8 @@ async fn round(net: &Net, config: &Config, id: GroupId, linear: &Mutex<Linear>, 
         })
         .map(|(position, _)| position)
         .collect();
-    let patience = Clock.deadline(took.clamp(*LINEARIZABLE_WAIT.start(), *LINEARIZABLE_WAIT.end()));
-    while lock(linear).under_way && !patience.over() {
+    let wait_until = Clock.deadline(took.clamp(*LINEARIZABLE_WAIT.start(), *LINEARIZABLE_WAIT.end()));
+    while lock(linear).under_way && !wait_until.over() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let linearizable = lock(linear).newest.clone();
@@ -442,38 +449,38 @@ async fn deliver(reports: &mpsc::Sender<Report>, report: Report) {
     if reports.send_timeout(report, REPORT_WAIT_MAX).await.is_err() && !reports.is_closed() {
         counter!("pointsman_probe_reports_dropped_total").increment(1);
         pointsman_log::warn!(
-            "the report of a probe was dropped: nobody took it for {}",
+            "the report of a probe was dropped: the queue of results was full for {}",
             show(REPORT_WAIT_MAX)
         );
     }
 }
 
-fn schedule(config: &Config, what: &What) -> Schedule {
+fn schedule(config: &Config, what: &TargetKind) -> Schedule {
     match what {
-        What::Check(id) => config.checks[*id].schedule,
-        What::Group(id, _) => config.clusters[config.groups[*id].cluster].schedule,
+        TargetKind::Check(id) => config.checks[*id].schedule,
+        TargetKind::Group(id, _) => config.clusters[config.groups[*id].cluster].schedule,
     }
 }
 
-fn pace(config: &Config, what: &What) -> Pace {
+fn pace(config: &Config, what: &TargetKind) -> Pace {
     let schedule = schedule(config, what);
     let (unanswered, at_once) = match what {
-        What::Check(check) if schedule.is_eager() && config.checks[*check].kind.stands_two() => {
-            (schedule.timeout / 2, schedule.fall.min(BESIDE_MAX))
+        TargetKind::Check(check) if schedule.is_eager() && config.checks[*check].kind.stands_two() => {
+            (schedule.timeout / 2, schedule.fall.min(PARALLEL_PROBES_MAX))
         }
-        What::Check(_) => (Duration::ZERO, 1),
+        TargetKind::Check(_) => (Duration::ZERO, 1),
         // A round waits for the slowest member. A second round may start meanwhile, so that a decisive one is not
         // delayed.
-        What::Group(..) => (Duration::ZERO, 2),
+        TargetKind::Group(..) => (Duration::ZERO, 2),
     };
     Pace { interval: schedule.interval, jitter: schedule.jitter.of(schedule.interval), unanswered, at_once }
 }
 
 /// Describes a target by its content, independent of its name and id.
-fn describe(config: &Config, what: &What) -> String {
+fn describe(config: &Config, what: &TargetKind) -> String {
     match what {
-        What::Check(id) => format!("{:?}", config.checks[*id].kind),
-        What::Group(id, _) => describe_group(config, *id),
+        TargetKind::Check(id) => format!("{:?}", config.checks[*id].kind),
+        TargetKind::Group(id, _) => describe_group(config, *id),
     }
 }
 

@@ -9,10 +9,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 use super::finding::finding;
-use super::tls::{hear_refusal, server_name};
+use super::tls::{await_certificate_refusal, server_name};
 
 /// Bytes of a reply that are read at most. Banners and replies to a ping have a few hundred.
-const HEARD_BYTES_MAX: usize = 16 * 1024;
+const REPLY_BYTES_MAX: usize = 16 * 1024;
 
 pub(super) async fn probe(net: &Net, check: &TcpCheck, contact: &mut Contact) -> Finding {
     let connected = contact.connect(net, &check.address, Close::Abruptly).await;
@@ -50,7 +50,7 @@ async fn secure(
     let mut stream = contact.secure(&trust, name, &check.address, stream).await?;
     // A check that expects a reply notices a refused certificate while it waits for that.
     if tls.identity.is_some() && check.expect.is_none() {
-        hear_refusal(&mut stream, &check.address, contact).await?;
+        await_certificate_refusal(&mut stream, &check.address, contact).await?;
     }
     Ok(Box::new(stream))
 }
@@ -77,7 +77,7 @@ async fn talk(
             Err(silence) if heard.is_empty() => return finding(silence),
             Err(_) => {
                 let budget = show(contact.took());
-                return not_heard(expect, &heard, &format!("within {budget}"));
+                return unexpected_reply(expect, &heard, &format!("within {budget}"));
             }
             Ok(Err(error)) if heard.is_empty() => return finding(of_talk(&error, false)),
             // Treated like a closed connection: what was received before still counts.
@@ -86,21 +86,21 @@ async fn talk(
         };
         contact.heard_at(Clock.mono());
         contact.note("hear", || format!("`{}`", shown(&chunk[..read])));
-        heard.extend_from_slice(&chunk[..read.min(HEARD_BYTES_MAX - heard.len())]);
+        heard.extend_from_slice(&chunk[..read.min(REPLY_BYTES_MAX - heard.len())]);
         if expect.holds(&heard) {
             let (took, phases) = (show(contact.took()), contact.phases.words());
             return Finding::Pass(format!("heard {} in {took} ({phases})", expect.shown()));
         }
-        if heard.len() == HEARD_BYTES_MAX {
-            return not_heard(expect, &heard, &format!("in the first {HEARD_BYTES_MAX} bytes"));
+        if heard.len() == REPLY_BYTES_MAX {
+            return unexpected_reply(expect, &heard, &format!("in the first {REPLY_BYTES_MAX} bytes"));
         }
     }
     if heard.is_empty() {
         return Finding::Fail(format!("{} closed the connection without sending anything", check.address));
     }
-    not_heard(expect, &heard, "before the connection was closed")
+    unexpected_reply(expect, &heard, "before the connection was closed")
 }
 
-fn not_heard(expect: &Match, heard: &[u8], when: &str) -> Finding {
-    Finding::Fail(format!("no {} {when}: it said `{}`", expect.shown(), shown(heard)))
+fn unexpected_reply(expect: &Match, heard: &[u8], when: &str) -> Finding {
+    Finding::Fail(format!("no {} {when}: received `{}`", expect.shown(), shown(heard)))
 }

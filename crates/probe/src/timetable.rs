@@ -4,7 +4,7 @@
 //!             take_due            done
 //!  waiting ───────────► probed ───────► waiting, one gap after its last start
 //!     ▲                  │    ▲
-//!     └─ hasten: sooner  └────┘ hasten, or no answer for longer than usual: a second probe starts beside the first
+//!     └─ hasten: sooner  └────┘ hasten, or no answer for longer than usual: a second probe starts in parallel
 //! ```
 //! The first probes of all targets are spread over a short time, so that thousands do not start at once. The
 //! gap after that is drawn from a tenth of the interval to all of it, which spreads the targets evenly. All later gaps
@@ -104,7 +104,7 @@ impl Target {
     }
 }
 
-/// A target's position in its rhythm, which can be carried over to another timetable.
+/// A target's position in its schedule, which can be carried over to another timetable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Phase {
     due: Mono,
@@ -176,7 +176,7 @@ impl Timetable {
         None
     }
 
-    /// Enters when the target needs attention next; this replaces its earlier entry.
+    /// Schedules the target's next event, which replaces its earlier entry.
     fn plan(&mut self, slot: Slot) {
         let target = &mut self.targets[slot];
         target.line = target.line.wrapping_add(1);
@@ -250,7 +250,7 @@ impl Timetable {
         self.plan(slot);
     }
 
-    /// The target's position in its rhythm. A target whose probe was aborted is due again at once.
+    /// The target's position in its schedule. A target whose probe was aborted is due again at once.
     pub(super) fn phase(&self, slot: Slot) -> Phase {
         let target = &self.targets[slot];
         Phase { due: target.due, settled: target.settled }
@@ -362,7 +362,7 @@ mod tests {
         let slot = table.take_due(later).unwrap();
         assert_eq!((table.next_due(), table.take_due(later)), (None, None));
         table.done(slot, None, later, &mut rng());
-        // Missed turns are not made up for.
+        // Missed turns are skipped.
         assert_eq!(table.take_due(later), Some(slot));
         assert_eq!(table.take_due(later), None);
     }
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_falls_silent_is_probed_again_beside_that() {
+    fn an_unanswered_probe_starts_a_second_one() {
         let (mut table, mut rng) = (eager(), rng());
         let at = |tenths: u32| Mono(SECOND * tenths / 10);
         assert_eq!(table.take_due(at(10)), Some(0));
@@ -423,13 +423,13 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_is_told_sooner_and_moves_the_rhythm() {
+    fn an_early_probe_shifts_the_schedule() {
         let (mut table, mut rng) = (eager(), rng());
         let at = |tenths: u32| Mono(SECOND * tenths / 10);
         table.hasten(0, at(20));
         assert_eq!(table.next_due(), Some(at(10)), "its turn comes first");
         assert_eq!(table.take_due(at(10)), Some(0));
-        // Requests during a probe start another one beside it at the requested time.
+        // A request during a probe starts a second, parallel probe at the requested time.
         table.hasten(0, at(15));
         assert_eq!((table.take_due(at(14)), table.take_due(at(15))), (None, Some(0)));
         table.hasten(0, at(16));

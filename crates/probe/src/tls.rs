@@ -28,7 +28,7 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
     let stream = contact.connect(net, &check.address, Close::Abruptly).await?;
     let mut stream = contact.secure(&trust, name.clone(), &check.address, stream).await?;
     if check.identity.is_some() {
-        hear_refusal(&mut stream, &check.address, contact).await?;
+        await_certificate_refusal(&mut stream, &check.address, contact).await?;
     }
     let (_, session) = stream.get_ref();
     // We offer only TLS 1.2 and 1.3.
@@ -74,14 +74,14 @@ pub(super) fn server_name(text: &str) -> Result<ServerName<'static>, Failure> {
 /// Waits to see whether the peer refuses our client certificate. In TLS 1.3 our side completes the handshake
 /// before the peer has examined the certificate (RFC 8446 §4.4.2.4), so a refusal arrives one round trip
 /// later. If the peer accepts it, nothing needs to arrive at all.
-pub(super) async fn hear_refusal(
+pub(super) async fn await_certificate_refusal(
     stream: &mut TlsStream<TcpStream>,
     peer: &HostPort,
     contact: &Contact,
 ) -> Result<(), Failure> {
     let Phases { connected, secured, .. } = contact.phases;
-    let there_and_back = secured.unwrap_or_default().saturating_sub(connected.unwrap_or_default());
-    let deadline = contact.deadline().within(there_and_back + REFUSAL_WAIT);
+    let round_trip = secured.unwrap_or_default().saturating_sub(connected.unwrap_or_default());
+    let deadline = contact.deadline().within(round_trip + REFUSAL_WAIT);
     match deadline.bound(stream.read(&mut [0; 1])).await {
         Ok(Err(error)) => Err(Failure::of_talk(&error, format!("{peer} (TLS)"), false)),
         // The peer closed the connection without an alert, or sent data: neither concerns our certificate.

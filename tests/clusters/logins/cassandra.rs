@@ -43,10 +43,9 @@ async fn cassandra_by_roles_over_tls() {
     let right = at(&address, &login("pointsman"));
     right.until_well().await;
     house.write("password", WRONG);
-    right
-        .ask()
-        .await
-        .is_unknown("does not let `pointsman` in: Provided username pointsman and/or password are incorrect");
+    right.ask().await.is_unknown(
+        "refuses the login of `pointsman`: Provided username pointsman and/or password are incorrect",
+    );
     right.shown();
     house.write("password", crate::logins::RIGHT);
     right.well(&right.ask().await);
@@ -57,9 +56,9 @@ async fn cassandra_by_roles_over_tls() {
     asked.is_unproven("has no SELECT permission");
     assert!(format!("{:?}", asked.views).contains("gossip_info"), "the word of beats is missed: {asked:#?}");
     at(&address, &login("barred")).ask().await.is_unknown("barred is not permitted to log in");
-    at(&address, &login("nobody")).ask().await.is_unknown("does not let `nobody` in");
+    at(&address, &login("nobody")).ask().await.is_unknown("refuses the login of `nobody`");
     let without = login("x").replace("user: x\npassword: {file: SECRETS/password}\n", "");
-    at(&address, &without).ask().await.is_unknown("wants a user and a password");
+    at(&address, &without).ask().await.is_unknown("requires a user and a password");
 
     at(&address, &login("pointsman").replace(", IDENTITY", ""))
         .ask()

@@ -63,7 +63,7 @@ async fn galera_users_over_tls() {
     door(&login("locked")).ask().await.is_unknown("account is locked");
     door(&login("nobody")).ask().await.is_unknown("Access denied for user 'nobody'");
     let clear = login("pointsman").replace("\ntls: {CA}", "");
-    door(&clear).ask().await.is_unknown("it offers TLS, and may want it: add `tls`");
+    door(&clear).ask().await.is_unknown("it offers TLS, and may require it: add `tls`");
     door(&login("pointsman").replace("CA", "STRANGE"))
         .ask()
         .await

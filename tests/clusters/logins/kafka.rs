@@ -107,7 +107,7 @@ async fn kafka_by_every_login() {
         // The password changes: first in Kafka, then in the daemon's file.
         house.write("password", WRONG);
         let asked = door.ask().await;
-        asked.is_unknown("does not let `pointsman` in: Authentication failed");
+        asked.is_unknown("refuses the login of `pointsman`: Authentication failed");
         assert!(door.shown().contains("Authentication failed"));
         house.write("password", RIGHT);
         door.well(&door.ask().await);
@@ -122,17 +122,23 @@ async fn kafka_by_every_login() {
     door.well(&door.ask().await);
     at(broker.mutual, "tls: {CA}").ask().await.is_unknown("does not accept our certificate");
     let door = at(broker.mutual, &login("pointsman", "plain").replace("{CA}", "{CA, IDENTITY}"));
-    door.ask().await.is_unknown("wants no login on this port");
+    door.ask().await.is_unknown("does not support SASL on this port");
     // No user name where one is required, and a mechanism that the broker does not offer.
-    at(broker.sasl, "tls: {CA}").ask().await.is_unknown("give `user` and `password`");
+    at(broker.sasl, "tls: {CA}").ask().await.is_unknown("set `user` and `password`");
     let door = at(broker.scram_only, &login("pointsman", "plain"));
     door.ask().await.is_unknown("does not offer PLAIN, but SCRAM-SHA-256");
     at(broker.scram_only, &login("pointsman", "scram_sha_256")).until_well().await;
 
     // A user without any rights, and one without rights on the topics, which are then not shown.
     at(broker.sasl, &login("newcomer", "scram_sha_512")).ask().await.is_unknown("denies us DescribeQuorum");
-    at(broker.sasl, &login("half", "scram_sha_512")).ask().await.is_unknown("we may not `Describe` it");
-    at(broker.sasl, &login("stranger", "scram_sha_512")).ask().await.is_unknown("does not let `stranger` in");
+    at(broker.sasl, &login("half", "scram_sha_512"))
+        .ask()
+        .await
+        .is_unknown("lacks the `Describe` permission");
+    at(broker.sasl, &login("stranger", "scram_sha_512"))
+        .ask()
+        .await
+        .is_unknown("refuses the login of `stranger`");
 
     // An untrusted server gets no password.
     let strange = login("pointsman", "plain").replace("{CA}", "{STRANGE}");

@@ -126,7 +126,7 @@ async fn nats_users_over_tls() {
     let clear = publish("pointsman").replace("tls: after_info", "tls: none");
     door(&clear).ask().await.is_unproven("add `tls: after_info`");
     let first = publish("pointsman").replace("tls: after_info", "tls: first");
-    door(&first).ask().await.is_unproven("is not TLS");
+    door(&first).ask().await.is_unproven("does not speak TLS");
 
     // If TLS is configured but the server does not offer it, no password is sent.
     let plain = ports::free();
@@ -135,7 +135,7 @@ async fn nats_users_over_tls() {
     let _plain = Program::start(&mut command, "nats-server", &house.path("plain.log"));
     until("a server to listen", START, || std::net::TcpStream::connect(("127.0.0.1", plain)).is_ok());
     let bare = publish("pointsman").replace(&servers.client.to_string(), &plain.to_string());
-    door(&bare).ask().await.is_unproven("offers no TLS, and `publish` wants it");
+    door(&bare).ask().await.is_unproven("offers no TLS, but `publish` requires it");
 
     let strange = publish("pointsman").replace("{CA}", "{STRANGE}");
     door(&strange).ask().await.is_unknown("a CA that is not trusted here");

@@ -105,7 +105,10 @@ async fn judges_what_a_real_server_answers() {
     let (contains, equals) = (DnsRecords::Contains, DnsRecords::Equals);
     passes(see(records(a("www.example.com"), contains, &["192.0.2.11"])).await, "NOERROR");
     passes(see(records(a("www.example.com"), equals, &["192.0.2.11", "192.0.2.10"])).await, "NOERROR");
-    fails(see(records(a("www.example.com"), equals, &["192.0.2.11"])).await, "there is more than was wanted");
+    fails(
+        see(records(a("www.example.com"), equals, &["192.0.2.11"])).await,
+        "there are more records than expected",
+    );
     fails(
         see(records(a("www.example.com"), contains, &["192.0.2.99"])).await,
         "there is no `192.0.2.99`: A 192",

@@ -112,7 +112,7 @@ async fn every_health_of_a_real_server() {
     );
     fails(see(check(&url, "shop.Broken")).await, "grpc-status 13): database is gone");
     unknown(see(check(&url, "shop.Busy")).await, "throttles us (grpc-status 8): come back later");
-    unknown(see(check(&url, "shop.Private")).await, "does not let us ask (grpc-status 16)");
+    unknown(see(check(&url, "shop.Private")).await, "denies the health request (grpc-status 16)");
     fails(see(check(&url, "shop.Slow")).await, "within 700ms");
     let bare = format!("http://127.0.0.1:{}", server.bare);
     unknown(see(check(&bare, "")).await, "does not offer grpc.health.v1");
@@ -145,10 +145,10 @@ async fn what_answers_in_its_place_is_told_apart() {
     let url = format!("http://127.0.0.1:{}", nginx.h2c);
     unknown(see(check(&url, "")).await, "does not offer grpc.health.v1 (status 404)");
     // A server that speaks only HTTP/1.1.
-    fails(see(check(&format!("http://127.0.0.1:{}", nginx.plain), "")).await, "does not speak it");
+    fails(see(check(&format!("http://127.0.0.1:{}", nginx.plain), "")).await, "does not speak HTTP/2");
 
     let garbage = says(b"SSH-2.0-OpenSSH_9.2\r\n").await;
-    fails(see(check(&garbage.url("/"), "")).await, "does not speak it");
+    fails(see(check(&garbage.url("/"), "")).await, "does not speak HTTP/2");
     let mute = Server::start(|mut stream: TcpStream| async move {
         let _ = stream.write_all(b"\x00\x00\x00\x04\x00\x00\x00\x00\x00").await;
         while stream.read(&mut [0; 4096]).await.is_ok_and(|read| read > 0) {}

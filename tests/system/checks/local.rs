@@ -139,7 +139,7 @@ fn without_the_right_to_ping_the_cure_is_told() {
     };
     let said = probe();
     let out = String::from_utf8_lossy(&said.stdout);
-    assert!(out.contains("  unknown: cannot ping 127.0.0.1: the daemon may not"), "{said:?}");
+    assert!(out.contains("  unknown: cannot ping 127.0.0.1: permission denied"), "{said:?}");
     assert!(
         out.contains("net.ipv4.ping_group_range=\"0 2147483647\"") && out.contains("CAP_NET_RAW"),
         "{out}"

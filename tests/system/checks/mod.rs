@@ -180,7 +180,7 @@ async fn probes_come_from_where_they_are_told() {
     passes(run(Net::new(), &hears("127.0.0.1")).await, "heard `127.0.0.1`");
     // A source address that this machine no longer has is a fault on the daemon's side, and says nothing
     // about the target.
-    let away = "cannot come from 203.0.113.9: it is not an address of this machine";
+    let away = "cannot connect from 203.0.113.9: it is not an address of this machine";
     unknown(run(from("203.0.113.9"), &hears("")).await, away);
     let refusing = tcp("127.0.0.1", ports::free());
     unknown(run(from("203.0.113.9"), &refusing).await, away);
@@ -257,7 +257,7 @@ async fn tls_with_hostile_servers() {
     let ca = servers::certificates(scratch.path()).ca;
     let check = |server: &Server| tls(server.port(), "localhost", Some(&ca), 0);
     let garbage = says(b"SSH-2.0-OpenSSH_9.2\r\n").await;
-    fails(run(check(&garbage)).await, "not TLS");
+    fails(run(check(&garbage)).await, "does not speak TLS");
     let endless = says_forever(b"", &[0x16; 4096], Duration::ZERO).await;
     let finding = run(check(&endless)).await;
     assert!(matches!(finding, Finding::Fail(_)), "{finding:?}");
@@ -391,7 +391,7 @@ async fn every_check_sees_the_certificate_of_today() {
 async fn http_with_hostile_servers() {
     let check = |server: &Server| CheckKind::Http(http(&server.url("/")));
     let garbage = says(b"SSH-2.0-OpenSSH_9.2\r\n").await;
-    fails(run(check(&garbage)).await, "not HTTP");
+    fails(run(check(&garbage)).await, "does not speak HTTP");
     let closing = says(b"").await;
     fails(run(check(&closing)).await, "closed the connection without an answer");
     let broken = says(b"HTTP/1.1 200 OK\r\ncontent-").await;

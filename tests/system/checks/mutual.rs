@@ -76,7 +76,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
             let refused = "does not accept our certificate";
             // Without a certificate TLS 1.2 answers with an alert that can have many causes (RFC 5246 §7.4.6).
             if other.is_none() && version == "-tls1_2" {
-                fails(run(web(other.clone())).await, "breaks the handshake off");
+                fails(run(web(other.clone())).await, "aborts the handshake");
                 continue;
             }
             unknown(run(web(other.clone())).await, refused);
@@ -112,7 +112,7 @@ async fn what_does_not_speak_tls_is_no_server() {
         })
     };
     passes(run(talk(nginx.tls)).await, "heard `green`");
-    fails(run(talk(nginx.plain)).await, "what is not TLS");
+    fails(run(talk(nginx.plain)).await, "does not speak TLS");
 }
 
 #[tokio::test]

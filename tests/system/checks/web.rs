@@ -66,8 +66,8 @@ async fn speaks_the_version_it_is_told() {
         assert!(matches!(finding, Finding::Pass(_)), "{url} {version:?}: {finding:?}, not {spoken}");
     }
     fails(see(secure(nginx.old, V2)).await, "(ALPN)");
-    fails(see(clear(nginx.plain, V2)).await, "does not speak it");
-    fails(see(clear(nginx.h2c, V1_1)).await, "not HTTP");
+    fails(see(clear(nginx.plain, V2)).await, "does not speak HTTP/2");
+    fails(see(clear(nginx.h2c, V1_1)).await, "does not speak HTTP");
     // The result shows the duration of each phase.
     let Finding::Pass(words) = see(secure(nginx.tls, V2)).await else { panic!() };
     for phase in ["connect ", "TLS ", "first byte "] {
@@ -153,7 +153,7 @@ async fn follows_redirects_only_if_asked_and_so_far() {
     fails(see(check("/twice", 1)).await, "more than 1 redirects; the next is http://127.0.0.1:");
     let found = see(expecting(check("/twice", 2), "green")).await;
     passes(found, &format!("(redirected from {base}/twice to {base}/away)"));
-    fails(see(check("/circle", 5)).await, "redirects in a circle");
+    fails(see(check("/circle", 5)).await, "redirect loop");
     // The durations shown are those of the last hop.
     let target = format!("{base}/healthz");
     let slow = Server::start(move |mut stream: TcpStream| {
@@ -200,7 +200,7 @@ async fn redirects_do_not_lead_to_what_is_nearer() {
         let check = HttpCheck { redirects: 3, ..http(&server.url("/")) };
         fails(
             see(check).await,
-            "which means this machine or its link: it is not followed there from elsewhere",
+            "which is a loopback or link-local address: such a redirect from a remote host is not followed",
         );
     }
 }
@@ -308,7 +308,7 @@ async fn http2_with_hostile_servers() {
     assert!(matches!(see(check(&flood)).await, Finding::Fail(_)));
     // A frame longer than the protocol allows.
     let long = says(b"\xff\xff\xff\x00\x00\x00\x00\x00\x01").await;
-    fails(see(check(&long)).await, "does not speak it");
+    fails(see(check(&long)).await, "does not speak HTTP/2");
     // The server ends the connection (GOAWAY, ENHANCE_YOUR_CALM).
     let away = says(b"\x00\x00\x00\x04\x00\x00\x00\x00\x00\x00\x00\x08\x07\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x0b").await;
     assert!(matches!(see(check(&away)).await, Finding::Fail(_)));
@@ -316,7 +316,7 @@ async fn http2_with_hostile_servers() {
     assert!(matches!(see(check(&closed)).await, Finding::Fail(_)));
     // A server that answers HTTP/2 with HTTP/1.1 errors, over and over.
     let rubbish = says_forever(b"", b"HTTP/1.1 400 Bad Request\r\n\r\n", Duration::from_millis(10)).await;
-    fails(see(check(&rubbish)).await, "does not speak it");
+    fails(see(check(&rubbish)).await, "does not speak HTTP/2");
     unknown(
         see(HttpCheck { version: HttpVersion::V2, ..http("http://no-such-host.invalid/") }).await,
         "cannot resolve",

@@ -460,7 +460,7 @@ fn a_replica_of_a_server_that_is_no_longer_the_writer_does_not_follow() {
     let mut bench = well(4);
     let broken = DatabaseFacts {
         streaming: false,
-        trouble: Some("it applies nothing: Duplicate entry".to_owned()),
+        trouble: Some("its applier thread is stopped: Duplicate entry".to_owned()),
         ..mysql(4, Some(2))
     };
     let judgement = bench.hear(&[restarted(1), mysql(2, None), mysql(3, Some(1)), broken.clone()]);
@@ -469,7 +469,10 @@ fn a_replica_of_a_server_that_is_no_longer_the_writer_does_not_follow() {
     assert_eq!(judgement.regions[&RegionId(2)].0, Standing::Recovering);
     let (standing, words) = &judgement.regions[&RegionId(3)];
     assert_eq!(*standing, Standing::Recovering);
-    assert!(words.ends_with("does not follow the writer: it applies nothing: Duplicate entry"), "{words}");
+    assert!(
+        words.ends_with("does not follow the writer: its applier thread is stopped: Duplicate entry"),
+        "{words}"
+    );
     // A replica of a replica does.
     let chain = [restarted(1), mysql(2, None), mysql(3, Some(2)), mysql(4, Some(3))];
     assert_eq!(bench.hear(&chain).evidence.margin, 2);

@@ -23,12 +23,13 @@ use super::messages::{
 };
 use crate::{Clock, read_secret};
 
-/// How long one request may take. Etcd gives up on a write without a quorum after 7 s; another member is tried sooner.
+/// Timeout of one request. Shorter than the 7 s after which etcd gives up on a write without a quorum, so that
+/// another member is tried sooner.
 const REQUEST_WAIT: Duration = Duration::from_secs(2);
 const CONNECT_WAIT: Duration = Duration::from_secs(1);
 /// Time between the attempts to connect to two members.
 const STAGGER: Duration = Duration::from_millis(50);
-/// Time until a member that has failed is asked again while others have not answered yet.
+/// Delay before a failed member is tried again, while attempts at other members are still pending.
 const AGAIN: Duration = Duration::from_millis(200);
 /// How long one page of a large range may take. Its size is limited only by its number of keys.
 const PAGE_WAIT: Duration = Duration::from_secs(10);
@@ -45,7 +46,7 @@ pub struct Client {
 /// A refusal by etcd that callers react to. Etcd identifies its errors by their text, as its own client does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// The token of the login is not known any more. Etcd forgets one that was not used for five minutes.
+    /// The login token has expired. Etcd drops a token that was not used for five minutes.
     LoginExpired,
     /// A login was attempted, but etcd has authentication disabled.
     AuthenticationOff,
@@ -55,14 +56,14 @@ pub enum Refusal {
     Permanent,
     /// The lease has ended, or the store was replaced.
     NoSuchLease,
-    /// The revision was discarded.
+    /// The revision was compacted.
     Compacted,
     /// The store has not reached the revision.
     FutureRevision,
 }
 
 impl Refusal {
-    /// Classifies an error of [`Client`]; `None` if it may pass.
+    /// Classifies an error of [`Client`]; `None` for other errors, which may be transient.
     pub fn of(why: &str) -> Option<Self> {
         let texts = [
             ("invalid auth token", Self::LoginExpired),
@@ -85,10 +86,10 @@ impl Refusal {
     }
 }
 
-/// All keys that begin with a text.
+/// The range of all keys with this prefix.
 pub fn below(prefix: &str) -> Range {
     let mut end = prefix.as_bytes().to_vec();
-    // A prefix ends with a slash, so there is a next letter.
+    // A prefix ends with a slash, so incrementing its last byte cannot overflow.
     if let Some(last) = end.last_mut() {
         *last += 1;
     }
@@ -96,9 +97,9 @@ pub fn below(prefix: &str) -> Range {
 }
 
 impl Client {
-    /// Connects to the first member that answers for a majority. The members are asked in their order, with a little
-    /// time between them: the nearest one may stand first. One that fails is asked again until all have failed, so that
-    /// a member which is back need not wait for the silence of another one.
+    /// Connects to the first member that proves a quorum. Attempts start in the configured order, slightly staggered,
+    /// so that the nearest member can be listed first. A failed member is retried until all members have failed, so
+    /// that a member that has recovered is used without waiting for another one to time out.
     pub async fn connect(options: &EtcdStore) -> Result<Self, String> {
         let attempt = |nth: usize, wait: Duration| {
             let (options, url) =
@@ -128,7 +129,7 @@ impl Client {
         Err(failures.into_values().collect::<Vec<_>>().join("; "))
     }
 
-    /// Connects to a member, and makes it prove that it answers for a majority.
+    /// Connects to a member and verifies with a linearizable read that it has a quorum.
     async fn connect_with_quorum(options: &EtcdStore, url: String) -> Result<Self, String> {
         let client = Self::connect_to(options, url.clone()).await?;
         let key = format!("{}head", options.prefix).into();
@@ -200,10 +201,11 @@ impl Client {
         self.ask("etcdserverpb.Lease/LeaseRevoke", Keep { id: lease }).await.map(|Nothing {}| ())
     }
 
-    /// Renews a lease now, and whenever it is sent again: one answer each time.
+    /// Opens a keep-alive stream and renews the lease once. Each [`Keep`] sent afterwards renews it again and gets
+    /// one response.
     pub async fn renew(&self, lease: i64) -> Result<(mpsc::Sender<Keep>, Streaming<Granted>), String> {
         let (sender, receiver) = mpsc::channel(4);
-        // Etcd begins its answer only with the first message.
+        // Etcd starts its response only after the first message.
         sender.try_send(Keep { id: lease }).map_err(|why| why.to_string())?;
         self.stream("etcdserverpb.Lease/LeaseKeepAlive", receiver).await.map(|answers| (sender, answers))
     }
@@ -253,7 +255,7 @@ impl Client {
         A: Message + Default + 'static,
     {
         let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(ANSWER_MAX);
-        let request = self.request(Questions(questions));
+        let request = self.request(RequestStream(questions));
         let answer = async {
             ready(&mut grpc).await?;
             grpc.streaming(request, path(method), ProstCodec::<Q, A>::default()).await
@@ -263,7 +265,7 @@ impl Client {
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        // A member that is cut off from the others must say so, instead of answering from what it has.
+        // A member without a leader must fail the request instead of answering from stale data.
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         if let Some(token) = &self.token {
             request.metadata_mut().insert("token", token.clone());
@@ -272,10 +274,10 @@ impl Client {
     }
 }
 
-/// Messages to be sent, as they come.
-struct Questions<T>(mpsc::Receiver<T>);
+/// Adapts a channel to a stream of requests.
+struct RequestStream<T>(mpsc::Receiver<T>);
 
-impl<T> Stream for Questions<T> {
+impl<T> Stream for RequestStream<T> {
     type Item = T;
 
     fn poll_next(
@@ -301,7 +303,7 @@ async fn limited<T>(wait: Duration, request: impl Future<Output = Result<T, Stat
     }
 }
 
-/// What went wrong, for operators.
+/// Describes a gRPC error for operators.
 pub fn words(status: &Status) -> String {
     match (status.code(), status.message()) {
         (Code::Ok | Code::Unknown, "") => "the connection was closed".to_owned(),

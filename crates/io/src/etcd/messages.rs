@@ -24,7 +24,7 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// Key and value, if both are text. All that this program writes is.
+    /// Key and value, if both are UTF-8. Pointsman writes only UTF-8.
     pub fn texts(&self) -> Option<(&str, &str)> {
         Some((std::str::from_utf8(&self.key).ok()?, std::str::from_utf8(&self.value).ok()?))
     }
@@ -34,7 +34,7 @@ impl Pair {
 pub struct Range {
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
-    /// The first key after the range; empty: only one key is meant.
+    /// The first key after the range; empty for a single key.
     #[prost(bytes = "vec", tag = "2")]
     pub end: Vec<u8>,
 }
@@ -78,7 +78,7 @@ pub struct MemberStatus {
     pub header: Option<Header>,
     #[prost(int64, tag = "3")]
     pub size: i64,
-    /// The alarms of the cluster, among others.
+    /// Errors of the member, including the cluster's alarms.
     #[prost(string, repeated, tag = "8")]
     pub errors: Vec<String>,
     /// 0 before etcd 3.6.

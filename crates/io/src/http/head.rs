@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::types::{
-    AGENT, Answer, ENCODING, Exchange, HEADER_BYTES_MAX, LAST_WORDS, LINES_MAX, Request, host, target,
+    AGENT, Answer, CLOSE_REASON_WAIT, ENCODING, Exchange, HEADER_BYTES_MAX, LINES_MAX, Request, host, target,
     too_long,
 };
 use crate::{Clock, Contact, Failure};
@@ -74,7 +74,7 @@ where
     let talk = async {
         if let Err(error) = send(&mut stream, message).await {
             // The peer's reason for closing is often still readable, such as a TLS alert.
-            return Err(match timeout(LAST_WORDS, stream.read_u8()).await {
+            return Err(match timeout(CLOSE_REASON_WAIT, stream.read_u8()).await {
                 Ok(Err(deeper)) => Failure::of_talk(&deeper, to, false),
                 _ => Failure::of_talk(&error, to, false),
             });
@@ -155,7 +155,7 @@ fn is_interim(status: StatusCode) -> bool {
 fn rubbish(peer: &HostPort, error: &httparse::Error) -> Failure {
     match error {
         httparse::Error::TooManyHeaders => too_long(peer),
-        _ => Failure::rubbish(format!("{peer} answers what is not HTTP: {error}")),
+        _ => Failure::rubbish(format!("{peer} does not speak HTTP: {error}")),
     }
 }
 
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_again_only_where_something_can_be_seen() {
+    fn parses_again_only_if_the_result_can_change() {
         let mut heard = Vec::new();
         let looked: Vec<usize> = (b"HTTP/1.1 200 OK\r\na: b\r\n\r\n".iter())
             .filter_map(|octet| {

@@ -23,7 +23,7 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
-use self::types::{HEADER_BYTES_MAX, LAST_WORDS, host, target, too_long};
+use self::types::{CLOSE_REASON_WAIT, HEADER_BYTES_MAX, host, target, too_long};
 use super::{Contact, Failure, Late, Meter, Metered, Net, causes};
 
 /// Bytes of a body that a peer may send over HTTP/2 before they are read.
@@ -43,7 +43,7 @@ pub fn authority(url: &Url) -> Option<HostPort> {
 /// Sends a request over a connection of its own, and reads the answer.
 ///
 /// # Errors
-/// No answer, or none that makes sense, within the contact's budget.
+/// No valid answer within the contact's budget.
 pub async fn exchange(contact: &mut Contact, net: &Net, request: Request<'_>) -> Result<Answer, Failure> {
     whole_exchange(contact, net, request).await.map(|exchange| exchange.answer)
 }
@@ -143,9 +143,9 @@ where
     let message = message(request, Version::HTTP_2)?;
     let (stream, meter) = Metered::new(stream, u64::MAX);
     let stream = TokioIo::new(stream.closing(request.close));
-    let confined = Confined::default();
+    let executor = ScopedExecutor::default();
     let talk = async {
-        let (mut sender, connection) = hyper::client::conn::http2::Builder::new(confined.clone())
+        let (mut sender, connection) = hyper::client::conn::http2::Builder::new(executor.clone())
             .max_header_list_size(HEADER_BYTES_MAX as u32)
             // Bytes of a body that the peer may send before any of it is read.
             .initial_stream_window_size(WINDOW_BYTES)
@@ -179,7 +179,7 @@ async fn converse(
         }
     };
     if answer.is_err() && ended.is_none() {
-        ended = tokio::time::timeout(LAST_WORDS, connection).await.ok();
+        ended = tokio::time::timeout(CLOSE_REASON_WAIT, connection).await.ok();
     }
     match (answer, ended) {
         (Err(_), Some(Err(deeper))) => Err(deeper),
@@ -207,9 +207,9 @@ fn conclude(
 /// Runs the background tasks of an HTTP/2 connection, and aborts them when the exchange is over, however it
 /// ends, so that no connection outlives its contact.
 #[derive(Clone, Default)]
-struct Confined(Arc<Mutex<JoinSet<()>>>);
+struct ScopedExecutor(Arc<Mutex<JoinSet<()>>>);
 
-impl<F> Executor<F> for Confined
+impl<F> Executor<F> for ScopedExecutor
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -223,13 +223,13 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
         return too_long(peer);
     }
     if error.is_parse() {
-        return Failure::rubbish(format!("{peer} answers what is not {what}: {}", causes::innermost(error)));
+        return Failure::rubbish(format!("{peer} does not speak {what}: {}", causes::innermost(error)));
     }
     // An error in HTTP/2 itself. I/O errors below it are classified as for any other connection.
     if let Some(h2) = causes::find::<h2::Error>(error) {
         return match h2.get_io() {
             Some(io) => Failure::of_talk(io, peer, heard),
-            None => Failure::rubbish(format!("{peer} breaks {what} off, or does not speak it: {h2}")),
+            None => Failure::rubbish(format!("{peer} aborts the connection, or does not speak {what}: {h2}")),
         };
     }
     // TLS errors are checked first: a rejected certificate also ends in a closed connection, like many other

@@ -12,13 +12,13 @@ use reqwest::Url;
 
 use crate::{Close, Failure, Trust, TrustFiles};
 
-/// Longest header of an answer in bytes, and its most lines. These limits are passed to hyper as well.
+/// Size limit of a response header in bytes; hyper enforces it as well.
 pub(super) const HEADER_BYTES_MAX: usize = 16 * 1024;
 
 pub(super) const LINES_MAX: usize = 100;
 
 /// How long to wait for the peer's reason after an exchange has failed.
-pub(super) const LAST_WORDS: Duration = Duration::from_millis(100);
+pub(super) const CLOSE_REASON_WAIT: Duration = Duration::from_millis(100);
 
 /// The `User-Agent` that targets see.
 pub const AGENT: &str = concat!("pointsman/", env!("CARGO_PKG_VERSION"));

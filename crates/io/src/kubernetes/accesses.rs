@@ -1,5 +1,5 @@
-//! Keeps access to clusters open for those who read from them again and again: a program that issues credentials may take
-//! seconds, so it does not run for each question.
+//! Caches the credentials of Kubernetes clusters. A credential plugin may take seconds, so it must not run for every
+//! request.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,7 +19,7 @@ pub struct Api {
     pub(super) connect: Option<HostPort>,
     pub(super) trust: Arc<Trust>,
     pub(super) headers: HeaderMap,
-    /// The namespace that counts where none is named.
+    /// The default namespace.
     pub namespace: String,
 }
 

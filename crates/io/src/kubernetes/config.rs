@@ -1,4 +1,5 @@
-//! How to reach a Kubernetes API: from a kubeconfig file, as `kubectl` reads it, or as the pod that this process runs in.
+//! How to reach a Kubernetes API: from a kubeconfig file, as `kubectl` reads it, or as the pod that this process runs
+//! in.
 //!
 //! Files are read each time, so that rotated tokens and certificates need no restart.
 
@@ -15,11 +16,11 @@ use serde::de::DeserializeOwned;
 
 use super::accesses::Api;
 use crate::program::{self, NotRun};
-use crate::{Deadline, Failure, Scrutiny, Trust, http, read_secret};
+use crate::{Deadline, Failure, Trust, Verification, http, read_secret};
 
 /// Where a pod finds its service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// What a program may say that issues credentials: a token, or a certificate and its key.
+/// Size limit of a credential plugin's output: a token, or a certificate and its key.
 const CREDENTIAL_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Deserialize, Default)]
@@ -71,7 +72,7 @@ struct User {
     as_user_extra: Option<BTreeMap<String, Vec<String>>>,
 }
 
-/// A program that issues credentials, as those of cloud providers do.
+/// A credential plugin, as cloud providers use.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Exec {
@@ -89,7 +90,7 @@ struct Variable {
     value: String,
 }
 
-/// What such a program says.
+/// The output of a credential plugin.
 #[derive(Deserialize)]
 struct Credential {
     status: Issued,
@@ -103,7 +104,7 @@ struct Issued {
     client_key_data: Option<String>,
 }
 
-/// Access by a kubeconfig file and one of its contexts; `None`: the current one.
+/// Loads credentials from a context of a kubeconfig file; `None` selects the current context.
 pub(super) async fn by_file(
     place: &SecretRef,
     context: Option<&str>,
@@ -112,11 +113,11 @@ pub(super) async fn by_file(
     let wrong = |why: String| Failure::unmeasured(format!("the kubeconfig in {place}: {why}"));
     let text = read_secret(place, deadline).await?;
     // The parser's own error could quote a secret, so it is not shown.
-    let file: File =
-        serde_yaml::from_str(text.reveal()).map_err(|_| wrong("it is no such file".to_owned()))?;
+    let file: File = serde_yaml::from_str(text.reveal())
+        .map_err(|_| wrong("it is not a valid kubeconfig file".to_owned()))?;
     let context = context.unwrap_or(&file.current_context);
     if context.is_empty() {
-        return Err(wrong("it has no current context: name one by `context`".to_owned()));
+        return Err(wrong("it has no current context: name one with `context`".to_owned()));
     }
     let Context { cluster, user, namespace } = entry(&file.contexts, "context", context).map_err(wrong)?;
     let cluster: Cluster = entry(&file.clusters, "cluster", &cluster).map_err(wrong)?;
@@ -128,7 +129,7 @@ pub(super) async fn by_file(
         return Err(wrong("it asks for a proxy (`proxy-url`), which Pointsman does not use".to_owned()));
     }
     if user.auth_provider.is_some() {
-        return Err(wrong("`auth-provider` is gone from Kubernetes: use `exec`".to_owned()));
+        return Err(wrong("`auth-provider` was removed from Kubernetes: use `exec`".to_owned()));
     }
     let home = match place {
         SecretRef::File(path) => path.parent().unwrap_or(Path::new("/")).to_owned(),
@@ -158,8 +159,9 @@ pub(super) async fn by_file(
         None => pem(&user.client_key_data, &user.client_key)?,
     };
     let identity = certificate.as_deref().zip(key.as_deref());
-    let scrutiny = if cluster.insecure_skip_tls_verify { Scrutiny::Nothing } else { Scrutiny::Name };
-    let trust = Trust::of_pem(ca.as_deref(), identity, scrutiny).map_err(wrong)?;
+    let verification =
+        if cluster.insecure_skip_tls_verify { Verification::Nothing } else { Verification::Name };
+    let trust = Trust::of_pem(ca.as_deref(), identity, verification).map_err(wrong)?;
     let impersonation = impersonation(&user).map_err(wrong)?;
     let token = match (issued.token, user.token_file) {
         // As with kubectl the file wins, because it is the one that is rotated.
@@ -175,10 +177,10 @@ pub(super) async fn by_file(
         _ => None,
     };
     let server = Url::parse(&cluster.server)
-        .map_err(|_| wrong(format!("`{}` is no URL of a server", cluster.server)))?;
+        .map_err(|_| wrong(format!("`{}` is not a valid server URL", cluster.server)))?;
     let (server, connect) = match cluster.tls_server_name {
         Some(name) => {
-            renamed(&server, &name).ok_or_else(|| wrong(format!("`{name}` is no name of a server")))?
+            renamed(&server, &name).ok_or_else(|| wrong(format!("`{name}` is not a valid server name")))?
         }
         None => (server, None),
     };
@@ -193,20 +195,20 @@ pub(super) async fn by_file(
     })
 }
 
-/// Access as the service account of the pod that this process runs in.
+/// Loads the credentials of the service account of this pod.
 pub(super) async fn by_pod(deadline: Deadline) -> Result<Api, Failure> {
     let wrong = |why: &str| Failure::unmeasured(format!("no access to Kubernetes as a pod: {why}"));
     let [Ok(host), Ok(port)] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var)
     else {
-        return Err(wrong("this process runs in none; name a `kubeconfig`"));
+        return Err(wrong("this process does not run in a pod; name a `kubeconfig`"));
     };
     let host = if host.contains(':') { format!("[{host}]") } else { host };
     let server = Url::parse(&format!("https://{host}:{port}"))
-        .map_err(|_| wrong("KUBERNETES_SERVICE_HOST is no address"))?;
+        .map_err(|_| wrong("KUBERNETES_SERVICE_HOST is not an address"))?;
     let read = |name: &str| SecretRef::File(Path::new(ACCOUNT).join(name));
     let ca = read_secret(&read("ca.crt"), deadline).await?;
     let trust =
-        Trust::of_pem(Some(ca.reveal().as_bytes()), None, Scrutiny::Name).map_err(|why| wrong(&why))?;
+        Trust::of_pem(Some(ca.reveal().as_bytes()), None, Verification::Name).map_err(|why| wrong(&why))?;
     let token = read_secret(&read("token"), deadline).await?;
     let namespace = read_secret(&read("namespace"), deadline).await?;
     Ok(Api {
@@ -241,7 +243,7 @@ fn headers(authorization: Option<&str>) -> Result<HeaderMap, String> {
     Ok(headers)
 }
 
-/// The headers with which a user acts as another one.
+/// The impersonation headers of a user.
 fn impersonation(user: &User) -> Result<HeaderMap, String> {
     let mut pairs: Vec<(String, &String)> = Vec::new();
     pairs.extend(user.r#as.iter().map(|name| ("user".to_owned(), name)));
@@ -254,7 +256,8 @@ fn impersonation(user: &User) -> Result<HeaderMap, String> {
         Some((HeaderName::try_from(format!("impersonate-{name}")).ok()?, HeaderValue::from_str(value).ok()?))
     };
     let headers: Option<_> = pairs.into_iter().filter(|(_, value)| !value.is_empty()).map(header).collect();
-    headers.ok_or_else(|| "`as` or one of its companions cannot be sent in a header".to_owned())
+    headers
+        .ok_or_else(|| "`as`, `as-uid`, `as-groups` or `as-user-extra` cannot be sent in a header".to_owned())
 }
 
 /// The URL with the name that the server's certificate has, and the address to connect to.
@@ -266,7 +269,7 @@ fn renamed(server: &Url, name: &str) -> Option<(Url, Option<HostPort>)> {
     Some((server, Some(connect)))
 }
 
-/// Has a program issue credentials
+/// Runs a credential plugin
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins>).
 async fn issue(
     exec: &Exec,
@@ -309,12 +312,12 @@ async fn issue(
         NotRun::Start(why) | NotRun::Wait(why) => wrong(format!("`{command}`: {why}")),
     })?;
     if !ended.status.is_some_and(|status| status.success()) {
-        // What it says on standard output may be a secret.
+        // Standard output may contain a secret, so only standard error is shown.
         let stderr = ended.stderr.chars().take(300).collect::<String>();
         return Err(wrong(format!("`{command}` has failed: {stderr}")));
     }
     let said: Credential = serde_json::from_str(&ended.stdout)
-        .map_err(|_| wrong(format!("`{command}` says no ExecCredential with a status")))?;
+        .map_err(|_| wrong(format!("`{command}` did not print an ExecCredential with a status")))?;
     Ok(said.status)
 }
 

@@ -1,4 +1,4 @@
-//! A client for the Kubernetes API, as far as Pointsman needs it: reading objects, and changing fields of them.
+//! A minimal client for the Kubernetes API: it reads objects and patches their fields.
 
 mod accesses;
 mod config;
@@ -20,39 +20,39 @@ use serde_json::Value;
 use super::http::{Request, exchange};
 use super::{Clock, Close, Contact, Deadline, Failure, Net, TrustFiles};
 
-/// For how long an access is used.
+/// How long cached credentials are used.
 const FRESH: Duration = Duration::from_secs(60);
 /// Largest answer that is read: a list of some thousand objects.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Time limit of one request, so that others can follow one that hangs.
+/// Timeout of one request, so that a request that hangs leaves time for others.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
-/// Who changes fields, as the API server notes it at each of them.
+/// The field manager that the API server records for each field that we change.
 const MANAGER: &str = "pointsman";
 
-/// Why the API does not do what it was asked for.
+/// Why a request to the API failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Trouble {
-    /// It does not answer, or there is no access to it from here.
+    /// The API server does not respond, or the credentials cannot be loaded.
     #[error("{0}")]
     Away(#[from] Failure),
-    /// It refuses.
+    /// The API server refused the request.
     #[error("{words}")]
     Refused {
         /// The status code of the answer.
         status: u16,
-        /// Its reason, for people.
+        /// The reason, for people.
         words: String,
     },
 }
 
 impl Trouble {
-    /// Whether it refused with this status code.
+    /// Whether the API server refused the request with this status code.
     pub fn is(&self, code: StatusCode) -> bool {
         matches!(self, Self::Refused { status, .. } if *status == code.as_u16())
     }
 }
 
-/// What the API answers if it refuses.
+/// The body of an error response.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Status {
@@ -60,11 +60,11 @@ struct Status {
 }
 
 impl Api {
-    /// Access by a kubeconfig file and one of its contexts (`None`: the current one), or as the pod that this process
-    /// runs in.
+    /// Loads credentials from a context of a kubeconfig file (`None`: the current context), or without a file from
+    /// the service account of this pod.
     ///
     /// # Errors
-    /// The file, or what it names, cannot be read.
+    /// The kubeconfig, or a file that it names, cannot be read.
     pub async fn open(
         kubeconfig: Option<&SecretRef>,
         context: Option<&str>,
@@ -84,10 +84,10 @@ impl Api {
         self.ask(net, Method::GET, path, None, &mut contact(deadline)).await
     }
 
-    /// Changes fields of an object (RFC 7396). With `try_only` the API checks whether it would, and changes nothing.
+    /// Patches fields of an object (RFC 7396). With `try_only` the request is a dry run.
     ///
     /// # Errors
-    /// See [`Trouble`]. A conflict (409): the object has another `resourceVersion` than `change` has.
+    /// See [`Trouble`]. Status 409 means that the object's `resourceVersion` differs from the one in `change`.
     pub async fn merge(
         &self,
         net: &Net,
@@ -111,7 +111,7 @@ impl Api {
     ) -> Result<Value, Trouble> {
         let base = self.server.as_str().trim_end_matches('/');
         let url = Url::parse(&format!("{base}{path}"))
-            .map_err(|_| Failure::unmeasured(format!("{base}{path} is no URL")))?;
+            .map_err(|_| Failure::unmeasured(format!("{base}{path} is not a valid URL")))?;
         let mut headers = self.headers.clone();
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
         if change.is_some() {
@@ -134,8 +134,8 @@ impl Api {
             return Err(Trouble::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), words });
         }
         if answer.status.is_success() {
-            let odd = || Failure::rubbish(format!("{host} does not answer like Kubernetes"));
-            return Ok(serde_json::from_slice(&answer.body).map_err(|_| odd())?);
+            let invalid_response = || Failure::rubbish(format!("{host} does not answer like Kubernetes"));
+            return Ok(serde_json::from_slice(&answer.body).map_err(|_| invalid_response())?);
         }
         let said: Status = serde_json::from_slice(&answer.body).unwrap_or_default();
         let status = answer.status.as_u16();
@@ -173,7 +173,7 @@ pub async fn read(
         }
     };
     let found = api.ask(net, Method::GET, path, None, contact).await;
-    // A token may have ended before its time.
+    // The token may have expired early.
     if found.as_ref().is_err_and(|trouble| trouble.is(StatusCode::UNAUTHORIZED)) {
         net.kubernetes.lock().remove(&key);
     }

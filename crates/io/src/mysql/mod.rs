@@ -104,7 +104,7 @@ pub struct Session {
     meter: Meter,
     address: HostPort,
     sequence: u8,
-    /// A question was not answered to its end: what comes next belongs to it.
+    /// The response to a query was not read completely, so further data would belong to that query.
     unanswered: bool,
     /// Connection id that the server gave this session.
     pub id: u32,
@@ -152,9 +152,9 @@ impl Session {
             contact.heard_at(moment);
         }
         if packet.first() == Some(&0xff) {
-            return Err(session.complaint(&packet, classify_login));
+            return Err(session.server_error(&packet, classify_login));
         }
-        let greeting = Greeting::parse(&packet).ok_or_else(|| session.odd())?;
+        let greeting = Greeting::parse(&packet).ok_or_else(|| session.invalid_response())?;
         (session.id, session.version) = (greeting.id, greeting.version.clone());
         let mut flags = LONG_PASSWORD | PROTOCOL_41 | TRANSACTIONS | SECURE_CONNECTION | PLUGIN_AUTH;
         if let Some(trust) = &trusted {
@@ -182,7 +182,7 @@ impl Session {
             // Error 1045 comes from MariaDB with `require_secure_transport`, and for a user that must use
             // TLS.
             Ok(Err(mut denied)) if tls_left_out && denied.code == Some(1045) => {
-                denied.failure.words += "; it offers TLS, and may want it: add `tls`";
+                denied.failure.words += "; it offers TLS, and may require it: add `tls`";
                 Err(denied)
             }
             Ok(done) => done.map(|()| session),
@@ -215,7 +215,7 @@ impl Session {
             let packet = self.receive().await?;
             match packet.split_first() {
                 Some((0x00, _)) => return Ok(()),
-                Some((0xff, _)) => return Err(self.complaint(&packet, classify_login)),
+                Some((0xff, _)) => return Err(self.server_error(&packet, classify_login)),
                 // The server switches to another plugin, with a new nonce.
                 Some((0xfe, rest)) => {
                     let mut parts = rest.splitn(2, |byte| *byte == 0);
@@ -226,7 +226,7 @@ impl Session {
                         other => {
                             let other = String::from_utf8_lossy(other).into_owned();
                             let words = format!(
-                                "{} wants {} to log in by {other}, which we do not know",
+                                "{} requires {} to log in with {other}, which is not supported",
                                 self.address, login.user
                             );
                             return Err(Failure::denied(words).into());
@@ -246,15 +246,15 @@ impl Session {
                 }
                 Some((0x01, [4])) if plugin == SHA2 => {
                     let words = format!(
-                        "{} wants the password of {} itself, which is only sent over TLS: configure `tls`",
+                        "{} requires the clear-text password of {}, which is only sent over TLS: configure `tls`",
                         self.address, login.user
                     );
                     return Err(Failure::denied(words).into());
                 }
-                _ => return Err(self.odd()),
+                _ => return Err(self.invalid_response()),
             }
         }
-        Err(self.odd())
+        Err(self.invalid_response())
     }
 
     /// Runs one query, and returns the rows of its result.
@@ -265,7 +265,7 @@ impl Session {
         self.answer(contact, sql).await.map(|(_, rows)| rows)
     }
 
-    /// The same, with the names of the columns.
+    /// Like [`query`](Self::query), but returns the cells by column name.
     ///
     /// # Errors
     /// The query fails, or the contact's budget is used up.
@@ -285,7 +285,7 @@ impl Session {
         sql: &str,
     ) -> Result<(Vec<String>, Vec<Row>), MysqlFailure> {
         if std::mem::replace(&mut self.unanswered, true) {
-            let words = format!("{} has not answered an earlier question", self.address);
+            let words = format!("{} has not answered an earlier query", self.address);
             return Err(Failure::silent(words).into());
         }
         match contact.deadline().bound(self.ask(sql)).await {
@@ -308,31 +308,31 @@ impl Session {
         let packet = self.receive().await?;
         let columns = match packet.first() {
             Some(0x00) => return Ok((Vec::new(), Vec::new())),
-            Some(0xff) => return Err(self.complaint(&packet, classify_query)),
+            Some(0xff) => return Err(self.server_error(&packet, classify_query)),
             // 0xfb would ask for a local file of the client (LOAD DATA LOCAL), and is refused.
             Some(count @ 1..=250) if packet.len() == 1 && usize::from(*count) <= COLUMNS_MAX => {
                 usize::from(*count)
             }
-            _ => return Err(self.odd()),
+            _ => return Err(self.invalid_response()),
         };
         let mut names = Vec::with_capacity(columns);
         for _ in 0..columns {
-            names.push(column(&self.receive().await?).ok_or_else(|| self.odd())?);
+            names.push(column(&self.receive().await?).ok_or_else(|| self.invalid_response())?);
         }
         if !is_end(&self.receive().await?) {
-            return Err(self.odd());
+            return Err(self.invalid_response());
         }
         let mut rows = Vec::new();
         loop {
             let packet = self.receive().await?;
             match packet.first() {
                 _ if is_end(&packet) => return Ok((names, rows)),
-                Some(0xff) => return Err(self.complaint(&packet, classify_query)),
+                Some(0xff) => return Err(self.server_error(&packet, classify_query)),
                 _ if rows.len() == ROWS_MAX => {
                     let words = format!("{} answers with more than {ROWS_MAX} rows", self.address);
                     return Err(Failure::rubbish(words).into());
                 }
-                _ => rows.push(row(&packet, columns).ok_or_else(|| self.odd())?),
+                _ => rows.push(row(&packet, columns).ok_or_else(|| self.invalid_response())?),
             }
         }
     }
@@ -361,7 +361,7 @@ impl Session {
         })?;
         let length = usize::from(header[0]) | usize::from(header[1]) << 8 | usize::from(header[2]) << 16;
         if length > PACKET_BYTES_MAX {
-            return Err(self.odd().failure);
+            return Err(self.invalid_response().failure);
         }
         self.sequence = header[3].wrapping_add(1);
         let mut payload = vec![0; length];
@@ -370,13 +370,15 @@ impl Session {
     }
 
     /// The failure for an answer that is not MySQL's protocol.
-    fn odd(&self) -> MysqlFailure {
+    fn invalid_response(&self) -> MysqlFailure {
         Failure::rubbish(format!("{} does not answer like a MySQL server", self.address)).into()
     }
 
     /// Decodes an ERR packet: error number, `#` and SQL state, message.
-    fn complaint(&self, packet: &[u8], classify: fn(u16, String) -> Failure) -> MysqlFailure {
-        let (Some(code), Some(rest)) = (packet.get(1..3), packet.get(3..)) else { return self.odd() };
+    fn server_error(&self, packet: &[u8], classify: fn(u16, String) -> Failure) -> MysqlFailure {
+        let (Some(code), Some(rest)) = (packet.get(1..3), packet.get(3..)) else {
+            return self.invalid_response();
+        };
         let code = u16::from_le_bytes([code[0], code[1]]);
         let rest = match rest.first() {
             Some(b'#') => rest.get(6..).unwrap_or_default(),

@@ -6,7 +6,7 @@ use pointsman_config::HostPort;
 use super::{MysqlFailure, NamedRow, Session};
 use crate::{Contact, Failure};
 
-/// The two products, which differ in what replication is called, and in GTIDs.
+/// MySQL and MariaDB differ in their replication commands and in their GTIDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Product {
     /// MySQL, Percona Server.
@@ -15,19 +15,19 @@ pub enum Product {
     Mariadb,
 }
 
-/// From this version on MySQL says "source" and "replica".
+/// The first version of MySQL that uses the terms "source" and "replica".
 const REPLICA_SINCE: (u32, u32, u32) = (8, 0, 22);
 
-/// What a server is in a replication with one writer.
+/// The role of a server in single-writer replication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ServerRole {
-    /// It accepts writes, and replicates from nobody.
+    /// Accepts writes and has no replication source.
     Writer,
-    /// It accepts writes, and replicates from another server: a mistake.
+    /// Accepts writes and also replicates from another server, which is a misconfiguration.
     WritableReplica,
-    /// It accepts no writes, and replicates from another server, or is set up to.
+    /// Read-only, and configured to replicate from another server.
     Replica,
-    /// It accepts no writes and follows nobody: a writer that was fenced, or that has restarted.
+    /// Read-only and without a replication source: a writer that was fenced or has restarted.
     Idle,
 }
 
@@ -36,48 +36,48 @@ pub enum ServerRole {
 pub struct ServerState {
     /// The product.
     pub product: Product,
-    /// What its replicas call it: its UUID, or its `server_id` where there is none.
+    /// The ID by which replicas identify the server: its UUID, or its `server_id` if it has no UUID.
     pub id: String,
-    /// The host and port that it gives itself.
+    /// The host and port that the server reports for itself.
     pub host: String,
     /// Only administrators may write.
     pub read_only: bool,
     /// Nobody may write. MariaDB has no such state.
     pub super_read_only: bool,
-    /// The transactions that it has applied, or committed itself.
+    /// The transactions that the server has applied or committed.
     pub executed: GtidSet,
-    /// These, and those that it has received and not applied yet.
+    /// `executed`, plus the transactions that were received but not applied yet.
     pub received: GtidSet,
-    /// The server that it replicates from.
+    /// The replication source.
     pub source: Option<Source>,
-    /// How many servers it replicates from.
+    /// The number of replication sources.
     pub sources: usize,
 }
 
-/// The server that a replica replicates from, and how that goes.
+/// A replica's source, and the state of the replication from it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Source {
-    /// Its id; empty until the replica has talked to it.
+    /// The source's ID; empty until the replica has connected once.
     pub id: String,
-    /// Its address, as the replica has it.
+    /// The source's address as configured on the replica.
     pub address: HostPort,
-    /// The name of the connection; empty for the only one of most replicas.
+    /// The name of the replication channel; empty for the default channel.
     pub channel: String,
-    /// The replica receives from it, or tries to.
+    /// The receiver thread is running or trying to connect.
     pub started: bool,
-    /// The replica is connected to it.
+    /// The replica is connected to the source.
     pub connected: bool,
     /// The replica applies what it receives.
     pub applies: bool,
     /// The position is kept by GTID.
     pub by_gtid: bool,
-    /// How many seconds late it applies on purpose.
+    /// The configured apply delay, in seconds.
     pub delay: u64,
     /// Grows with everything that the replica receives; MySQL does not count heartbeats here.
     pub read: u64,
-    /// The filters that keep it from applying all that it receives, as `name = value`.
+    /// The replication filters, as `name = value`.
     pub filters: Vec<String>,
-    /// Why it does not replicate, in the server's own words.
+    /// The server's last replication error.
     pub error: Option<String>,
 }
 
@@ -99,12 +99,12 @@ impl Source {
         self.connected && self.applies
     }
 
-    /// Why it does not run; `None` if it does.
+    /// Why replication does not run; `None` if it runs.
     pub fn trouble(&self) -> Option<String> {
         let stopped = match (self.connected, self.applies) {
             (true, true) => return None,
             (false, true) => format!("it is not connected to {}", self.address),
-            (true, false) => "it applies nothing".to_owned(),
+            (true, false) => "its applier thread is stopped".to_owned(),
             (false, false) => "its replication is stopped".to_owned(),
         };
         Some(match &self.error {
@@ -129,13 +129,13 @@ impl Session {
         (next(), next(), next())
     }
 
-    /// What the server reports about its role.
+    /// Queries the server's role and replication state.
     ///
     /// # Errors
-    /// A question fails, the contact's budget is used up, or the server does not replicate by GTID.
+    /// A query fails, the contact's budget is used up, or the server does not replicate by GTID.
     pub async fn state(&mut self, contact: &Contact) -> Result<ServerState, MysqlFailure> {
         let product = self.product();
-        let old_words = product == Product::Mysql && self.version_number() < REPLICA_SINCE;
+        let has_old_terms = product == Product::Mysql && self.version_number() < REPLICA_SINCE;
         let (variables, replication) = match product {
             Product::Mariadb => (
                 "SELECT @@global.server_id AS id, @@hostname AS host, @@port AS port, \
@@ -147,16 +147,17 @@ impl Session {
                 "SELECT @@global.server_uuid AS id, @@hostname AS host, @@port AS port, \
                  @@global.read_only AS read_only, @@global.super_read_only AS super_read_only, \
                  @@global.gtid_executed AS executed, '' AS applied",
-                if old_words { "SHOW SLAVE STATUS" } else { "SHOW REPLICA STATUS" },
+                if has_old_terms { "SHOW SLAVE STATUS" } else { "SHOW REPLICA STATUS" },
             ),
         };
-        // The replication first: what it has received by then is applied later, and not forgotten in between.
+        // Read the replication status first, so that a transaction that is applied between the two queries is not
+        // missed.
         let replication = self.named(contact, replication).await?;
         let variables = self.named(contact, variables).await?;
-        let odd =
+        let invalid_response =
             || Failure::rubbish(format!("{} does not report GTIDs as MySQL or MariaDB do", self.address));
-        let variables = variables.into_iter().next().ok_or_else(odd)?;
-        state(product, &variables, &replication).ok_or_else(|| odd().into())
+        let variables = variables.into_iter().next().ok_or_else(invalid_response)?;
+        state(product, &variables, &replication).ok_or_else(|| invalid_response().into())
     }
 }
 
@@ -168,8 +169,8 @@ fn state(product: Product, variables: &NamedRow, replication: &[NamedRow]) -> Op
         Product::Mariadb => GtidSet::mariadb,
     };
     let executed = read(text("executed")?)?.and(read(text("applied")?)?);
-    let replication: Vec<NamedRow> = replication.iter().map(in_new_words).collect();
-    // The position of MariaDB's receiver is that of the log, of which it has everything before.
+    let replication: Vec<NamedRow> = replication.iter().map(with_new_terms).collect();
+    // MariaDB's receiver position implies all earlier transactions of the log.
     let position = if product == Product::Mysql { "retrieved_gtid_set" } else { "gtid_io_pos" };
     let waiting = replication.iter().filter_map(|row| row.get(position));
     let received = waiting.filter_map(|text| read(text)).fold(executed.clone(), GtidSet::and);
@@ -186,8 +187,8 @@ fn state(product: Product, variables: &NamedRow, replication: &[NamedRow]) -> Op
     })
 }
 
-/// Replication used to have masters and slaves, and in MariaDB's columns it still has.
-fn in_new_words(row: &NamedRow) -> NamedRow {
+/// Translates the column names of MariaDB and older MySQL (master, slave) to source and replica.
+fn with_new_terms(row: &NamedRow) -> NamedRow {
     let renamed = |name: &String| name.replace("master", "source").replace("slave", "replica");
     row.iter().map(|(name, value)| (renamed(name), value.clone())).collect()
 }
@@ -230,7 +231,7 @@ mod tests {
     fn a_mariadb_replica_has_what_it_applied_and_what_waits() {
         let variables =
             named("id=2|host=db2|port=3306|read_only=1|super_read_only=0|executed=0-1-90|applied=0-1-95");
-        // Columns of 10.11 and 11.4, in their old words.
+        // Columns of 10.11 and 11.4, with the old names.
         let replica = named(
             "Connection_name=|Master_Host=db1|Master_Port=3306|Slave_IO_Running=Yes|Slave_SQL_Running=No|\
              Read_Master_Log_Pos=3517|Last_IO_Error=|Last_SQL_Error=Duplicate entry '7' for key 'PRIMARY'|\
@@ -241,11 +242,14 @@ mod tests {
         assert!(state.read_only && !state.super_read_only);
         let source = state.source.unwrap();
         assert_eq!((source.id.as_str(), source.by_gtid, source.read), ("1", true, 3517));
-        assert_eq!(source.trouble().unwrap(), "it applies nothing: Duplicate entry '7' for key 'PRIMARY'");
+        assert_eq!(
+            source.trouble().unwrap(),
+            "its applier thread is stopped: Duplicate entry '7' for key 'PRIMARY'"
+        );
     }
 
     #[test]
-    fn a_mysql_replica_says_so_in_new_words() {
+    fn reads_a_mysql_replica_with_the_new_column_names() {
         const A: &str = "3e11fa47-71ca-11e1-9e33-c80aa9429562";
         let variables = named(&format!(
             "id=5|host=db2|port=3306|read_only=1|super_read_only=1|executed={A}:1-90|applied="

@@ -64,28 +64,28 @@ impl Api<'_> {
         url: &Url,
         body: String,
     ) -> Result<Answer, Failure> {
-        let shown = match &self.access.credential {
-            Some(credential) => Some(shown(credential, contact).await?),
+        let header = match &self.access.credential {
+            Some(credential) => Some(credential_header(credential, contact).await?),
             None => None,
         };
-        self.send_as(contact, method, url, body, shown).await
+        self.send_as(contact, method, url, body, header).await
     }
 
-    /// The same with this authentication header instead of the configured credential.
+    /// Like `send`, with this authentication header instead of the configured credential.
     pub async fn send_as(
         &self,
         contact: &mut Contact,
         method: Method,
         url: &Url,
         body: String,
-        shown: Option<(HeaderName, HeaderValue)>,
+        header: Option<(HeaderName, HeaderValue)>,
     ) -> Result<Answer, Failure> {
         let Self { net, access, .. } = self;
         let mut headers = HeaderMap::new();
         if !body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
-        headers.extend(shown);
+        headers.extend(header);
         let trust = TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() };
         let request = Request {
             headers,
@@ -118,21 +118,21 @@ impl Api<'_> {
                 self.place(),
                 self.body_bytes_max
             )),
-            false => self.odd(answer),
+            false => self.invalid_response(answer),
         })
     }
 
-    /// The failure for an answer that this system would not give.
-    pub fn odd(&self, answer: &Answer) -> Failure {
+    /// The error for a response that this system would not send.
+    pub fn invalid_response(&self, answer: &Answer) -> Failure {
         let Self { system, .. } = self;
         Failure::rubbish(format!("{} does not answer like {system}: {}", self.place(), excerpt(answer)))
     }
 
-    /// The failure for an answer other than 200 whose only explanation is `said`. Denied or throttled
-    /// requests say nothing about health, and neither does a missing page.
-    pub fn complaint(&self, answer: &Answer, said: &str) -> Failure {
+    /// The error for a response other than 200, with the server's explanation. Denied or throttled requests say
+    /// nothing about health, and neither does a missing page.
+    pub fn complaint(&self, answer: &Answer, explanation: &str) -> Failure {
         let status = answer.status.as_u16();
-        let words = format!("{} answers {status}: {said}", self.place());
+        let words = format!("{} answers {status}: {explanation}", self.place());
         match status {
             401 | 403 | 407 | 429 => Failure::denied(words),
             _ => Failure::rubbish(words),
@@ -140,7 +140,7 @@ impl Api<'_> {
     }
 }
 
-pub(crate) async fn shown(
+pub(crate) async fn credential_header(
     credential: &Credential,
     contact: &Contact,
 ) -> Result<(HeaderName, HeaderValue), Failure> {

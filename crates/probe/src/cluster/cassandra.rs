@@ -95,7 +95,7 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
     });
     let mut next = || rows.next().expect("an answer to each question");
     let [local, peers, keyspaces, beats, hints] = [next(), next(), next(), next(), next()];
-    let odd = |what: &str| (Class::Rubbish, format!("sends rows of {what} that cannot be read"));
+    let invalid_response = |what: &str| (Class::Rubbish, format!("sends rows of {what} that cannot be read"));
     let refused = |complaint: Complaint| {
         let class = match complaint.code {
             Complaint::INVALID => Class::Rubbish,
@@ -105,8 +105,8 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
         (class, format!("does not answer: {}", complaint.line()))
     };
     let local = local.map_err(refused)?;
-    let own = local.first().ok_or_else(|| odd("system.local"))?;
-    let (host, itself, place) = member(&own[1..]).ok_or_else(|| odd("system.local"))?;
+    let own = local.first().ok_or_else(|| invalid_response("system.local"))?;
+    let (host, itself, place) = member(&own[1..]).ok_or_else(|| invalid_response("system.local"))?;
 
     let mut hosts = BTreeMap::from([(host, itself)]);
     let mut places = BTreeMap::from([(host, place)]);
@@ -126,7 +126,7 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
             _ if keyspace.replication.is_some() => {}
             None => errors.push(format!("there is no keyspace `{name}`")),
             Some(Replication::Unknown(class)) => {
-                errors.push(format!("`{name}` is replicated by `{class}`, which is not known here"));
+                errors.push(format!("`{name}` is replicated by `{class}`, which is not supported"));
             }
             Some(_) => {}
         }
@@ -137,7 +137,7 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
         Err(complaint) => {
             // A table that does not exist in this version is not an error.
             if complaint.code == Complaint::UNAUTHORIZED {
-                errors.push(format!("we may not read {what}"));
+                errors.push(format!("no permission to read {what}"));
             }
             None
         }
@@ -309,7 +309,7 @@ mod tests {
     }
 
     /// Captured from two nodes of 5.0.4.
-    fn told() -> Vec<Answer> {
+    fn reported() -> Vec<Answer> {
         let class = "org.apache.cassandra.locator.NetworkTopologyStrategy";
         let one = ONE.to_be_bytes();
         let two = TWO.to_be_bytes();
@@ -353,8 +353,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_tells() {
-        let facts = facts(&options(), told()).unwrap();
+    fn reads_the_facts_of_a_node() {
+        let facts = facts(&options(), reported()).unwrap();
         let ring = facts.ring.unwrap();
         assert_eq!(
             (facts.cluster.as_str(), facts.host, facts.datacenter.as_str()),
@@ -374,28 +374,31 @@ mod tests {
     }
 
     #[test]
-    fn tables_that_are_not_there_and_rights_that_we_lack() {
-        let mut old = told();
+    fn handles_missing_tables_and_permissions() {
+        let mut old = reported();
         old[3] = Answer::Error(complaint(Complaint::INVALID, "keyspace system_views does not exist"));
         old[4] = old[3].clone();
         let told_by_old = facts(&options(), old).unwrap();
         assert_eq!((told_by_old.beats, told_by_old.errors.len()), (None, 0));
-        let mut poor = told();
+        let mut poor = reported();
         poor[3] = Answer::Error(complaint(Complaint::UNAUTHORIZED, "no SELECT permission"));
-        assert_eq!(facts(&options(), poor).unwrap().errors, ["we may not read system_views.gossip_info"]);
-        let mut busy = told();
+        assert_eq!(
+            facts(&options(), poor).unwrap().errors,
+            ["no permission to read system_views.gossip_info"]
+        );
+        let mut busy = reported();
         busy[0] = Answer::Error(complaint(0x1001, "overloaded"));
         assert_eq!(facts(&options(), busy).unwrap_err().0, Class::Denied);
-        let mut strange = told();
+        let mut strange = reported();
         strange[0] = Answer::Rows(Vec::new());
         assert_eq!(facts(&options(), strange).unwrap_err().0, Class::Rubbish);
         let mut without = options();
         without.keyspaces.insert("gone".to_owned(), Keyspace::default());
-        assert_eq!(facts(&without, told()).unwrap().errors, ["there is no keyspace `gone`"]);
+        assert_eq!(facts(&without, reported()).unwrap().errors, ["there is no keyspace `gone`"]);
     }
 
     #[test]
-    fn only_the_want_of_replicas_fails_a_read() {
+    fn only_missing_replicas_fail_a_read() {
         let at = HostPort { host: "c1".to_owned(), port: 9042 };
         let of = |code| refusal(&at, Level::LocalQuorum, &complaint(code, "words"));
         for code in [0x1000, 0x1200, 0x1300] {

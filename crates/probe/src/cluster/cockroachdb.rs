@@ -62,7 +62,7 @@ pub(super) async fn status(
         return Err(Failure::rubbish(words));
     }
     let facts = facts(&api.place(), &String::from_utf8_lossy(&answer.body));
-    facts.map(Facts::Peer).ok_or_else(|| api.odd(&answer))
+    facts.map(Facts::Peer).ok_or_else(|| api.invalid_response(&answer))
 }
 
 /// The relevant metrics, summed over the stores of a node.
@@ -150,7 +150,7 @@ async fn read(
     let session = Session::open(contact, net, &login).await?;
     let deadline = contact.deadline();
     let limit = deadline.left().mul_f64(SERVER_SHARE).as_millis().max(1);
-    // If a write was configured by mistake, it fails.
+    // A write that was configured accidentally must fail.
     let bounds = format!("SET statement_timeout = '{limit}ms'; SET default_transaction_read_only = on");
     session.simple(&bounds, deadline).await?;
     session.simple(&sql.read, deadline).await.map(drop)
@@ -189,24 +189,24 @@ mod tests {
         text + "ranges_overreplicated{store=\"1\"} 0\nrangevalbytes{store=\"1\"} 9.1e+08\n"
     }
 
-    fn told(live: &str, stores: [[u64; 3]; 2]) -> (Option<u64>, Option<(u64, u64, u64)>) {
+    fn reported(live: &str, stores: [[u64; 3]; 2]) -> (Option<u64>, Option<(u64, u64, u64)>) {
         let facts = facts("http://n1:8080", &vars(live, stores)).unwrap();
         (facts.live, facts.shards.map(|shards| (shards.total, shards.lost, shards.critical)))
     }
 
     #[test]
     fn ranges_are_added_up_over_the_stores() {
-        assert_eq!(told("3", [[40, 0, 0], [24, 0, 0]]), (Some(3), Some((64, 0, 0))));
+        assert_eq!(reported("3", [[40, 0, 0], [24, 0, 0]]), (Some(3), Some((64, 0, 0))));
         // `underreplicated` includes the unavailable ranges.
-        assert_eq!(told("2", [[40, 1, 30], [24, 2, 20]]), (Some(2), Some((64, 3, 47))));
-        assert_eq!(told("3.0", [[1, 0, 0], [0, 9, 9]]), (Some(3), Some((1, 1, 0))));
+        assert_eq!(reported("2", [[40, 1, 30], [24, 2, 20]]), (Some(2), Some((64, 3, 47))));
+        assert_eq!(reported("3.0", [[1, 0, 0], [0, 9, 9]]), (Some(3), Some((1, 1, 0))));
     }
 
     #[test]
     fn no_range_is_unavailable_by_a_node_that_is_not_live() {
         // Two of three nodes are killed or cut off: this node no longer counts any range.
-        assert_eq!(told("0", [[0, 0, 0], [0, 0, 0]]), (Some(0), None));
-        assert_eq!(told("0", [[40, 0, 0], [24, 0, 0]]), (Some(0), None));
+        assert_eq!(reported("0", [[0, 0, 0], [0, 0, 0]]), (Some(0), None));
+        assert_eq!(reported("0", [[40, 0, 0], [24, 0, 0]]), (Some(0), None));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! one moment: the known leader, the term and the log. It requires `agent:read`; without that permission
 //! `/v1/status/leader`, which requires none, tells only the leader.
 //!
-//! Not used, because they go on describing a cluster that is lost: `/v1/status/peers`, `/v1/agent/members`,
+//! Not used, because they keep describing a cluster that is lost: `/v1/status/peers`, `/v1/agent/members`,
 //! `?stale` reads, `/v1/health` and DNS (stale by default). Neither is autopilot: it forgets servers that are
 //! gone, so that two of three look complete again.
 
@@ -39,17 +39,17 @@ pub(super) async fn status(
     let answer = api.get(&mut contact, "/v1/agent/self").await?;
     if answer.status == StatusCode::FORBIDDEN {
         let answer = api.get(&mut contact, "/v1/status/leader").await?;
-        return Ok(Facts::Raft(leader_alone(&api, &answer)?));
+        return Ok(Facts::Raft(leader_only(&api, &answer)?));
     }
     let own: AgentSelf = api.json(&answer)?;
     own.facts(&api, &answer).map(Facts::Raft)
 }
 
 /// Reads the leader from `/v1/status/leader`. An empty string means that the server knows of no leader.
-fn leader_alone(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
+fn leader_only(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
     let leader: String = api.json(answer)?;
     if !(leader.is_empty() || leader.contains(':')) {
-        return Err(api.odd(answer));
+        return Err(api.invalid_response(answer));
     }
     Ok(RaftFacts { leader: Some(leader).filter(|leader| !leader.is_empty()), ..RaftFacts::default() })
 }
@@ -73,7 +73,7 @@ fn consistent(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         StatusCode::INTERNAL_SERVER_ERROR if excerpt(answer).contains("No cluster leader") => {
             LinearizableResult::NoQuorum(format!("{} says: No cluster leader", api.place()))
         }
-        StatusCode::OK => LinearizableResult::Unmeasured(api.odd(answer).words),
+        StatusCode::OK => LinearizableResult::Unmeasured(api.invalid_response(answer).words),
         _ => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).words),
     }
 }
@@ -114,13 +114,14 @@ impl AgentSelf {
     fn facts(self, api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
         let Some(raft) = self.stats.raft else {
             return Err(Failure::unmeasured(format!(
-                "{} is a Consul agent that is no server; list the servers",
+                "{} is a Consul agent, not a server; list the servers",
                 api.place()
             )));
         };
         let OwnConfig { datacenter, node_id } = self.config;
         let member = raft.address_of(&node_id).unwrap_or(&node_id).to_owned();
-        raft.facts(datacenter, member, &node_id, self.stats.consul.leader_addr).ok_or_else(|| api.odd(answer))
+        raft.facts(datacenter, member, &node_id, self.stats.consul.leader_addr)
+            .ok_or_else(|| api.invalid_response(answer))
     }
 }
 
@@ -173,7 +174,7 @@ mod tests {
         assert_eq!((lost.leader, lost.term), (None, 11));
         assert_eq!(lost.errors, ["Candidate; last heard of a leader 57.639304622s ago"]);
         // Without the permission `agent:read` only the leader is known.
-        let alone = |body| with_api(|api| leader_alone(api, &answer(200, &[], body)));
+        let alone = |body| with_api(|api| leader_only(api, &answer(200, &[], body)));
         assert_eq!(alone("\"\"").unwrap().leader, None);
         assert_eq!(alone("\"10.77.20.1:8300\"").unwrap().leader.as_deref(), Some("10.77.20.1:8300"));
         assert_eq!(alone("\"hello\"").unwrap_err().class, Class::Rubbish);
@@ -185,7 +186,7 @@ mod tests {
         let client = r#"{"Config":{"Datacenter":"dc1","NodeID":"x"},"Stats":{"consul":{"known_servers":"3","server":"false"}}}"#;
         let failure = facts(client).unwrap_err();
         assert_eq!(failure.class, Class::Unmeasured);
-        assert!(failure.words.contains("no server"), "{failure}");
+        assert!(failure.words.contains("not a server"), "{failure}");
     }
 
     #[test]

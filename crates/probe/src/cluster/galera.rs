@@ -1,7 +1,7 @@
 //! Galera: one short session per member and round, with two queries that any role may run.
 //!
 //! `wsrep_cluster_status` is decisive: a member that is cut off reports `non-Primary` after 6.5 seconds at
-//! most. Not used, because they go on as if nothing were wrong: a ping, `SELECT 1`, `@@read_only`,
+//! most. Not used, because they keep answering as if nothing were wrong: a ping, `SELECT 1`, `@@read_only`,
 //! `wsrep_connected`, `wsrep_evs_state`, and reads of tables under `wsrep_dirty_reads`.
 //!
 //! The quorum probe is `START TRANSACTION` with `wsrep_sync_wait`: it sends a message through the group and
@@ -29,7 +29,7 @@ const SYNCED: &str = "4";
 const NO_CLUSTER: &str = "00000000-0000-0000-0000-000000000000";
 /// ER_UNKNOWN_COM_ERROR, as "WSREP has not yet prepared node for application use"; and the errors that end
 /// the wait when the member notices that it is cut off (ER_LOCK_WAIT_TIMEOUT, ER_ERROR_DURING_COMMIT).
-const FOR_WANT_OF_A_QUORUM: [u16; 3] = [1047, 1205, 1180];
+const NO_QUORUM_CODES: [u16; 3] = [1047, 1205, 1180];
 
 /// Reads a member's own state.
 pub(super) async fn status(
@@ -48,7 +48,7 @@ pub(super) async fn status(
     let (status, variables) = asked.await.map_err(|error| error.failure)?;
     facts(&status, &variables)
         .map(Facts::Component)
-        .ok_or_else(|| Failure::rubbish(format!("{address} is no Galera member: it has no wsrep status")))
+        .ok_or_else(|| Failure::rubbish(format!("{address} is not a Galera member: it has no wsrep status")))
 }
 
 /// Sends a message through the group and waits until it returns.
@@ -64,7 +64,7 @@ pub(super) async fn linearizable(
     };
     for question in ["SET SESSION wsrep_sync_wait = 1", "START TRANSACTION", "ROLLBACK"] {
         if let Err(error) = session.query(&contact, question).await {
-            return failed(&error, &FOR_WANT_OF_A_QUORUM);
+            return failed(&error, &NO_QUORUM_CODES);
         }
     }
     LinearizableResult::Passed
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_cut_off_says_so_in_one_word_only() {
+    fn only_cluster_status_reveals_an_isolated_member() {
         // MariaDB 10.11 with Galera 26.4, isolated: it answers SQL, is connected, OPERATIONAL and not
         // read-only, but its component of one member is not primary.
         let facts = parse(

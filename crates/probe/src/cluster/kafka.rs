@@ -60,7 +60,7 @@ pub(super) async fn status(
     let led = quorum.as_ref().is_some_and(|quorum| quorum.leader >= 0);
     if led && topics.is_empty() && !options.topics.is_empty() {
         return Err(Failure::denied(format!(
-            "{address} shows us no topic `{}`: there is none, or we may not `Describe` it",
+            "{address} lists no topic `{}`: the topic does not exist, or the user lacks the `Describe` permission",
             options.topics.join("`, `")
         )));
     }
@@ -187,7 +187,7 @@ mod tests {
         }
     }
 
-    fn told(topic: &Topic, min_isr: Option<usize>, quorum: Option<&Quorum>) -> RaftFacts {
+    fn reported(topic: &Topic, min_isr: Option<usize>, quorum: Option<&Quorum>) -> RaftFacts {
         facts(&address(), &metadata(), &[topic], &[min_isr], quorum)
     }
 
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster() {
-        let facts = told(&topic(&[(1, &[1, 2, 3]), (2, &[2, 3, 1])]), Some(2), Some(&quorum([10, 400])));
+        let facts = reported(&topic(&[(1, &[1, 2, 3]), (2, &[2, 3, 1])]), Some(2), Some(&quorum([10, 400])));
         assert_eq!((facts.member.as_str(), facts.leader.as_deref(), facts.term), ("1", Some("1"), 7));
         assert!(facts.relayed && facts.errors.is_empty() && !facts.voters_elsewhere);
         assert_eq!(counts(&facts), (3, 0, 0));
@@ -208,31 +208,31 @@ mod tests {
     fn controllers_on_machines_of_their_own() {
         let mut apart = quorum([10, 400]);
         apart.voters.iter_mut().for_each(|voter| voter.id += 100);
-        let facts = told(&topic(&[]), None, Some(&apart));
+        let facts = reported(&topic(&[]), None, Some(&apart));
         assert!(facts.relayed && facts.voters_elsewhere);
     }
 
     #[test]
-    fn metadata_without_a_word_of_the_leader_proves_nothing() {
+    fn metadata_without_a_quorum_response_proves_nothing() {
         // An isolated broker: by its memory all partitions have a leader and are in sync.
-        let facts = told(&topic(&[(1, &[1, 2, 3])]), Some(2), None);
+        let facts = reported(&topic(&[(1, &[1, 2, 3])]), Some(2), None);
         assert_eq!((facts.leader, facts.relayed), (None, false));
         assert!(facts.errors[0].contains("hangs"));
         let none = Quorum { leader: -1, ..Quorum::default() };
-        assert_eq!(told(&topic(&[]), None, Some(&none)).leader, None);
+        assert_eq!(reported(&topic(&[]), None, Some(&none)).leader, None);
     }
 
     #[test]
     fn a_leader_that_nobody_fetches_from_leads_nobody() {
-        // Before 3.7 it goes on calling itself the leader; only the fetch times reveal it.
-        let facts = told(&topic(&[]), None, Some(&quorum([6000, 90_000])));
+        // Before 3.7 it still calls itself the leader; only the fetch times reveal it.
+        let facts = reported(&topic(&[]), None, Some(&quorum([6000, 90_000])));
         assert_eq!(facts.leader, None);
         assert_eq!(facts.errors, ["controller 1 leads 1 of 3 voters"]);
         // One of two followers is behind: the leader still has a majority, but can lose no further voter.
-        let facts = told(&topic(&[]), None, Some(&quorum([10, 6000])));
+        let facts = reported(&topic(&[]), None, Some(&quorum([10, 6000])));
         assert_eq!((facts.leader.as_deref(), counts(&facts)), (Some("1"), (1, 0, 1)));
         // A voter that never fetched.
-        assert_eq!(counts(&told(&topic(&[]), None, Some(&quorum([10, 100_001])))), (1, 0, 1));
+        assert_eq!(counts(&reported(&topic(&[]), None, Some(&quorum([10, 100_001])))), (1, 0, 1));
     }
 
     #[test]
@@ -241,10 +241,10 @@ mod tests {
         let topic = topic(&[(1, all), (1, &[1, 2]), (1, &[1]), (-1, &[3]), (-1, &[])]);
         let well = quorum([1, 1]);
         // The total includes the quorum itself as one more part.
-        assert_eq!(counts(&told(&topic, Some(2), Some(&well))), (6, 3, 1));
-        assert_eq!(counts(&told(&topic, Some(3), Some(&well))), (6, 4, 1));
-        assert_eq!(counts(&told(&topic, None, Some(&well))), (6, 2, 1), "one replica will do");
-        let names = told(&topic, Some(2), Some(&well)).shards.unwrap().names;
+        assert_eq!(counts(&reported(&topic, Some(2), Some(&well))), (6, 3, 1));
+        assert_eq!(counts(&reported(&topic, Some(3), Some(&well))), (6, 4, 1));
+        assert_eq!(counts(&reported(&topic, None, Some(&well))), (6, 2, 1), "one replica will do");
+        let names = reported(&topic, Some(2), Some(&well)).shards.unwrap().names;
         assert_eq!(names, ["orders-2", "orders-3", "orders-4"]);
     }
 }

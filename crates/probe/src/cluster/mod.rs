@@ -1,9 +1,9 @@
-//! Asking every voter of a group: one file per system. A probe of a voter tells facts, never
-//! a verdict; what they add up to is judged elsewhere.
+//! Probes every voter of a group, with one file per system. A probe returns facts, never a verdict; the crate
+//! `pointsman_cluster` judges them.
 
 mod api;
 
-pub(super) use api::shown;
+pub(super) use api::credential_header;
 
 mod canary;
 mod cassandra;
@@ -39,20 +39,20 @@ use pointsman_cluster::{Facts, LinearizableResult, NodeView};
 use pointsman_config::{Cluster, ClusterKind, Group, Member};
 use pointsman_io::{Class, Failure, Net};
 
-/// Asks every voter of a group at once; one view per member, in their order. Each is asked
-/// once and for `timeout` at most, so that a voter that hangs never has two questions open.
+/// Probes all voters of a group concurrently, and returns one view per member, in order. Each member is probed once
+/// and for at most `timeout`, so that a member that hangs never has two open requests.
 pub async fn views(net: &Net, cluster: &Cluster, group: &Group, timeout: Duration) -> Vec<NodeView> {
     let mut asking = tokio::task::JoinSet::new();
     for (position, member) in group.members.iter().enumerate() {
         let (net, kind, member) = (net.clone(), cluster.kind.clone(), member.clone());
         asking.spawn(async move { (position, view(&net, &kind, &member, timeout).await) });
     }
-    let mut views = vec![NodeView::Unmeasured("the probe broke off".to_owned()); group.members.len()];
+    let mut views = vec![NodeView::Unmeasured("the probe crashed".to_owned()); group.members.len()];
     while let Some(asked) = asking.join_next().await {
         match asked {
             Ok((position, view)) => views[position] = view,
             Err(why) => {
-                pointsman_log::error!(%why, "a probe of a voter broke off: this is a defect of the daemon")
+                pointsman_log::error!(%why, "a probe of a voter crashed: this is a bug in Pointsman")
             }
         }
     }
@@ -167,7 +167,7 @@ mod tests {
 
     use super::*;
 
-    /// `config/reference.yaml` names every system with all its keys: another test sees to that.
+    /// `config/reference.yaml` names every system with all its keys, which another test ensures.
     #[test]
     fn every_system_has_the_probes_that_its_profile_promises() {
         let text = include_str!("../../../../config/reference.yaml");

@@ -1,7 +1,7 @@
 //! MongoDB replica sets: one short session per member and round.
 //!
 //! Every member answers `hello` without a login: whether it is the writable primary, and which member it takes for the
-//! primary. A primary that is cut off goes on calling itself writable, and acknowledges writes of `w: 1`, for
+//! primary. A primary that is cut off still calls itself writable, and acknowledges writes of `w: 1`, for
 //! `electionTimeoutMillis` (10 s by default). Its election id contains the term of its election, so of two primaries
 //! the older one is known (as in drivers: "Server Discovery and Monitoring", "Using electionId and setVersion to detect
 //! stale primaries"). A secondary does not report its term without a login; then the term of its last write is used
@@ -9,7 +9,7 @@
 //!
 //! A primary needs votes, and arbiters have votes but no data: when a secondary is gone, the primary may stay in office
 //! while nothing that it writes reaches a majority of the members with data. So its commit point is compared with its
-//! log, which grows by itself: an idle primary writes an entry every 10 s.
+//! log, which always grows: an idle primary writes an entry every 10 s.
 //!
 //! With a login `replSetGetStatus` is read too, for the term, and for members with priority 0 `replSetGetConfig`, for
 //! whether they vote. An arbiter has no users, and a member that is still syncing may lack some, so the probe
@@ -36,7 +36,7 @@ use pointsman_io::{Class, Contact, Failure, Net, TrustFiles, read_secret};
 use super::unanswered::unanswered;
 
 /// MaxTimeMSExpired: no majority answered in time, because the read waits for nothing else.
-const FOR_WANT_OF_A_MAJORITY: i64 = 50;
+const NO_MAJORITY_CODE: i64 = 50;
 /// PrimarySteppedDown, InterruptedDueToReplStateChange: the primary stepped down while it waited for a majority.
 const STEPPED_DOWN: [i64; 2] = [189, 11602];
 /// The server's time limit as a share of our own: shorter, so that the server can report why it gave up.
@@ -44,7 +44,7 @@ const SERVER_SHARE: f64 = 0.8;
 /// Log positions are counted in millionths of a second, which tells apart this many writes within one second.
 const PER_SECOND: u64 = 1_000_000;
 
-/// Reads a member's own state and which member it takes for the primary.
+/// Reads a member's own state and which member it considers the primary.
 pub(super) async fn status(
     net: &Net,
     options: &MongodbOptions,
@@ -112,7 +112,7 @@ pub(super) async fn linearizable(
     match session.command(contact, "config", read).await {
         Ok(_) => LinearizableResult::Passed,
         Err(MongoFailure { code: Some(code), failure })
-            if code == FOR_WANT_OF_A_MAJORITY || STEPPED_DOWN.contains(&code) =>
+            if code == NO_MAJORITY_CODE || STEPPED_DOWN.contains(&code) =>
         {
             LinearizableResult::NoQuorum(failure.words)
         }
@@ -184,7 +184,7 @@ fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Resu
             learner: true,
             outside: true,
             cannot_prove: true,
-            errors: vec!["was removed from its replica set, or not taken into one yet".to_owned()],
+            errors: vec!["was removed from its replica set, or has not been added to one yet".to_owned()],
             ..RaftFacts::default()
         });
     }
@@ -326,7 +326,7 @@ mod tests {
         hello
     }
 
-    fn told(me: &str, more: &[(&str, Value)]) -> RaftFacts {
+    fn reported(me: &str, more: &[(&str, Value)]) -> RaftFacts {
         facts(&address(), &options(), &hello(me, more)).unwrap()
     }
 
@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn a_primary_is_in_the_term_of_its_election() {
-        let facts = told(
+        let facts = reported(
             "db1:27017",
             &[
                 ("isWritablePrimary", Value::Bool(true)),
@@ -358,14 +358,14 @@ mod tests {
             ("secondary", Value::Bool(true)),
             ("primary", text("db1:27017")),
         ];
-        let mut facts = told("db2:27017", &secondary);
+        let mut facts = reported("db2:27017", &secondary);
         assert_eq!((facts.leader.as_deref(), facts.term, facts.term_of_log), (Some("db1:27017"), 5, true));
         assert_eq!((facts.applied, facts.committed), (1_700_000_010_000_002, None));
         with_status(&mut facts, &Document::default().with("term", Value::Number(6)));
         assert_eq!((facts.term, facts.term_of_log), (6, false));
         // A primary that has stepped down since keeps its own term, not its successor's.
         let mut facts =
-            told("db1:27017", &[("isWritablePrimary", Value::Bool(true)), ("electionId", election(6))]);
+            reported("db1:27017", &[("isWritablePrimary", Value::Bool(true)), ("electionId", election(6))]);
         with_status(&mut facts, &Document::default().with("term", Value::Number(7)));
         assert_eq!(facts.term, 6);
     }
@@ -373,20 +373,21 @@ mod tests {
     #[test]
     fn without_a_primary() {
         let secondary = [("isWritablePrimary", Value::Bool(false)), ("secondary", Value::Bool(true))];
-        assert_eq!(told("db2:27017", &secondary).leader, None);
+        assert_eq!(reported("db2:27017", &secondary).leader, None);
         // Elected, but still catching up.
         let mut elected = secondary.to_vec();
         elected.push(("primary", text("db2:27017")));
-        assert_eq!(told("db2:27017", &elected).leader, None);
+        assert_eq!(reported("db2:27017", &elected).leader, None);
     }
 
     #[test]
     fn who_votes_and_who_has_data() {
         let arbiter = [("arbiterOnly", Value::Bool(true)), ("secondary", Value::Bool(false))];
-        let facts = told("db3:27017", &arbiter);
+        let facts = reported("db3:27017", &arbiter);
         assert!(facts.arbiter && !facts.has_data() && !facts.learner);
         // Members in RECOVERING, STARTUP2 or ROLLBACK are neither primary nor secondary.
-        let facts = told("db3:27017", &[("secondary", Value::Bool(false)), ("primary", text("db1:27017"))]);
+        let facts =
+            reported("db3:27017", &[("secondary", Value::Bool(false)), ("primary", text("db1:27017"))]);
         assert!(facts.syncing && !facts.arbiter && facts.leader.is_some());
         let one = options();
         let one = MongodbOptions { majority_writes: false, without_vote: vec![address()], ..one };

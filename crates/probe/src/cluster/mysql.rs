@@ -1,11 +1,11 @@
-//! MySQL and MariaDB with one writer and its replicas: one short session per member and round, with three questions.
+//! MySQL and MariaDB with one writer and its replicas: one short session per member and round, with three queries.
 //!
-//! `read_only` is decisive: only a server without it accepts writes of applications. One that is read-only and
-//! replicates from nobody was fenced, or has restarted: a server that is configured as it should be starts read-only, so
-//! that an old writer that comes back does not write beside the new one.
+//! `read_only` is decisive: only a server without it accepts writes from applications. A read-only server without a
+//! replication source was fenced or has restarted. A correctly configured server starts read-only, so that an old
+//! writer that returns cannot write alongside the new one.
 //!
-//! The fence record of workflows (`pointsman.fence`) counts the promotions. A user that may not read it, or a cluster
-//! whose writer no workflow has moved yet, counts none.
+//! The fence record of workflows (`pointsman.fence`) counts the promotions. The count is zero if the user may not
+//! read the record, or if no workflow has moved the writer yet.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(super) async fn status(
     Ok(Facts::Database(facts(state, last_move.as_ref())))
 }
 
-/// The number of the last promotion, and how far it or a later fence got.
+/// The number of the last promotion, and the stage that the promotion or a later fence has reached.
 async fn last_move(session: &mut Session, contact: &Contact) -> Result<Option<(u32, String)>, MysqlFailure> {
     let rows = match session.query(contact, FENCE).await {
         Err(MysqlFailure { code: Some(code), .. }) if NO_RECORD.contains(&code) => return Ok(None),
@@ -55,9 +55,10 @@ fn facts(state: ServerState, last_move: Option<&(u32, String)>) -> DatabaseFacts
     let by_workflow = last_move.is_some_and(|(_, stage)| stage != "writer");
     let trouble = match role {
         ServerRole::Replica => state.source.as_ref().and_then(Source::trouble),
-        ServerRole::Idle if !by_workflow => {
-            Some("accepts no writes and follows nobody (read_only is ON, as after a restart)".to_owned())
-        }
+        ServerRole::Idle if !by_workflow => Some(
+            "accepts no writes and has no replication source (read_only is ON, as after a restart)"
+                .to_owned(),
+        ),
         ServerRole::Idle | ServerRole::Writer | ServerRole::WritableReplica => None,
     };
     DatabaseFacts {

@@ -1,13 +1,13 @@
 //! MySQL Group Replication: one short session per member and round.
 //!
-//! Every member lists the group as it sees it. A member that is cut off goes on listing itself as `ONLINE`
+//! Every member lists the group as it sees it. A member that is cut off still lists itself as `ONLINE`
 //! and `PRIMARY`, is not read-only and answers reads; what reveals it is that it lists half of the members or
 //! more as `UNREACHABLE`. A member's row about itself is believed only if it reports a problem. Not used: a
 //! ping, `SELECT 1`, `@@super_read_only` as a sign of health, reads of tables.
 //!
 //! The quorum probe is `START TRANSACTION` with the consistency level `BEFORE`: it sends a message through the
 //! group and waits until it returns. Without a majority it waits until there is one again, and neither a timeout
-//! nor `KILL` ends it (seen with 9.7: the session stays, `Killed`, in the hook). So the probe first looks for an
+//! nor `KILL` ends it (seen with 9.7: the session stays, `Killed`, in the hook). So the probe first checks for an
 //! earlier one that still hangs; if there is one, that is the result, and no second one is started.
 
 use std::time::Duration;
@@ -20,7 +20,7 @@ use pointsman_io::{Contact, Failure, Net};
 use super::mysql_session::{failed, open};
 
 /// One row for each member that this one knows, combined with this member's own state.
-const QUESTION: &str = "SELECT m.member_id, m.member_state, m.member_role, \
+const STATUS_QUERY: &str = "SELECT m.member_id, m.member_state, m.member_role, \
         IFNULL(s.view_id, ''), IFNULL(s.count_transactions_remote_in_applier_queue, 0), \
         @@global.server_uuid, @@global.super_read_only, @@global.gtid_executed, \
         IFNULL((SELECT variable_value FROM performance_schema.global_variables \
@@ -36,7 +36,7 @@ const BEGIN: &str = "START TRANSACTION /* pointsman */";
 
 /// ER_RUN_HOOK_ERROR, and "The server is not configured properly to be an active member": the member left the
 /// group, or lost it while the transaction was waiting.
-const FOR_WANT_OF_A_QUORUM: [u16; 2] = [3100, 3092];
+const NO_QUORUM_CODES: [u16; 2] = [3100, 3092];
 /// ER_SERVER_OFFLINE_MODE: a member that has left the group goes offline (9.x by default).
 const OFFLINE_MODE: u16 = 3032;
 
@@ -50,7 +50,7 @@ pub(super) async fn status(
     let mut contact = Contact::new(timeout);
     let asked = async {
         let mut session = open(&mut contact, net, &options.login, address).await?;
-        session.query(&contact, QUESTION).await
+        session.query(&contact, STATUS_QUERY).await
     };
     let rows = match asked.await {
         Ok(rows) => rows,
@@ -61,7 +61,7 @@ pub(super) async fn status(
         Err(error) => return Err(error.failure),
     };
     facts(&rows).map(Facts::Component).ok_or_else(|| {
-        Failure::rubbish(format!("{address} is no member of Group Replication: it lists no members"))
+        Failure::rubbish(format!("{address} is not a member of Group Replication: it lists no members"))
     })
 }
 
@@ -87,7 +87,7 @@ pub(super) async fn linearizable(
     }
     match session.query(&contact, BEGIN).await {
         Ok(_) => LinearizableResult::Passed,
-        Err(error) => failed(&error, &FOR_WANT_OF_A_QUORUM),
+        Err(error) => failed(&error, &NO_QUORUM_CODES),
     }
 }
 

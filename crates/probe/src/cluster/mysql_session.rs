@@ -31,11 +31,11 @@ pub(super) fn named(rows: Vec<Row>) -> BTreeMap<String, String> {
     rows.into_iter().filter_map(pair).collect()
 }
 
-/// Judges a failed query, after the login, that needs the other members to answer. `for_want_of_a_quorum`
+/// Judges a failed query, after the login, that needs the other members to answer. `no_quorum_codes`
 /// lists the error codes that mean a missing quorum.
-pub(super) fn failed(error: &MysqlFailure, for_want_of_a_quorum: &[u16]) -> LinearizableResult {
+pub(super) fn failed(error: &MysqlFailure, no_quorum_codes: &[u16]) -> LinearizableResult {
     match error.code {
-        Some(code) if for_want_of_a_quorum.contains(&code) => {
+        Some(code) if no_quorum_codes.contains(&code) => {
             LinearizableResult::NoQuorum(error.failure.words.clone())
         }
         // Only a member that accepted the query can leave it unanswered.

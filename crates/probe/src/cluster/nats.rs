@@ -6,7 +6,7 @@
 //!
 //! Not used: `/healthz`, which stays ok for 11 to 14 s on a leader that is cut off, and fails on the two healthy
 //! servers after one of three was killed; its variants and PING, which stay ok forever; and `$JS.API.INFO`, which a
-//! leader that is cut off answers by itself. A message to a replicated stream is acknowledged once a majority has it,
+//! leader that is cut off answers locally. A message to a replicated stream is acknowledged once a majority has it,
 //! which proves a quorum of that stream.
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use super::unanswered::unanswered;
 /// `/jsz` has a kilobyte for each stream on the server; the other answers are small.
 const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Bytes that a client port may send before it acknowledges a message; `INFO` may list many servers.
-const TALK_BYTES_MAX: usize = 64 * 1024;
+const SESSION_BYTES_MAX: usize = 64 * 1024;
 /// Lines that it may send before that.
 const LINES_MAX: usize = 64;
 /// A replica that the leader has not heard from for this long counts as gone. Replicas send something every second.
@@ -44,7 +44,7 @@ pub(super) async fn status(
     let mut contact = Contact::new(timeout);
     let server: Varz = api.json(&api.get(&mut contact, "/varz").await?)?;
     let Some(meta) = server.jetstream.meta else {
-        return Err(Failure::unmeasured(format!("{} is in no JetStream cluster", api.place())));
+        return Err(Failure::unmeasured(format!("{} is not in a JetStream cluster", api.place())));
     };
     let mut facts = meta.facts(server.server_name);
     facts.server = server.server_id;
@@ -52,7 +52,7 @@ pub(super) async fn status(
     if raft.status == StatusCode::OK {
         api.parse::<Raftz>(&raft)?.add_to(&mut facts);
     } else if facts.leader.is_some() && !facts.leads() {
-        // Before 2.11 there is no `/raftz` and no term, and a follower may go on naming a leader that it has lost.
+        // Before 2.11 there is no `/raftz` and no term, and a follower may keep naming a leader that it has lost.
         // Whether messages still arrive from that leader is seen in `/routez`.
         let routes = api.get(&mut contact, "/routez").await?;
         if routes.status == StatusCode::OK {
@@ -124,7 +124,7 @@ impl Meta {
         if leader.as_ref() == Some(&member) && !is_majority(&self.replicas) {
             let gone = self.replicas.iter().filter(|replica| !replica.is_there());
             let gone: Vec<&str> = gone.map(|replica| replica.name.as_str()).collect();
-            errors.push(format!("it leads and has lost {}", gone.join(", ")));
+            errors.push(format!("it is the leader but has lost {}", gone.join(", ")));
             leader = None;
         }
         RaftFacts { cluster: self.name, member, leader, errors, ..RaftFacts::default() }
@@ -267,20 +267,20 @@ async fn log_in<'a>(
     let login = login(publish, contact).await?;
     let trust = TrustFiles { ca: options.access.ca.clone(), identity: options.access.identity.clone() };
     let first = (publish.tls == NatsTls::First).then_some(&trust);
-    let mut wire = Wire::open(contact, net, to, first, TALK_BYTES_MAX).await?;
+    let mut wire = Wire::open(contact, net, to, first, SESSION_BYTES_MAX).await?;
     let info = wire.line(contact).await?;
     let Some(info) = info.strip_prefix("INFO ") else {
-        return Err(Failure::rubbish(format!("{to} answers what is not the NATS protocol")));
+        return Err(Failure::rubbish(format!("{to} does not speak the NATS protocol")));
     };
     let info: Info = serde_json::from_str(info)
         .map_err(|why| Failure::rubbish(format!("{to} sends an INFO that is not JSON: {why}")))?;
     match publish.tls {
         NatsTls::None if info.tls_required => {
-            return Err(Failure::denied(format!("{to} wants TLS: add `tls: after_info` to `publish`")));
+            return Err(Failure::denied(format!("{to} requires TLS: add `tls: after_info` to `publish`")));
         }
         // Without this check, an attacker could obtain the password by leaving TLS out of `INFO`.
         NatsTls::AfterInfo if !info.tls_required && !info.tls_available => {
-            return Err(Failure::denied(format!("{to} offers no TLS, and `publish` wants it")));
+            return Err(Failure::denied(format!("{to} offers no TLS, but `publish` requires it")));
         }
         NatsTls::AfterInfo => wire = wire.secure(contact, net, &trust).await?,
         NatsTls::None | NatsTls::First => {}
@@ -295,10 +295,10 @@ async fn log_in<'a>(
             _ => {}
         }
     }
-    Err(talks_on(to))
+    Err(too_many_lines(to))
 }
 
-fn talks_on(to: &HostPort) -> Failure {
+fn too_many_lines(to: &HostPort) -> Failure {
     Failure::rubbish(format!("{to} keeps sending, but not the answer"))
 }
 
@@ -320,17 +320,19 @@ async fn acknowledged(
             ["-ERR", ..] => return Err(Failure::denied(format!("{to} says: {line}"))),
             // "No responders": no stream accepts the subject.
             ["HMSG", ..] => {
-                return Ok(LinearizableResult::NoQuorum(format!("no stream with a leader takes {subject}")));
+                return Ok(LinearizableResult::NoQuorum(format!(
+                    "no stream with a leader accepts {subject}"
+                )));
             }
             ["MSG", .., length] => {
-                let length = length.parse().unwrap_or(usize::MAX).min(TALK_BYTES_MAX);
+                let length = length.parse().unwrap_or(usize::MAX).min(SESSION_BYTES_MAX);
                 let body = String::from_utf8_lossy(wire.take(contact, length).await?).into_owned();
                 return Ok(ack(to, &body));
             }
             _ => {}
         }
     }
-    Err(talks_on(to))
+    Err(too_many_lines(to))
 }
 
 #[derive(Deserialize, Debug)]
@@ -347,18 +349,18 @@ fn ack(to: &HostPort, body: &str) -> LinearizableResult {
     struct Ack {
         stream: Option<String>,
         seq: Option<u64>,
-        error: Option<Complaint>,
+        error: Option<ErrorBody>,
     }
     #[derive(Deserialize)]
-    struct Complaint {
+    struct ErrorBody {
         code: u16,
         description: String,
     }
     match serde_json::from_str(body) {
-        Ok(Ack { error: Some(Complaint { code: 503, description }), .. }) => {
+        Ok(Ack { error: Some(ErrorBody { code: 503, description }), .. }) => {
             LinearizableResult::NoQuorum(format!("{to} says: {description}"))
         }
-        Ok(Ack { error: Some(Complaint { code, description }), .. }) => {
+        Ok(Ack { error: Some(ErrorBody { code, description }), .. }) => {
             LinearizableResult::Unmeasured(format!("{to} says {code}: {description}"))
         }
         Ok(Ack { stream: Some(_), seq: Some(_), error: None }) => LinearizableResult::Passed,
@@ -418,7 +420,10 @@ mod tests {
         let alone = meta(
             r#"{"name":"q","leader":"n1","peer":"fjFyEjc1","replicas":[{"name":"n2","current":false,"active":10120000000,"peer":"a"},{"name":"n3","current":false,"active":10050000000,"peer":"b"}],"cluster_size":3}"#,
         );
-        assert_eq!((alone.leader, alone.errors), (None, vec!["it leads and has lost n2, n3".to_owned()]));
+        assert_eq!(
+            (alone.leader, alone.errors),
+            (None, vec!["it is the leader but has lost n2, n3".to_owned()])
+        );
         // Captured later from 2.15.1: the server's own row is among the replicas.
         let lost = meta(
             r#"{"name":"q","replicas":[{"name":"n1","current":true,"active":302372349,"peer":"f"},{"name":"n2","current":false,"active":0,"peer":"a"},{"name":"n3","current":false,"active":0,"peer":"b"}],"cluster_size":3}"#,
@@ -437,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_the_term_where_it_is_told() {
+    fn reads_the_term_from_raftz() {
         // Captured from 2.15.1: a candidate that was the leader.
         let raftz: Raftz = serde_json::from_str(
             r#"{"$SYS":{"_meta_":{"id":"fjFyEjc1","state":"CANDIDATE","size":3,"quorum_needed":2,"committed":5,"applied":5,"ever_had_leader":true,"term":7,"voted_for":"fjFyEjc1","pterm":5,"pindex":5,"peers":{"44jzkV9D":{"name":"n2","known":true}}}}}"#,
@@ -449,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_lost_and_critical_streams() {
+    fn counts_lost_and_critical_streams() {
         let jsz = |streams: &str| -> Shards {
             let text = format!(r#"{{"account_details":[{{"name":"$G","stream_detail":[{streams}]}}]}}"#);
             serde_json::from_str::<Jsz>(&text).unwrap().shards("n1")

@@ -43,7 +43,7 @@ fn facts(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
     let AgentSelf { member, stats } = api.json(answer)?;
     let (Some(raft), Some(nomad)) = (stats.raft, stats.nomad) else {
         return Err(Failure::unmeasured(format!(
-            "{} is a Nomad agent that is no server; list the servers",
+            "{} is a Nomad agent, not a server; list the servers",
             api.place()
         )));
     };
@@ -53,7 +53,7 @@ fn facts(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
         Ok(IpAddr::V6(address)) => format!("[{address}]:{port}"),
         _ => format!("{rpc_addr}:{port}"),
     };
-    raft.facts(region, address, &id, nomad.leader_addr).ok_or_else(|| api.odd(answer))
+    raft.facts(region, address, &id, nomad.leader_addr).ok_or_else(|| api.invalid_response(answer))
 }
 
 /// Writes a variable through the leader and a majority.
@@ -76,7 +76,7 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         answer.headers.get("x-nomad-index").and_then(|index| index.to_str().ok()?.parse::<u64>().ok());
     match answer.status {
         StatusCode::OK if index.is_some_and(|index| index > 0) => LinearizableResult::Passed,
-        StatusCode::OK => LinearizableResult::Unmeasured(api.odd(answer).words),
+        StatusCode::OK => LinearizableResult::Unmeasured(api.invalid_response(answer).words),
         StatusCode::INTERNAL_SERVER_ERROR if excerpt(answer).contains("No cluster leader") => {
             LinearizableResult::NoQuorum(format!("{} says: No cluster leader", api.place()))
         }

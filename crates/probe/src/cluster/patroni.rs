@@ -53,7 +53,7 @@ pub(super) async fn status(
         true => api.get(&mut contact, "/cluster").await.ok().and_then(|answer| api.json(&answer).ok()),
         false => None,
     };
-    facts(own, cluster, config).map(Facts::Patroni).ok_or_else(|| api.odd(&answer))
+    facts(own, cluster, config).map(Facts::Patroni).ok_or_else(|| api.invalid_response(&answer))
 }
 
 /// Combines the answers. `config` is present only for a primary without a synchronous standby.
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_tells_who_streams_and_how_it_holds_on() {
+    fn a_leader_reports_replicas_and_failsafe_mode() {
         let text = r#"{"state": "running", "role": "master", "server_version": 150018,
                 "xlog": {"location": 67249200}, "timeline": 1, "pause": true,
                 "failsafe_mode_is_active": true, "dcs_last_seen": 1795247349,
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_cut_off_goes_on_telling_who_held_the_lease() {
+    fn an_isolated_replica_reports_the_old_lease_holder() {
         // Captured from 3.0.2, a minute after the leader that it names had lost its lease.
         let own = r#"{"state": "running", "role": "replica", "timeline": 4, "patroni": {"version": "3.0.2", "scope": "shop"}}"#;
         let cluster = r#"{"members": [

@@ -22,7 +22,7 @@ use tokio_postgres::types::FromSql;
 ///
 /// PostgreSQL 10 has no columns for the sender, and 11 no setting for the delay: they are read so that they may be
 /// missing.
-const QUESTION: &str = "
+const STATUS_QUERY: &str = "
 SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
        (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint AS started,
        pg_is_in_recovery() AS in_recovery,
@@ -97,19 +97,19 @@ async fn ask(
     };
     let session = Session::open(contact, net, &login).await?;
     let roles = &options.application.roles;
-    let row = match session.row(QUESTION, &[roles], contact.deadline()).await {
+    let row = match session.row(STATUS_QUERY, &[roles], contact.deadline()).await {
         // The server was promoted while the query ran, so repeat it.
         Err(error) if error.is(&SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) => {
-            session.row(QUESTION, &[roles], contact.deadline()).await?
+            session.row(STATUS_QUERY, &[roles], contact.deadline()).await?
         }
         asked => asked?,
     };
     let fenced = fenced(&session, &row, !roles.is_empty(), contact).await?;
-    facts(&row, fenced).ok_or_else(|| odd(target).into())
+    facts(&row, fenced).ok_or_else(|| invalid_response(target).into())
 }
 
 /// The failure for a server that speaks the protocol but is not PostgreSQL.
-fn odd(target: &DatabaseTarget) -> Failure {
+fn invalid_response(target: &DatabaseTarget) -> Failure {
     Failure::rubbish(format!("{} does not answer like PostgreSQL", target.address))
 }
 

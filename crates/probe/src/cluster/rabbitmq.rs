@@ -1,7 +1,7 @@
 //! RabbitMQ 3.10 and later: quorum queues, each a raft group of its own, over the management API; and a publish with
 //! confirmation over AMQP.
 //!
-//! Each node is asked which nodes it takes to be running and for the state of the quorum queues, without statistics
+//! Each node is asked which nodes it considers running and for the state of the quorum queues, without statistics
 //! (`disable_stats`): those are collected from all nodes, and if one hangs that takes until it is given up (60 s and
 //! more). Without statistics an answer then takes up to 5 s (3.10.8) or 10 s (4.0.5). If it takes longer, the node
 //! counts as silent. Not used, because they are misleading: `aliveness-test` (a classic queue on the node itself), the
@@ -29,7 +29,7 @@ const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Errors of a member that are kept.
 const ERRORS_MAX: usize = 16;
 /// How long a node waits for the other nodes to confirm that they run (`rabbit_nodes:list_running`).
-const ASKS_OTHERS_FOR: Duration = Duration::from_secs(10);
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for the list of nodes with partitions. It needs the statistics, which can take long, so it is optional.
 const PARTITIONS_WITHIN: Duration = Duration::from_secs(1);
 
@@ -49,8 +49,8 @@ pub(super) async fn status(
     let left = contact.deadline().left();
     let partitions = async {
         let within = left.min(PARTITIONS_WITHIN);
-        let told = get::<Vec<Partitioned>>(&api, within, "/api/nodes?columns=name,partitions").await;
-        Ok(told.unwrap_or_default())
+        let reported = get::<Vec<Partitioned>>(&api, within, "/api/nodes?columns=name,partitions").await;
+        Ok(reported.unwrap_or_default())
     };
     let (overview, nodes, queues, partitions) = tokio::try_join!(
         get::<Overview>(&api, left, "/api/overview?disable_stats=true&columns=node,cluster_name"),
@@ -75,10 +75,10 @@ async fn get<T: serde::de::DeserializeOwned>(
         Ok(answer) => api.json(&answer),
         Err(mut failure) => {
             let took_it = failure.class == Class::Silent && contact.phases.connected.is_some();
-            if took_it && timeout <= ASKS_OTHERS_FOR {
-                failure
-                    .words
-                    .push_str("; it may be waiting 10s for another node: `interval: 15s` outlasts that");
+            if took_it && timeout <= PEER_TIMEOUT {
+                failure.words.push_str(
+                    "; it may be waiting 10s for another node: set `interval: 15s` to allow for that",
+                );
             }
             Err(failure)
         }
@@ -93,7 +93,7 @@ fn facts(
     queues: &[Queue],
 ) -> PeerFacts {
     let quorum_queues: Vec<&Queue> = queues.iter().filter(|queue| queue.kind == "quorum").collect();
-    // Whether a node is alive is derived from the queues, whose members are queried anew each time. `running` is
+    // Whether a node is alive is derived from the queues, whose members are queried again each time. `running` is
     // unreliable: it stays true for a node that has just gone, for up to the net tick time and a quarter (75 s by
     // default), and stays false for a node that came back after a partition (`ignore`), while its queues work. It is
     // used only for nodes without a queue.
@@ -254,9 +254,9 @@ impl<'de> Deserialize<'de> for Queue {
                         "members" => queue.members = names()?,
                         // Of two lists the shorter one is the present view.
                         "online" => {
-                            let told = names()?;
-                            if online.as_ref().is_none_or(|known| told.len() < known.len()) {
-                                online = Some(told);
+                            let reported = names()?;
+                            if online.as_ref().is_none_or(|known| reported.len() < known.len()) {
+                                online = Some(reported);
                             }
                         }
                         "name" => queue.name = map.next_value()?,
@@ -280,11 +280,11 @@ mod tests {
 
     use super::*;
 
-    fn told(node: &str, nodes: &str, queues: &str) -> PeerFacts {
-        told_of(&RabbitmqOptions::default(), node, nodes, queues)
+    fn reported(node: &str, nodes: &str, queues: &str) -> PeerFacts {
+        reported_of(&RabbitmqOptions::default(), node, nodes, queues)
     }
 
-    fn told_of(options: &RabbitmqOptions, node: &str, nodes: &str, queues: &str) -> PeerFacts {
+    fn reported_of(options: &RabbitmqOptions, node: &str, nodes: &str, queues: &str) -> PeerFacts {
         let overview = format!(r#"{{"cluster_name":"rabbit@localhost","node":"{node}"}}"#);
         let queues: Vec<Queue> = serde_json::from_str(queues).unwrap();
         let overview = serde_json::from_str(&overview).unwrap();
@@ -305,7 +305,7 @@ mod tests {
     fn a_healthy_cluster() {
         let queues = r#"[{"leader":"rabbit@qn1","members":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"name":"qq","online":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"type":"quorum","vhost":"/"},
             {"name":"amq.gen-x","type":"classic","vhost":"/"}]"#;
-        let facts = told("rabbit@qn2", ALL_RUN, queues);
+        let facts = reported("rabbit@qn2", ALL_RUN, queues);
         assert_eq!((facts.sees.len(), facts.member.as_str()), (3, "rabbit@qn2"));
         assert_eq!(counts(&facts), (1, 0, 0), "a classic queue has no quorum to lose");
         assert!(facts.errors.is_empty());
@@ -317,17 +317,17 @@ mod tests {
         // twice, the second time with the previous state.
         let nodes = r#"[{"partitions":[],"name":"rabbit@qn1","running":true},{"name":"rabbit@qn2","running":true},{"name":"rabbit@qn3","running":true}]"#;
         let queues = r#"[{"leader":"rabbit@qn1","members":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"name":"qq","online":["rabbit@qn1"],"online":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"type":"quorum","vhost":"/"}]"#;
-        let facts = told("rabbit@qn1", nodes, queues);
+        let facts = reported("rabbit@qn1", nodes, queues);
         assert_eq!(facts.sees, BTreeSet::from(["rabbit@qn1".to_owned()]));
         assert_eq!(counts(&facts), (1, 1, 0));
         // The other two at the same time: they still list the isolated node as running, and are electing a leader.
         let queues = r#"[{"leader":null,"members":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"name":"qq","online":["rabbit@qn3","rabbit@qn2"],"type":"quorum","vhost":"/"}]"#;
-        let facts = told("rabbit@qn2", nodes, queues);
+        let facts = reported("rabbit@qn2", nodes, queues);
         assert_eq!(facts.sees.len(), 2);
         assert_eq!(counts(&facts), (1, 1, 0));
         // The same two after their election.
         let queues = queues.replace("\"leader\":null", "\"leader\":\"rabbit@qn3\"");
-        assert_eq!(counts(&told("rabbit@qn2", nodes, &queues)), (1, 0, 1));
+        assert_eq!(counts(&reported("rabbit@qn2", nodes, &queues)), (1, 0, 1));
     }
 
     #[test]
@@ -335,11 +335,11 @@ mod tests {
         // The isolated leader later on: `state` and `leader` still report that all is well.
         let nodes = r#"[{"name":"rabbit@qn1","running":true,"partitions":[]},{"name":"rabbit@qn2","running":false,"partitions":null},{"name":"rabbit@qn3","running":false,"partitions":null}]"#;
         let queues = r#"[{"name":"qq","type":"quorum","vhost":"/","state":"running","leader":"rabbit@qn1","members":["rabbit@qn1","rabbit@qn2","rabbit@qn3"],"online":["rabbit@qn1"],"messages":104}]"#;
-        let facts = told("rabbit@qn1", nodes, queues);
+        let facts = reported("rabbit@qn1", nodes, queues);
         assert_eq!((facts.sees.len(), counts(&facts)), (1, (1, 1, 0)));
         // The survivor after the other two were killed.
         let queues = r#"[{"name":"qq","type":"quorum","vhost":"/","state":null,"leader":null,"members":["rabbit@qn1","rabbit@qn2","rabbit@qn3"],"online":["rabbit@qn2"],"messages":null}]"#;
-        let facts = told(
+        let facts = reported(
             "rabbit@qn2",
             &nodes.replace("qn1", "qnx").replace("qn2", "qn1").replace("qnx", "qn2"),
             queues,
@@ -352,7 +352,7 @@ mod tests {
         // `node-is-quorum-critical` answers 503 here, although publishes are confirmed.
         let nodes = r#"[{"name":"rabbit@qn1","running":true,"partitions":[]},{"name":"rabbit@qn2","running":false,"partitions":null},{"name":"rabbit@qn3","running":true,"partitions":[]}]"#;
         let queues = r#"[{"name":"qq","type":"quorum","vhost":"/","state":"running","leader":"rabbit@qn1","members":["rabbit@qn1","rabbit@qn2","rabbit@qn3"],"online":["rabbit@qn1","rabbit@qn3"],"messages":6}]"#;
-        let facts = told("rabbit@qn1", nodes, queues);
+        let facts = reported("rabbit@qn1", nodes, queues);
         assert_eq!((facts.sees.len(), counts(&facts)), (2, (1, 0, 1)));
     }
 
@@ -365,13 +365,13 @@ mod tests {
             )
         };
         let nodes = r#"[{"name":"rabbit1@qn1","running":true},{"name":"rabbit2@qn2","running":true},{"name":"rabbit3@qn3","running":false}]"#;
-        let told = |leader: &str, online: &str| told("rabbit1@qn1", nodes, &queue(leader, online));
-        let alone = told("rabbit1@qn1", r#"["rabbit1@qn1"]"#);
+        let reported = |leader: &str, online: &str| reported("rabbit1@qn1", nodes, &queue(leader, online));
+        let alone = reported("rabbit1@qn1", r#"["rabbit1@qn1"]"#);
         assert_eq!((alone.sees.len(), counts(&alone)), (1, (1, 1, 0)));
         // One node of three hangs, which was the leader: the queue is lost until the others have elected a new one.
         let two = r#"["rabbit1@qn1","rabbit2@qn2"]"#;
-        assert_eq!(counts(&told("rabbit3@qn3", two)), (1, 1, 0));
-        assert_eq!(counts(&told("rabbit2@qn2", two)), (1, 0, 1));
+        assert_eq!(counts(&reported("rabbit3@qn3", two)), (1, 1, 0));
+        assert_eq!(counts(&reported("rabbit2@qn2", two)), (1, 0, 1));
     }
 
     /// Behaves like 4.0.5 while another node hangs, with shorter waits.
@@ -410,14 +410,14 @@ mod tests {
         let Ok(Facts::Peer(facts)) = asked(WAIT * 5 / 2).await else { panic!("no answer") };
         assert_eq!((facts.member.as_str(), facts.sees.len()), ("a", 1));
         let failure = asked(WAIT / 2).await.unwrap_err();
-        assert!(failure.words.ends_with("`interval: 15s` outlasts that"), "{failure}");
+        assert!(failure.words.ends_with("set `interval: 15s` to allow for that"), "{failure}");
     }
 
     #[test]
-    fn a_partition_that_was_is_complained_of() {
+    fn a_past_partition_is_reported() {
         let nodes = r#"[{"name":"rabbit@qn1","running":true,"partitions":["rabbit@qn2"]},{"name":"rabbit@qn2","running":true}]"#;
         assert_eq!(
-            told("rabbit@qn1", nodes, "[]").errors,
+            reported("rabbit@qn1", nodes, "[]").errors,
             ["rabbit@qn1 has seen a partition from rabbit@qn2"]
         );
     }
@@ -438,7 +438,7 @@ mod tests {
                 parts_lost_max: LostMax::Count(0),
                 ..RabbitmqOptions::default()
             };
-            told_of(&options, "a", "[]", &queues).shards.unwrap().names
+            reported_of(&options, "a", "[]", &queues).shards.unwrap().names
         };
         assert_eq!(lost(None, &[]), ["orders.eu", "shop/orders.us", "shop/mail"]);
         assert_eq!(lost(Some("shop"), &[]), ["shop/orders.us", "shop/mail"]);

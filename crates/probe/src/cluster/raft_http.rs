@@ -52,12 +52,12 @@ fn contains(answer: &Answer, text: &str) -> bool {
 }
 
 fn facts(api: &Api<'_>, options: &RaftHttpOptions, answer: &Answer) -> Result<RaftFacts, Failure> {
-    let told: Value = api.json(answer)?;
+    let reported: Value = api.json(answer)?;
     if options.expect.as_ref().is_some_and(|text| !contains(answer, text)) {
-        return Err(api.odd(answer));
+        return Err(api.invalid_response(answer));
     }
     let Pointers { cluster, member, leader, term, index, applied, learner, voter } = &options.pointers;
-    let at = |pointer: &Option<String>| pointer.as_ref().and_then(|pointer| told.pointer(pointer));
+    let at = |pointer: &Option<String>| pointer.as_ref().and_then(|pointer| reported.pointer(pointer));
     // A fact that is configured but missing from the answer makes the answer invalid. Only the leader may be
     // missing, because many systems mean "none" by that; but then something else must be present, or any JSON
     // of another service would pass for a member without a leader.
@@ -65,23 +65,23 @@ fn facts(api: &Api<'_>, options: &RaftHttpOptions, answer: &Answer) -> Result<Ra
     if named.into_iter().any(|pointer| pointer.is_some() && at(pointer).is_none())
         || (named.iter().all(|pointer| pointer.is_none())
             && options.expect.is_none()
-            && told.pointer(leader).is_none())
+            && reported.pointer(leader).is_none())
     {
-        return Err(api.odd(answer));
+        return Err(api.invalid_response(answer));
     }
     let number = |pointer| match at(pointer) {
         None => Ok(0),
-        Some(value) => whole(value).ok_or_else(|| api.odd(answer)),
+        Some(value) => whole(value).ok_or_else(|| api.invalid_response(answer)),
     };
     let flag = |pointer| match at(pointer) {
         None => Ok(None),
-        Some(value) => truth(value).map(Some).ok_or_else(|| api.odd(answer)),
+        Some(value) => truth(value).map(Some).ok_or_else(|| api.invalid_response(answer)),
     };
     let learns = flag(learner)?.unwrap_or(false) || flag(voter)? == Some(false);
     Ok(RaftFacts {
         cluster: at(cluster).map_or_else(String::new, name),
         member: at(member).map_or_else(String::new, name),
-        leader: told.pointer(leader).map(name).filter(|leader| !leader.is_empty() && leader != "0"),
+        leader: reported.pointer(leader).map(name).filter(|leader| !leader.is_empty() && leader != "0"),
         term: number(term)?,
         index: number(index)?,
         applied: number(applied)?,
@@ -119,7 +119,7 @@ fn truth(value: &Value) -> Option<bool> {
 /// Sends the configured request that needs a quorum.
 pub(super) async fn linearizable(net: &Net, options: &RaftHttpOptions, url: &Url) -> LinearizableResult {
     let Some(quorum) = &options.linearizable else {
-        return LinearizableResult::Unmeasured("no request that takes a quorum is configured".to_owned());
+        return LinearizableResult::Unmeasured("no request that needs a quorum is configured".to_owned());
     };
     let api = api(net, options, url);
     let mut contact = Contact::new(options.linearizable_timeout);
@@ -139,7 +139,9 @@ fn proof(api: &Api<'_>, quorum: &RaftHttpQuorum, answer: &Answer) -> Linearizabl
     }
     match quorum.expect.as_ref().is_none_or(|text| contains(answer, text)) {
         true => LinearizableResult::Passed,
-        false if answer.status == StatusCode::OK => LinearizableResult::Unmeasured(api.odd(answer).words),
+        false if answer.status == StatusCode::OK => {
+            LinearizableResult::Unmeasured(api.invalid_response(answer).words)
+        }
         false => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).words),
     }
 }
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_facts_from_where_it_is_told() {
+    fn reads_facts_at_the_configured_pointers() {
         let facts = read(&options(), 200, r#"{"id":"a","raft":{"leader":"b","term":"7"}}"#).unwrap();
         assert_eq!((facts.member.as_str(), facts.leader.as_deref(), facts.term), ("a", Some("b"), 7));
         let learns = r#"{"id":3,"raft":{"leader":4,"term":7,"learner":"True"}}"#;

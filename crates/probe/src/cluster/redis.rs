@@ -1,10 +1,10 @@
 //! Redis under Sentinels: each Sentinel reports on the master, and each server on itself.
 //!
 //! A Sentinel is asked for `CKQUORUM`, which counts the Sentinels that it reaches, and for `MASTER`. A
-//! Sentinel that is cut off goes on answering `get-master-addr-by-name`, `PING` and `num-other-sentinels` as
+//! Sentinel that is cut off keeps answering `get-master-addr-by-name`, `PING` and `num-other-sentinels` as
 //! if nothing were wrong, so these are not used.
 //!
-//! A server is asked for `INFO`. A master that is cut off goes on reporting `role:master` and accepts writes
+//! A server is asked for `INFO`. A master that is cut off keeps reporting `role:master` and accepts writes
 //! indefinitely; only the time since it last heard from its replicas reveals its state. `connected_slaves`
 //! and `state=online` do not: they stay after the replicas are gone.
 
@@ -39,7 +39,7 @@ pub(super) async fn status(
         let commands: [&[&str]; 2] = [&["SENTINEL", "CKQUORUM", name], &["SENTINEL", "MASTER", name]];
         let replies = ask(&mut contact, net, &login, &commands).await?;
         return sentinel_facts(&replies).map(Facts::Sentinel).map_err(|said| {
-            Failure::rubbish(format!("{address} is no Sentinel of `{name}`: it says {said}"))
+            Failure::rubbish(format!("{address} is not a Sentinel of `{name}`: it says {said}"))
         });
     }
     let replies = ask(&mut contact, net, &login, &[&["INFO"]]).await?;
@@ -81,7 +81,9 @@ fn sentinel_facts(replies: &[Reply]) -> Result<SentinelFacts, String> {
         words,
         master: format!("{}:{}", field("ip")?, field("port")?),
         run_id: field("runid")?.to_owned(),
-        epoch: field("config-epoch")?.parse().map_err(|_| "a config-epoch that is no number".to_owned())?,
+        epoch: field("config-epoch")?
+            .parse()
+            .map_err(|_| "a config-epoch that is not a number".to_owned())?,
         down: field("flags")?.split(',').any(|flag| matches!(flag, "s_down" | "o_down")),
     })
 }

@@ -30,11 +30,14 @@ pub(super) async fn status(
     let (user, password) = (options.login.user.as_deref(), options.login.password.as_ref());
     let login = Login { address, user, password, tls: tls.as_ref() };
     let commands: [&[&str]; 2] = [&["CLUSTER", "INFO"], &["CLUSTER", "NODES"]];
-    let odd = || Failure::rubbish(format!("{address} does not answer like a node of a Redis Cluster"));
+    let invalid_response =
+        || Failure::rubbish(format!("{address} does not answer like a node of a Redis Cluster"));
     match ask(&mut Contact::new(timeout), net, &login, &commands).await?.as_slice() {
-        [Reply::Text(info), Reply::Text(nodes)] => facts(info, nodes).map(Facts::Peer).ok_or_else(odd),
+        [Reply::Text(info), Reply::Text(nodes)] => {
+            facts(info, nodes).map(Facts::Peer).ok_or_else(invalid_response)
+        }
         [Reply::Error(words), _] => Err(Failure::rubbish(format!("{address} says: {words}"))),
-        _ => Err(odd()),
+        _ => Err(invalid_response()),
     }
 }
 
@@ -82,7 +85,7 @@ fn facts(info: &str, nodes: &str) -> Option<PeerFacts> {
     let (failed, working): (Vec<&Node<'_>>, Vec<&Node<'_>>) =
         masters().partition(|master| master.has("fail"));
     let covered: u64 = working.iter().map(|master| master.slots).sum();
-    // A cluster that was built without replicas is as well as it can be, and must not stay degraded.
+    // A cluster that was built without replicas must not be permanently degraded.
     let has_lost_a_node = nodes.iter().any(|node| node.has("fail"));
     let has_replica =
         |master: &Node<'_>| nodes.iter().any(|node| node.master == master.id && !node.has("fail"));

@@ -5,7 +5,7 @@
 //! after a majority of the voters has accepted it, so no node can name a leader that was never elected. The
 //! health of the shards is taken from the same copy.
 //!
-//! Not used, because they go on describing a cluster that is lost: `GET /`, `_cat/nodes?local`, searches, and
+//! Not used, because they keep describing a cluster that is lost: `GET /`, `_cat/nodes?local`, searches, and
 //! the counts in `_cluster/health` (an isolated leader reports green for half a minute; `status: red` means
 //! no leader as well as a single lost shard). Writing a document proves no quorum either: without a leader
 //! OpenSearch still accepts documents wherever a shard has its copies
@@ -136,8 +136,8 @@ pub(super) async fn linearizable(net: &Net, options: &SearchOptions, url: &Url) 
         SearchDialect::Opensearch => "cluster_manager",
     };
     // Shorter than our own timeout, so that the node can report why it gave up.
-    let patience = options.linearizable_timeout.as_millis() * 3 / 4;
-    let path = format!("/{index}/_mapping?{leader}_timeout={patience}ms&timeout={patience}ms");
+    let server_timeout = options.linearizable_timeout.as_millis() * 3 / 4;
+    let path = format!("/{index}/_mapping?{leader}_timeout={server_timeout}ms&timeout={server_timeout}ms");
     let mut contact = Contact::new(options.linearizable_timeout);
     let api = api(net, options, url);
     match api.put(&mut contact, &path, &body).await {
@@ -158,8 +158,8 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
             Err(failure) => LinearizableResult::Unmeasured(failure.words),
         };
     }
-    let Ok(Complaint { error }) = api.parse::<Complaint>(answer) else {
-        return LinearizableResult::Unmeasured(api.odd(answer).words);
+    let Ok(ErrorBody { error }) = api.parse::<ErrorBody>(answer) else {
+        return LinearizableResult::Unmeasured(api.invalid_response(answer).words);
     };
     let words = match &error.reason {
         Some(reason) => format!("{}: {reason}", error.kind),
@@ -198,14 +198,14 @@ struct State {
     version: u64,
     /// The id of the elected node; `null` while the node knows of none. The field is mandatory: a state
     /// without it does not mean that there is no leader.
-    #[serde(alias = "master_node", alias = "cluster_manager_node", deserialize_with = "said")]
+    #[serde(alias = "master_node", alias = "cluster_manager_node", deserialize_with = "required_option")]
     elected: Option<String>,
     #[serde(default)]
     blocks: Blocks,
     metadata: Metadata,
 }
 
-fn said<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+fn required_option<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Option::deserialize(deserializer)
 }
 
@@ -273,7 +273,7 @@ struct Acknowledged {
 }
 
 #[derive(Deserialize, Debug)]
-struct Complaint {
+struct ErrorBody {
     error: Reason,
 }
 
@@ -309,7 +309,7 @@ mod tests {
         with_api(|api| api.json(&answer(200, body)))
     }
 
-    fn told(options: &SearchOptions, state: &str, health: &str) -> RaftFacts {
+    fn reported(options: &SearchOptions, state: &str, health: &str) -> RaftFacts {
         let (own, state) = (read(OWN_OF_N0).unwrap(), read(state).unwrap());
         facts(options, own, state, read(health).unwrap()).unwrap()
     }
@@ -322,13 +322,13 @@ mod tests {
     #[test]
     fn reads_what_a_node_says() {
         // Captured from OpenSearch 2.19.1: three nodes, one index with a replica and one without.
-        let facts = told(&SearchOptions::default(), FOLLOWS, GREEN);
+        let facts = reported(&SearchOptions::default(), FOLLOWS, GREEN);
         assert_eq!((facts.member.as_str(), facts.term, facts.index), ("QoSU93pVSmabTc-PdHWubA", 1, 16));
         assert_eq!(facts.leader.as_deref(), Some("sMbbqa3ESry64raMrIE5DQ"));
         assert_eq!((facts.electorate.len(), facts.learner, counts(&facts)), (3, false, (4, 0, 0)));
         // From Elasticsearch 7.17.28, before the node has found the others.
         let fresh = r#"{"cluster_name":"t","cluster_uuid":"_na_","version":0,"master_node":null,"blocks":{"global":{"1":{"description":"state not recovered / initialized","retryable":true,"disable_state_persistence":true,"levels":["read","write","metadata_read","metadata_write"]},"2":{"description":"no master","retryable":true,"levels":["write","metadata_write"]}}},"metadata":{"cluster_coordination":{"term":0,"last_committed_config":[],"last_accepted_config":[],"voting_config_exclusions":[]}}}"#;
-        let facts = told(&SearchOptions::default(), fresh, r#"{"cluster_name":"t"}"#);
+        let facts = reported(&SearchOptions::default(), fresh, r#"{"cluster_name":"t"}"#);
         assert_eq!((facts.cluster.as_str(), facts.leader, facts.errors.len()), ("", None, 2));
     }
 
@@ -338,12 +338,12 @@ mod tests {
             let block = format!(
                 r#""version":16,"blocks":{{"global":{{"6":{{"description":"cluster read-only (api)","retryable":false,"levels":[{levels}]}}}}}}"#
             );
-            told(&SearchOptions::default(), &FOLLOWS.replace(r#""version":16"#, &block), GREEN)
+            reported(&SearchOptions::default(), &FOLLOWS.replace(r#""version":16"#, &block), GREEN)
         };
         let facts = blocked(r#""write","metadata_write""#);
         assert!(facts.refuses_writes && facts.errors == ["cluster read-only (api)"], "{facts:?}");
         assert!(!blocked(r#""metadata_write""#).refuses_writes);
-        assert!(!told(&SearchOptions::default(), FOLLOWS, GREEN).refuses_writes);
+        assert!(!reported(&SearchOptions::default(), FOLLOWS, GREEN).refuses_writes);
     }
 
     #[test]
@@ -351,7 +351,7 @@ mod tests {
         // The survivor after two nodes were killed: it reports every primary as active and accepts documents,
         // but there is no leader.
         let health = r#"{"status":"red","timed_out":false,"discovered_master":false,"discovered_cluster_manager":false,"indices":{"pointsman":{"number_of_replicas":0,"shards":{"0":{"primary_active":true,"active_shards":1}}},"orders":{"number_of_replicas":1,"shards":{"0":{"primary_active":true,"active_shards":1},"1":{"primary_active":true,"active_shards":1},"2":{"primary_active":true,"active_shards":2}}}}}"#;
-        let facts = told(&SearchOptions::default(), ALONE, health);
+        let facts = reported(&SearchOptions::default(), ALONE, health);
         assert_eq!(
             (facts.leader.as_deref(), facts.errors.as_slice()),
             (None, &["no cluster-manager".into()][..])
@@ -365,7 +365,7 @@ mod tests {
             let text = format!(
                 r#"{{"indices":{{"a":{{"number_of_replicas":{replicas},"shards":{{"0":{{"primary_active":{active},"active_shards":{copies}}}}}}}}}}}"#
             );
-            counts(&told(&SearchOptions::default(), FOLLOWS, &text))
+            counts(&reported(&SearchOptions::default(), FOLLOWS, &text))
         };
         assert_eq!(of(1, false, 0), (1, 1, 0));
         assert_eq!(of(2, false, 1), (1, 1, 0), "a copy that is no primary takes no writes");
@@ -378,7 +378,7 @@ mod tests {
     fn only_the_indices_that_are_asked_for() {
         let of = |patterns: &[&str]| {
             let indices = patterns.iter().map(|pattern| (*pattern).to_owned()).collect();
-            counts(&told(&SearchOptions { indices, ..SearchOptions::default() }, FOLLOWS, GREEN)).0
+            counts(&reported(&SearchOptions { indices, ..SearchOptions::default() }, FOLLOWS, GREEN)).0
         };
         assert_eq!((of(&["orders"]), of(&["o*"]), of(&["order"]), of(&["x", "p*"])), (3, 3, 0, 1));
     }
@@ -418,8 +418,11 @@ mod tests {
             )
         };
         assert_eq!(result(200, r#"{"acknowledged":true}"#), LinearizableResult::Passed);
-        for said in [r#"{"acknowledged":false}"#, "{}", "ok"] {
-            assert!(matches!(result(200, said), LinearizableResult::Unmeasured(_)), "{said}");
+        for required_option in [r#"{"acknowledged":false}"#, "{}", "ok"] {
+            assert!(
+                matches!(result(200, required_option), LinearizableResult::Unmeasured(_)),
+                "{required_option}"
+            );
         }
         for kind in ["master_not_discovered_exception", "cluster_manager_not_discovered_exception"] {
             assert!(matches!(result(503, &error(kind, "null")), LinearizableResult::NoQuorum(_)));

@@ -59,29 +59,29 @@ async fn data(api: &Api<'_>, contact: &mut Contact, errors: &mut Vec<String>) ->
     let answer = match api.get(contact, "/pd/api/v1/stores").await {
         Err(Failure { class: Class::Silent, words }) => {
             errors.push(words);
-            return Ok(Shards::untold("whether PD has a leader cannot be told"));
+            return Ok(Shards::untold("it is unknown whether PD has a leader"));
         }
         answer => answer?,
     };
     if answer.status == StatusCode::SERVICE_UNAVAILABLE {
         // Its etcd has a leader, but PD has none or has just lost it: there are no timestamps.
         errors.push(api.complaint(&answer, &excerpt(&answer)).words);
-        return Ok(Shards::count(Scope::Whole, [("all, for PD has no leader", Part::Lost)]));
+        return Ok(Shards::count(Scope::Whole, [("all, because PD has no leader", Part::Lost)]));
     }
     let stores: Stores = api.json(&answer)?;
     // Without `count` the request examines every region, as older versions always do.
     let total: Count = api.json(&api.get(contact, "/pd/api/v1/stats/region?count").await?)?;
-    let bears: Replication = api.json(&api.get(contact, "/pd/api/v1/config/replicate").await?)?;
-    let away = Away::of(&stores);
-    if !away.ids.is_empty() {
-        errors.push(format!("{} stores send no heartbeat", away.ids.len()));
+    let replication: Replication = api.json(&api.get(contact, "/pd/api/v1/config/replicate").await?)?;
+    let down = DownStores::of(&stores);
+    if !down.ids.is_empty() {
+        errors.push(format!("{} stores send no heartbeat", down.ids.len()));
     }
     let mut listed = BTreeMap::new();
-    if away.ids.len() > bears.losses() {
-        if away.ids.len() > STORES_MAX {
+    if down.ids.len() > replication.tolerated_losses() {
+        if down.ids.len() > STORES_MAX {
             errors.push(format!("lost regions are counted on {STORES_MAX} of them only"));
         }
-        for id in away.ids.iter().take(STORES_MAX) {
+        for id in down.ids.iter().take(STORES_MAX) {
             let path = format!("/pd/api/v1/regions/store/{id}");
             let answer = api.get(contact, &path).await?;
             if answer.cut {
@@ -94,7 +94,7 @@ async fn data(api: &Api<'_>, contact: &mut Contact, errors: &mut Vec<String>) ->
             listed.extend(regions.regions.into_iter().map(|region| (region.id, region)));
         }
     }
-    Ok(shards(total.count, &bears, &away, &listed))
+    Ok(shards(total.count, &replication, &down, &listed))
 }
 
 #[derive(Deserialize)]
@@ -125,7 +125,7 @@ struct Label {
 
 impl Meta {
     /// Whether this is a TiFlash store, whose replicas have no vote.
-    fn has_learners_alone(&self) -> bool {
+    fn has_only_learners(&self) -> bool {
         self.labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"))
     }
 }
@@ -149,7 +149,7 @@ struct Replication {
 
 impl Replication {
     /// Number of stores that every region can lose without losing its majority.
-    fn losses(&self) -> usize {
+    fn tolerated_losses(&self) -> usize {
         self.max_replicas.saturating_sub(1) / 2
     }
 }
@@ -174,30 +174,35 @@ struct Peer {
 }
 
 /// Stores that send no heartbeat.
-struct Away {
+struct DownStores {
     ids: BTreeSet<u64>,
     /// Number of replicas on these stores.
     replicas: u64,
 }
 
-impl Away {
+impl DownStores {
     fn of(stores: &Stores) -> Self {
-        let voting = || stores.stores.iter().filter(|store| !store.store.has_learners_alone());
-        let away = || voting().filter(|store| matches!(&*store.store.state_name, "Disconnected" | "Down"));
+        let voting = || stores.stores.iter().filter(|store| !store.store.has_only_learners());
+        let down = || voting().filter(|store| matches!(&*store.store.state_name, "Disconnected" | "Down"));
         Self {
-            ids: away().map(|store| store.store.id).collect(),
-            replicas: away().map(|store| store.status.region_count).sum(),
+            ids: down().map(|store| store.store.id).collect(),
+            replicas: down().map(|store| store.status.region_count).sum(),
         }
     }
 }
 
 /// Counts lost and critical regions. `listed`: the regions of the stores that are gone, if these are more than the
 /// replication can spare.
-fn shards(total: u64, bears: &Replication, away: &Away, listed: &BTreeMap<u64, Region>) -> Shards {
+fn shards(
+    total: u64,
+    replication: &Replication,
+    down: &DownStores,
+    listed: &BTreeMap<u64, Region>,
+) -> Shards {
     if listed.is_empty() {
         // Each region on these stores has lost one of the replicas that it can spare.
-        let critical = match !away.ids.is_empty() && away.ids.len() >= bears.losses() {
-            true => away.replicas.min(total),
+        let critical = match !down.ids.is_empty() && down.ids.len() >= replication.tolerated_losses() {
+            true => down.replicas.min(total),
             false => 0,
         };
         return Shards { scope: Scope::Whole, total, critical, ..Shards::default() };
@@ -205,7 +210,7 @@ fn shards(total: u64, bears: &Replication, away: &Away, listed: &BTreeMap<u64, R
     let parts = listed.values().map(|region| {
         let voters: Vec<_> = region.peers.iter().filter(|peer| !peer.is_learner).collect();
         let majority = voters.len() / 2 + 1;
-        let left = voters.iter().filter(|peer| !away.ids.contains(&peer.store_id)).count();
+        let left = voters.iter().filter(|peer| !down.ids.contains(&peer.store_id)).count();
         let part = match left {
             left if left < majority => Part::Lost,
             left if left == majority => Part::Critical,
@@ -252,11 +257,11 @@ mod tests {
     }
 
     fn counted(replicas: usize, states: &[(&str, u64)], regions: &[&[i64]]) -> (u64, u64, u64) {
-        let bears: Replication = serde_json::from_value(serde_json::json!({
+        let replication: Replication = serde_json::from_value(serde_json::json!({
             "max-replicas": replicas, "location-labels": "", "strictly-match-label": "false"}))
         .unwrap();
-        let away = Away::of(&stores(states));
-        let shards = shards(90, &bears, &away, &listed(regions));
+        let down = DownStores::of(&stores(states));
+        let shards = shards(90, &replication, &down, &listed(regions));
         (shards.total, shards.lost, shards.critical)
     }
 
@@ -277,8 +282,8 @@ mod tests {
         for store in &mut stores.stores[3..] {
             store.store.labels.push(Label { key: "engine".to_owned(), value: "tiflash".to_owned() });
         }
-        let away = Away::of(&stores);
-        assert_eq!((away.ids, away.replicas), (BTreeSet::from([3]), 70));
+        let down = DownStores::of(&stores);
+        assert_eq!((down.ids, down.replicas), (BTreeSet::from([3]), 70));
     }
 
     #[test]
@@ -295,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_is_none() {
+    fn rejects_invalid_lists() {
         assert!(serde_json::from_str::<Stores>(r#"{"error":"no leader"}"#).is_err());
         assert!(serde_json::from_str::<Count>("null").is_err());
         assert!(serde_json::from_str::<Replication>("{}").is_err());

@@ -63,15 +63,15 @@ fn api<'a>(net: &'a Net, access: &'a Access, base: &'a Url) -> Api<'a> {
 fn health(api: &Api<'_>, answer: &Answer) -> Result<Health, Failure> {
     match api.parse(answer) {
         Ok(health) if HEALTH_CODES.contains(&answer.status.as_u16()) => Ok(health),
-        _ if answer.status == StatusCode::OK => Err(api.odd(answer)),
+        _ if answer.status == StatusCode::OK => Err(api.invalid_response(answer)),
         _ => Err(api.complaint(answer, &excerpt(answer))),
     }
 }
 
-fn facts(health: Health, told: Leader) -> RaftFacts {
-    let active = told.is_self && !health.standby;
-    let named = Some(told.leader_address).filter(|address| !address.is_empty());
-    let leader = match (active, told.is_self) {
+fn facts(health: Health, reported: Leader) -> RaftFacts {
+    let active = reported.is_self && !health.standby;
+    let named = Some(reported.leader_address).filter(|address| !address.is_empty());
+    let leader = match (active, reported.is_self) {
         (true, _) => named.clone(),
         // The node is just becoming the active node, or ceasing to be it.
         (false, true) => None,
@@ -82,15 +82,15 @@ fn facts(health: Health, told: Leader) -> RaftFacts {
         errors.push("its heartbeats do not reach an active node".to_owned());
     }
     if health.replication_dr_mode == "secondary" {
-        errors.push("a DR secondary, which serves nobody".to_owned());
+        errors.push("a DR secondary, which serves no clients".to_owned());
     }
     RaftFacts {
         cluster: health.cluster_id,
         // A standby does not report its own name.
         member: if active { leader.clone().unwrap_or_default() } else { String::new() },
         leader,
-        index: told.raft_committed_index,
-        applied: told.raft_applied_index,
+        index: reported.raft_committed_index,
+        applied: reported.raft_applied_index,
         errors,
         ..RaftFacts::default()
     }
@@ -115,7 +115,7 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
     if answer.status == StatusCode::NO_CONTENT {
         return LinearizableResult::Passed;
     }
-    let Ok(Complaint { errors }) = api.parse::<Complaint>(answer) else {
+    let Ok(ErrorBody { errors }) = api.parse::<ErrorBody>(answer) else {
         return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).words);
     };
     let words = errors.join("; ");
@@ -181,7 +181,7 @@ struct Leader {
 }
 
 #[derive(Deserialize, Debug)]
-struct Complaint {
+struct ErrorBody {
     errors: Vec<String>,
 }
 
@@ -209,17 +209,17 @@ mod tests {
         of(&api(&net, &options.access, &"http://vault.example:8200".parse().unwrap()))
     }
 
-    fn told(code: u16, body: &str, leader: &str) -> RaftFacts {
+    fn reported(code: u16, body: &str, leader: &str) -> RaftFacts {
         let health = with_api(|api| health(api, &answer(code, body))).unwrap();
         health.out_of_the_group().unwrap_or_else(|| facts(health, serde_json::from_str(leader).unwrap()))
     }
 
     #[test]
     fn the_active_node_and_its_standbys() {
-        let active = told(200, ACTIVE, LEADS);
+        let active = reported(200, ACTIVE, LEADS);
         let name = Some("http://10.77.9.1:8200".to_owned());
         assert_eq!((&active.leader, Some(&active.member), active.index), (&name, name.as_ref(), 41));
-        let standby = told(429, STANDBY, FOLLOWS);
+        let standby = reported(429, STANDBY, FOLLOWS);
         assert_eq!((&standby.leader, standby.member.as_str(), standby.errors.len()), (&name, "", 0));
         assert_eq!(standby.cluster, "193f5f80-0349-26cb-994d-f673c2373fd8");
     }
@@ -228,35 +228,35 @@ mod tests {
     fn a_standby_that_names_a_dead_active_node_names_nobody() {
         // Both other nodes were killed 11 s ago; `/v1/sys/leader` still names the active one.
         let alone = STANDBY.replace("\"ha_connection_healthy\":true", "\"ha_connection_healthy\":false");
-        let facts = told(474, &alone, FOLLOWS);
+        let facts = reported(474, &alone, FOLLOWS);
         assert_eq!((facts.leader, facts.errors.len()), (None, 1));
         // A standby that was started since has never had a heartbeat, so the field is absent.
-        assert_eq!(told(429, &STANDBY.replace(HEALTHY, ""), FOLLOWS).leader, None);
+        assert_eq!(reported(429, &STANDBY.replace(HEALTHY, ""), FOLLOWS).leader, None);
         // It is also absent after the active node has stepped down, and then no active node is named.
-        assert_eq!(told(429, &STANDBY.replace(HEALTHY, ""), NOBODY).leader, None);
+        assert_eq!(reported(429, &STANDBY.replace(HEALTHY, ""), NOBODY).leader, None);
         // Before 1.19 there is no better information.
         let old = STANDBY.replace(HEALTHY, "").replace(",\"removed_from_cluster\":false", "");
-        assert!(told(429, &old, FOLLOWS).leader.is_some());
+        assert!(reported(429, &old, FOLLOWS).leader.is_some());
     }
 
     #[test]
     fn one_that_is_between_two_states_names_nobody() {
-        assert_eq!(told(429, STANDBY, LEADS).leader, None, "not yet active");
-        assert_eq!(told(200, ACTIVE, FOLLOWS).leader, None, "not active any more");
+        assert_eq!(reported(429, STANDBY, LEADS).leader, None, "not yet active");
+        assert_eq!(reported(200, ACTIVE, FOLLOWS).leader, None, "not active any more");
     }
 
     #[test]
     fn sealed_is_no_vote_and_removed_is_none_to_lose() {
         let sealed = r#"{"initialized":true,"sealed":true,"standby":true,"performance_standby":false,"replication_performance_mode":"unknown","replication_dr_mode":"unknown","server_time_utc":1795299954,"version":"1.21.0","enterprise":false,"echo_duration_ms":0,"clock_skew_ms":0,"replication_primary_canary_age_ms":0,"removed_from_cluster":false}"#;
-        let facts = told(503, sealed, "");
+        let facts = reported(503, sealed, "");
         assert_eq!((facts.leader, facts.learner, facts.errors[0].as_str()), (None, false, "sealed"));
         let new = sealed.replace("\"initialized\":true", "\"initialized\":false");
-        assert_eq!(told(501, &new, "").errors, ["not initialized"]);
+        assert_eq!(reported(501, &new, "").errors, ["not initialized"]);
         let removed = sealed.replace("\"removed_from_cluster\":false", "\"removed_from_cluster\":true");
-        assert!(told(530, &removed, "").learner);
+        assert!(reported(530, &removed, "").learner);
         let dr =
             STANDBY.replace("\"replication_dr_mode\":\"disabled\"", "\"replication_dr_mode\":\"secondary\"");
-        assert_eq!(told(472, &dr, FOLLOWS).errors, ["a DR secondary, which serves nobody"]);
+        assert_eq!(reported(472, &dr, FOLLOWS).errors, ["a DR secondary, which serves no clients"]);
     }
 
     #[test]

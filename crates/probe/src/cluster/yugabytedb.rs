@@ -6,7 +6,7 @@
 //! - `/api/v1/masters`: all masters with their roles. The master asks each of the others for its role, so a leader
 //!   that it cannot reach is missing from the answer; and the answer is delayed while one of them hangs.
 //!
-//! A leader that is cut off goes on calling itself `LEADER` in the second answer (nothing ends the role until it
+//! A leader that is cut off still calls itself `LEADER` in the second answer (nothing ends the role until it
 //! learns of a later term); without its lease it does not count as the leader. Neither answer contains a term.
 //!
 //! The leader is also asked for its tablets: `/api/v1/tablet-replication` lists those without a leader (after
@@ -56,20 +56,24 @@ pub(super) async fn status(
     };
     let masters: Masters = api.json(&api.get(contact, "/api/v1/masters").await?)?;
     let itself = authority(url).map(|place| place.to_string()).unwrap_or_default();
-    let mut facts = facts(&itself, leads, &masters)
-        .ok_or_else(|| Failure::rubbish(format!("{} lists no masters: is it one?", api.place())))?;
+    let mut facts = facts(&itself, leads, &masters).ok_or_else(|| {
+        Failure::rubbish(format!("{} lists no masters: is it a YugabyteDB master?", api.place()))
+    })?;
     if facts.leader.is_some() && leads {
         let lost: Replication = api.json(&api.get(contact, "/api/v1/tablet-replication").await?)?;
         let health: Health = api.json(&api.get(contact, "/api/v1/health-check").await?)?;
         let servers: Servers = api.json(&api.get(contact, "/api/v1/tablet-servers").await?)?;
         // Before 2.13 this list does not exist; then the replication factor of the cluster is used.
-        let wanting = api.get(contact, "/api/v1/tablet-under-replication").await?;
-        let mut wanting: Option<Wanting> = api.json(&wanting).ok();
-        if let Some(wanting) = wanting.as_mut().filter(|wanting| servers.len() > 1 && !wanting.is_empty()) {
+        let under_replicated = api.get(contact, "/api/v1/tablet-under-replication").await?;
+        let mut under_replicated: Option<UnderReplicated> = api.json(&under_replicated).ok();
+        if let Some(under_replicated) = under_replicated
+            .as_mut()
+            .filter(|under_replicated| servers.len() > 1 && !under_replicated.is_empty())
+        {
             let config: ClusterConfig = api.json(&api.get(contact, "/api/v1/cluster-config").await?)?;
-            wanting.retain_voters(&config);
+            under_replicated.retain_voters(&config);
         }
-        facts.shards = Some(shards(&lost, &health, wanting.as_ref(), &servers));
+        facts.shards = Some(shards(&lost, &health, under_replicated.as_ref(), &servers));
         if !health.dead_nodes.is_empty() {
             facts.errors.push(format!("{} tablet servers are dead", health.dead_nodes.len()));
         }
@@ -164,19 +168,19 @@ struct Health {
 
 /// Tablets with fewer replicas than their own table demands.
 #[derive(Deserialize)]
-struct Wanting {
-    underreplicated_tablets: Vec<WantingTablet>,
+struct UnderReplicated {
+    underreplicated_tablets: Vec<UnderReplicatedTablet>,
 }
 
 #[derive(Deserialize)]
-struct WantingTablet {
+struct UnderReplicatedTablet {
     tablet_uuid: String,
     /// Placements that lack replicas: that of the voters, or those of read replicas.
     #[serde(default)]
     underreplicated_placements: Vec<String>,
 }
 
-impl Wanting {
+impl UnderReplicated {
     fn is_empty(&self) -> bool {
         self.underreplicated_tablets.is_empty()
     }
@@ -218,12 +222,19 @@ struct Server {
     system_tablets_leaders: u64,
 }
 
-fn shards(lost: &Replication, health: &Health, wanting: Option<&Wanting>, servers: &Servers) -> Shards {
+fn shards(
+    lost: &Replication,
+    health: &Health,
+    under_replicated: Option<&UnderReplicated>,
+    servers: &Servers,
+) -> Shards {
     let mut parts: BTreeMap<&str, Part> = BTreeMap::new();
-    if wanting.is_none() || !health.dead_nodes.is_empty() {
+    if under_replicated.is_none() || !health.dead_nodes.is_empty() {
         parts.extend(health.under_replicated_tablets.iter().map(|tablet| (tablet.as_str(), Part::Critical)));
     }
-    for tablet in wanting.into_iter().flat_map(|wanting| &wanting.underreplicated_tablets) {
+    for tablet in
+        under_replicated.into_iter().flat_map(|under_replicated| &under_replicated.underreplicated_tablets)
+    {
         parts.insert(&tablet.tablet_uuid, Part::Critical);
     }
     for tablet in &lost.leaderless_tablets {
@@ -262,7 +273,7 @@ mod tests {
         serde_json::from_value(serde_json::json!({"masters": entries})).unwrap()
     }
 
-    fn told(itself: &str, leads: bool, roles: &[(u8, Option<&str>)]) -> (String, Option<String>, usize) {
+    fn reported(itself: &str, leads: bool, roles: &[(u8, Option<&str>)]) -> (String, Option<String>, usize) {
         let facts = facts(itself, leads, &masters(roles)).unwrap();
         (facts.member, facts.leader, facts.errors.len())
     }
@@ -272,28 +283,28 @@ mod tests {
     #[test]
     fn a_leader_and_its_followers_name_it_alike() {
         let leader = Some("yb-1.local:7000".to_owned());
-        assert_eq!(told("yb-1.local:7000", true, &WELL), ("yb-1.local:7000".into(), leader.clone(), 0));
-        assert_eq!(told("yb-2.local:7000", false, &WELL), ("yb-2.local:7000".into(), leader.clone(), 0));
+        assert_eq!(reported("yb-1.local:7000", true, &WELL), ("yb-1.local:7000".into(), leader.clone(), 0));
+        assert_eq!(reported("yb-2.local:7000", false, &WELL), ("yb-2.local:7000".into(), leader.clone(), 0));
         // The configuration has an address that the masters do not use.
-        assert_eq!(told("10.0.0.1:7000", true, &WELL), ("yb-1.local:7000".into(), leader.clone(), 0));
-        assert_eq!(told("10.0.0.2:7000", false, &WELL), ("10.0.0.2:7000".into(), leader, 0));
+        assert_eq!(reported("10.0.0.1:7000", true, &WELL), ("yb-1.local:7000".into(), leader.clone(), 0));
+        assert_eq!(reported("10.0.0.2:7000", false, &WELL), ("10.0.0.2:7000".into(), leader, 0));
     }
 
     #[test]
     fn a_leader_without_a_lease_leads_nobody() {
         // A leader that is cut off still calls itself the leader, and cannot reach the others.
         let alone = [(1, Some("LEADER")), (2, None), (3, None)];
-        assert_eq!(told("yb-1.local:7000", false, &alone), ("yb-1.local:7000".into(), None, 1));
+        assert_eq!(reported("yb-1.local:7000", false, &alone), ("yb-1.local:7000".into(), None, 1));
         // The others have elected a new leader, and the old one is back and has not noticed yet.
         let both = [(1, Some("LEADER")), (2, Some("LEADER")), (3, Some("FOLLOWER"))];
-        assert_eq!(told("yb-3.local:7000", false, &both), ("yb-3.local:7000".into(), None, 1));
-        assert_eq!(told("yb-2.local:7000", true, &both).1.as_deref(), Some("yb-2.local:7000"));
+        assert_eq!(reported("yb-3.local:7000", false, &both), ("yb-3.local:7000".into(), None, 1));
+        assert_eq!(reported("yb-2.local:7000", true, &both).1.as_deref(), Some("yb-2.local:7000"));
     }
 
     #[test]
     fn without_a_leader() {
         let alone = [(1, None), (2, Some("FOLLOWER")), (3, None)];
-        assert_eq!(told("yb-2.local:7000", false, &alone), ("yb-2.local:7000".into(), None, 0));
+        assert_eq!(reported("yb-2.local:7000", false, &alone), ("yb-2.local:7000".into(), None, 0));
         assert!(facts("x", false, &masters(&[])).is_none());
         let learner = facts("yb-3.local:7000", false, &masters(&[(1, Some("LEADER")), (3, Some("LEARNER"))]));
         assert!(learner.unwrap().learner);
@@ -326,16 +337,16 @@ mod tests {
 
         // `a` and `b` belong to a table that demands fewer replicas than the cluster's factor, `c` to one that
         // demands more.
-        let mut wanting: Wanting = serde_json::from_str(
+        let mut under_replicated: UnderReplicated = serde_json::from_str(
             r#"{"underreplicated_tablets":[{"table_uuid":"t","tablet_uuid":"c","underreplicated_placements":["live"]},
                                            {"table_uuid":"t","tablet_uuid":"d","underreplicated_placements":["reads"]}]}"#,
         )
         .unwrap();
         let config = r#"{"version":3,"replication_info":{"live_replicas":{"num_replicas":3,"placement_uuid":"live"},
                          "read_replicas":[{"num_replicas":1,"placement_uuid":"reads"}]},"cluster_uuid":"u"}"#;
-        wanting.retain_voters(&serde_json::from_str(config).unwrap());
+        under_replicated.retain_voters(&serde_json::from_str(config).unwrap());
         let mut health = health(&["a", "b"]);
-        let critical = |health: &Health| shards(&none, health, Some(&wanting), &servers).names;
+        let critical = |health: &Health| shards(&none, health, Some(&under_replicated), &servers).names;
         assert_eq!(critical(&health), ["c"]);
         // Then a server dies, which only `health-check` reports.
         health.dead_nodes.push("yb-2".to_owned());

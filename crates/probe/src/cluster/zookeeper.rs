@@ -56,7 +56,7 @@ async fn open<'a>(
 
 /// The facts in the answer to `srvr` of the server at `place`.
 fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
-    let odd = || {
+    let invalid_response = || {
         let excerpt: String = answer.chars().filter(|c| !c.is_control()).take(80).collect();
         Failure::rubbish(format!("{place} does not answer like ZooKeeper: {excerpt}"))
     };
@@ -71,16 +71,17 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
         )));
     }
     if !answer.starts_with("Zookeeper version:") {
-        return Err(odd());
+        return Err(invalid_response());
     }
     let value = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
-    let zxid = value("Zxid: 0x").and_then(|zxid| u64::from_str_radix(zxid, 16).ok()).ok_or_else(odd)?;
+    let zxid =
+        value("Zxid: 0x").and_then(|zxid| u64::from_str_radix(zxid, 16).ok()).ok_or_else(invalid_response)?;
     // Followers and observers do not report which server they follow.
-    let leader = match value("Mode:").ok_or_else(odd)? {
+    let leader = match value("Mode:").ok_or_else(invalid_response)? {
         "leader" | "standalone" => Some(member.clone()),
         "follower" | "observer" => Some(String::new()),
         "read-only" => None,
-        _ => return Err(odd()),
+        _ => return Err(invalid_response()),
     };
     Ok(RaftFacts {
         member,
@@ -98,7 +99,7 @@ pub(super) async fn linearizable(net: &Net, options: &ZooKeeperOptions, to: &Hos
     let mut contact = Contact::new(options.linearizable_timeout);
     match session(&mut contact, net, options, to).await {
         Ok(true) => LinearizableResult::Passed,
-        Ok(false) => LinearizableResult::Unmeasured(format!("{to} opens no session for us")),
+        Ok(false) => LinearizableResult::Unmeasured(format!("{to} refuses to open a session")),
         Err(failure) => unanswered(failure, &contact),
     }
 }
@@ -176,10 +177,10 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_elsewhere_is_told_here() {
+    fn only_srvr_reveals_a_server_without_a_quorum() {
         let lost = read("This ZooKeeper instance is not currently serving requests\n").unwrap();
         assert_eq!((lost.leader, lost.errors.len()), (None, 1));
-        // With read-only mode enabled an isolated server goes on serving, and its `ruok` reports no error.
+        // With read-only mode enabled an isolated server keeps serving, and its `ruok` reports no error.
         let read_only = "Zookeeper version: 3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 UTC\n\
              READ-ONLY mode; serving only read-only clients\nLatency min/avg/max: 0/0.0/0\n\
              Received: 276\nSent: 206\nConnections: 1\nOutstanding: 0\nZxid: 0x100000028\n\

@@ -5,16 +5,16 @@
 //! always fires (a watchdog) and is routed here like the others.
 //!
 //! ```text
-//!   a matching alert fires, heard within `patience` ───────────────► fail
+//!   a matching alert fires, sent within `alert_ttl` ───────────────► fail
 //!   it fired, and was neither repeated nor resolved ───────────────► unknown: silenced, or its end was lost
-//!   no notification at all within `patience` ──────────────────────► unknown
+//!   no notification at all within `alert_ttl` ─────────────────────► unknown
 //!   alerts were cut off or refused that may have matched ──────────► unknown, for a `round`
 //!   notifications arrive, but not yet for a `round` without a gap ─► unknown: until all firing alerts are repeated
 //!   else ──────────────────────────────────────────────────────────► pass
 //! ```
 //! Alertmanager checks only once per `group_interval` whether a repetition is due, so a firing alert is repeated within
-//! `repeat_interval` plus `group_interval`. A `round` also allows for one delivery that is late, and `patience` for one
-//! more that is lost.
+//! `repeat_interval` plus `group_interval`. A `round` also allows for one delivery that is late, and `alert_ttl` for
+//! one more that is lost.
 //!
 //! The latest status of an alert counts. A resend changes nothing, and an outdated status from a late delivery is
 //! corrected by the next notification.
@@ -27,8 +27,8 @@ use pointsman_config::{Alertmanager, LabelMatcher};
 use pointsman_health::Finding;
 use serde::Deserialize;
 
-use super::refused::{Refusals, show};
-use super::word::plain;
+use super::push::single_line;
+use super::refused::{Refusals, show_age};
 
 /// Supported version of the message (Alertmanager, "Configuration", `<webhook_config>`).
 const VERSION: &str = "4";
@@ -78,7 +78,9 @@ impl Notification {
             .map_err(|why| format!("not a notification of Alertmanager's webhook: {why}"))?;
         match read.version.as_str() {
             VERSION => Ok(read),
-            other => Err(format!("version {} of Alertmanager's webhook, wanted {VERSION}", plain(other))),
+            other => {
+                Err(format!("version {} of Alertmanager's webhook, wanted {VERSION}", single_line(other)))
+            }
         }
     }
 }
@@ -122,7 +124,7 @@ fn round(rule: &Alertmanager) -> Duration {
 }
 
 /// How long the last status of an alert counts without a repetition.
-fn patience(rule: &Alertmanager) -> Duration {
+fn alert_ttl(rule: &Alertmanager) -> Duration {
     round(rule) + rule.repeat_interval + rule.group_interval
 }
 
@@ -131,15 +133,15 @@ impl Alerts {
     pub(super) fn take(
         &mut self,
         rule: &Alertmanager,
-        told: Notification,
+        notification: Notification,
         wanted: impl Fn(&Labels) -> bool,
         now: Mono,
     ) {
-        let patience = patience(rule);
-        let heard = self.heard.filter(|heard| now.since(heard.at) <= patience);
+        let alert_ttl = alert_ttl(rule);
+        let heard = self.heard.filter(|heard| now.since(heard.at) <= alert_ttl);
         self.refused.forget();
         self.heard = Some(Heard { at: now, steady: heard.map_or(now, |heard| heard.steady) });
-        for Alert { status, labels, annotations } in told.alerts {
+        for Alert { status, labels, annotations } in notification.alerts {
             match status {
                 Status::Resolved => drop(self.firing.remove(&labels)),
                 Status::Firing if !wanted(&labels) => {}
@@ -147,16 +149,20 @@ impl Alerts {
                     self.miss(format!("more than {FIRING_MAX} matching alerts fire"), now);
                 }
                 Status::Firing => {
-                    let summary = annotations.get("summary").map(|text| plain(text)).unwrap_or_default();
+                    let summary =
+                        annotations.get("summary").map(|text| single_line(text)).unwrap_or_default();
                     self.firing.insert(labels, Firing { at: now, summary });
                 }
             }
         }
         self.cut.retain(|_, cut| now.since(cut.at) <= round(rule));
-        match told.truncated_alerts {
-            0 => drop(self.cut.remove(&told.group_key)),
-            count if self.cut.len() < CUT_MAX || self.cut.contains_key(&told.group_key) => {
-                self.cut.insert(told.group_key, Cut { at: now, count, labels: told.group_labels });
+        match notification.truncated_alerts {
+            0 => drop(self.cut.remove(&notification.group_key)),
+            count if self.cut.len() < CUT_MAX || self.cut.contains_key(&notification.group_key) => {
+                self.cut.insert(
+                    notification.group_key,
+                    Cut { at: now, count, labels: notification.group_labels },
+                );
             }
             _ => self.miss("alerts of many groups were cut off (`max_alerts`)".to_owned(), now),
         }
@@ -186,36 +192,36 @@ impl Alerts {
         since: Mono,
         now: Mono,
     ) -> Finding {
-        let (round, patience) = (round(rule), patience(rule));
-        let stands = |at: Mono| now.since(at) <= patience;
+        let (round, alert_ttl) = (round(rule), alert_ttl(rule));
+        let stands = |at: Mono| now.since(at) <= alert_ttl;
         let is_recent = |at: Mono| now.since(at) <= round;
         let matches = |labels: &Labels| matchers.iter().all(|matcher| matcher.holds(labels));
         let mut firing: Vec<_> = self.firing.iter().filter(|(labels, _)| matches(labels)).collect();
-        // Latest first: an alert that was not repeated in time tells less.
+        // Latest first: an alert that was not repeated in time is weaker evidence.
         firing.sort_by_key(|(_, firing)| std::cmp::Reverse(firing.at));
         let fresh = firing.iter().filter(|(_, firing)| stands(firing.at)).count();
         if let Some((labels, first)) = firing.first().filter(|_| fresh > 0) {
             let more = if fresh > 1 { format!(" (and {} more)", fresh - 1) } else { String::new() };
-            return Finding::Fail(format!("{} fires{}{more}", shown(labels), first.words()));
+            return Finding::Fail(format!("{} fires{}{more}", shown(labels), first.describe()));
         }
         let Some(heard) = self.heard else {
-            let waited = show(now.since(since));
+            let waited = show_age(now.since(since));
             return Finding::Unknown(format!(
-                "Alertmanager `{name}` has sent nothing yet, for {waited}; only an alert that always fires shows that it is there{}",
-                self.refused.words(now)
+                "Alertmanager `{name}` has sent nothing yet, for {waited}; route an always-firing alert (a watchdog) here to show that it is alive{}",
+                self.refused.describe(now)
             ));
         };
         if !stands(heard.at) {
-            let (silent, patience) = (show(now.since(heard.at)), show_span(patience));
+            let (silent, alert_ttl) = (show_age(now.since(heard.at)), show_span(alert_ttl));
             let fired =
                 firing.first().map_or(String::new(), |(labels, _)| format!("; {} fired then", shown(labels)));
             return Finding::Unknown(format!(
-                "Alertmanager `{name}` has sent nothing for {silent} (wanted within {patience}){fired}{}",
-                self.refused.words(now)
+                "Alertmanager `{name}` has sent nothing for {silent} (wanted within {alert_ttl}){fired}{}",
+                self.refused.describe(now)
             ));
         }
         if let Some((labels, lapsed)) = firing.first() {
-            let silent = show(now.since(lapsed.at));
+            let silent = show_age(now.since(lapsed.at));
             return Finding::Unknown(format!(
                 "{} fired, and was neither repeated nor resolved for {silent}: it is silenced, or its end was lost",
                 shown(labels)
@@ -238,18 +244,18 @@ impl Alerts {
         }
         let listened = now.since(since.max(heard.steady));
         if listened < round {
-            let (listened, round) = (show(listened), show_span(round));
+            let (listened, round) = (show_age(listened), show_span(round));
             return Finding::Unknown(format!(
                 "Alertmanager `{name}` has reported no such alert in {listened}; one that fired before is repeated within {round}"
             ));
         }
-        let ago = show(now.since(heard.at));
+        let ago = show_age(now.since(heard.at));
         Finding::Pass(format!("no such alert fires (Alertmanager `{name}` was heard {ago} ago)"))
     }
 }
 
 impl Firing {
-    fn words(&self) -> String {
+    fn describe(&self) -> String {
         if self.summary.is_empty() { String::new() } else { format!(": {}", self.summary) }
     }
 }
@@ -259,10 +265,11 @@ fn shown(labels: &Labels) -> String {
     /// Labels that are shown.
     const LABELS_MAX: usize = 6;
     match labels.get("alertname") {
-        Some(name) => format!("`{}`", plain(name)),
+        Some(name) => format!("`{}`", single_line(name)),
         None => {
             let labels = labels.iter().take(LABELS_MAX);
-            let labels: Vec<_> = labels.map(|(name, value)| format!("{name}={}", plain(value))).collect();
+            let labels: Vec<_> =
+                labels.map(|(name, value)| format!("{name}={}", single_line(value))).collect();
             format!("{{{}}}", labels.join(", "))
         }
     }
@@ -316,11 +323,11 @@ mod tests {
     }
 
     impl Told {
-        fn tell(&mut self, second: u64, alerts: &[&str]) {
-            self.tell_cut(second, alerts, 0, "g");
+        fn notify(&mut self, second: u64, alerts: &[&str]) {
+            self.notify_truncated(second, alerts, 0, "g");
         }
 
-        fn tell_cut(&mut self, second: u64, alerts: &[&str], truncated: u64, group: &str) {
+        fn notify_truncated(&mut self, second: u64, alerts: &[&str], truncated: u64, group: &str) {
             let matchers = [down()];
             let wanted = |labels: &Labels| matchers.iter().all(|matcher| matcher.holds(labels));
             self.alerts.take(&rule(), message(alerts, truncated, group), wanted, at(second));
@@ -338,66 +345,70 @@ mod tests {
 
     #[test]
     fn firing_fails_and_resolved_passes() {
-        let mut told = Told { alerts: Alerts::default() };
-        assert!(told.level(5).starts_with("unknown: Alertmanager `prod` has sent nothing yet, for 5s"));
+        let mut fixture = Told { alerts: Alerts::default() };
+        assert!(fixture.level(5).starts_with("unknown: Alertmanager `prod` has sent nothing yet, for 5s"));
         // The alert may have fired before we started; it would be repeated within 80 s.
-        told.tell(10, &["Watchdog!"]);
+        fixture.notify(10, &["Watchdog!"]);
         assert!(
-            told.level(30).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
+            fixture.level(30).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
             "{}",
-            told.level(30)
+            fixture.level(30)
         );
-        told.tell(70, &["Watchdog!"]);
-        assert!(told.level(89).starts_with("unknown: Alertmanager `prod` has reported no such alert"));
-        assert_eq!(told.level(91), "pass: no such alert fires (Alertmanager `prod` was heard 21s ago)");
-        told.tell(92, &["Down!"]);
-        assert_eq!(told.level(92), "fail: `Down` fires: it is so");
+        fixture.notify(70, &["Watchdog!"]);
+        assert!(fixture.level(89).starts_with("unknown: Alertmanager `prod` has reported no such alert"));
+        assert_eq!(fixture.level(91), "pass: no such alert fires (Alertmanager `prod` was heard 21s ago)");
+        fixture.notify(92, &["Down!"]);
+        assert_eq!(fixture.level(92), "fail: `Down` fires: it is so");
         // A resend changes nothing.
-        told.tell(95, &["Down!"]);
-        assert_eq!(told.level(96), "fail: `Down` fires: it is so");
-        told.tell(100, &["Down", "Other!"]);
-        assert!(told.level(101).starts_with("pass: "), "{}", told.level(101));
-        told.tell(102, &["Down"]);
-        assert!(told.level(103).starts_with("pass: "));
+        fixture.notify(95, &["Down!"]);
+        assert_eq!(fixture.level(96), "fail: `Down` fires: it is so");
+        fixture.notify(100, &["Down", "Other!"]);
+        assert!(fixture.level(101).starts_with("pass: "), "{}", fixture.level(101));
+        fixture.notify(102, &["Down"]);
+        assert!(fixture.level(103).starts_with("pass: "));
     }
 
     #[test]
     fn at_the_start_a_firing_alert_counts_at_once_and_a_resolved_one_does_not() {
-        let mut told = Told { alerts: Alerts::default() };
-        told.tell(1, &["Down!"]);
-        assert!(told.level(1).starts_with("fail: "));
-        told.tell(2, &["Down"]);
+        let mut fixture = Told { alerts: Alerts::default() };
+        fixture.notify(1, &["Down!"]);
+        assert!(fixture.level(1).starts_with("fail: "));
+        fixture.notify(2, &["Down"]);
         assert!(
-            told.level(3).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
+            fixture.level(3).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
             "another one may: {}",
-            told.level(3)
+            fixture.level(3)
         );
     }
 
     #[test]
     fn silence_is_unknown_and_so_is_what_is_neither_repeated_nor_resolved() {
-        let mut told = Told { alerts: Alerts::default() };
-        told.tell(0, &["Watchdog!", "Down!"]);
-        assert!(told.level(150).starts_with("fail: "));
+        let mut fixture = Told { alerts: Alerts::default() };
+        fixture.notify(0, &["Watchdog!", "Down!"]);
+        assert!(fixture.level(150).starts_with("fail: "));
         assert!(
-            told.level(151).contains("sent nothing for 2m31s (wanted within 2m30s); `Down` fired then"),
+            fixture.level(151).contains("sent nothing for 2m31s (wanted within 2m30s); `Down` fired then"),
             "{}",
-            told.level(151)
+            fixture.level(151)
         );
-        told.tell(152, &["Watchdog!"]);
-        assert!(told.level(153).contains("neither repeated nor resolved for 2m33s"), "{}", told.level(153));
-        for second in [200, 260, 320] {
-            told.tell(second, &["Watchdog!"]);
-        }
-        assert!(told.level(330).starts_with("unknown: `Down` fired"), "time heals nothing here");
-        told.tell(331, &["Down"]);
-        assert!(told.level(332).starts_with("pass: "), "{}", told.level(332));
-        // After a gap, alerts that began during it are not known yet.
-        told.tell(500, &["Watchdog!"]);
+        fixture.notify(152, &["Watchdog!"]);
         assert!(
-            told.level(501).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
+            fixture.level(153).contains("neither repeated nor resolved for 2m33s"),
             "{}",
-            told.level(501)
+            fixture.level(153)
+        );
+        for second in [200, 260, 320] {
+            fixture.notify(second, &["Watchdog!"]);
+        }
+        assert!(fixture.level(330).starts_with("unknown: `Down` fired"), "time heals nothing here");
+        fixture.notify(331, &["Down"]);
+        assert!(fixture.level(332).starts_with("pass: "), "{}", fixture.level(332));
+        // After a gap, alerts that began during it are not known yet.
+        fixture.notify(500, &["Watchdog!"]);
+        assert!(
+            fixture.level(501).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
+            "{}",
+            fixture.level(501)
         );
     }
 
@@ -405,38 +416,42 @@ mod tests {
     #[test]
     fn one_delivery_may_be_lost_and_the_next_one_late() {
         for (alerts, level) in [(&["Watchdog!"][..], "pass: "), (&["Watchdog!", "Down!"], "fail: ")] {
-            let mut told = Told { alerts: Alerts::default() };
-            [0, 70, 140].into_iter().for_each(|second| told.tell(second, alerts));
+            let mut fixture = Told { alerts: Alerts::default() };
+            [0, 70, 140].into_iter().for_each(|second| fixture.notify(second, alerts));
             // The delivery at second 210 is lost, and that of second 280 comes ten seconds late.
-            assert!((140..=290).all(|second| told.level(second).starts_with(level)));
-            told.tell(290, alerts);
-            assert!((290..=440).all(|second| told.level(second).starts_with(level)));
-            assert!(told.level(441).starts_with("unknown: "), "{}", told.level(441));
+            assert!((140..=290).all(|second| fixture.level(second).starts_with(level)));
+            fixture.notify(290, alerts);
+            assert!((290..=440).all(|second| fixture.level(second).starts_with(level)));
+            assert!(fixture.level(441).starts_with("unknown: "), "{}", fixture.level(441));
         }
     }
 
     #[test]
     fn what_was_cut_off_or_missed_may_have_matched() {
-        let mut told = Told { alerts: Alerts::default() };
+        let mut fixture = Told { alerts: Alerts::default() };
         for second in [0, 60, 120] {
-            told.tell(second, &["Watchdog!"]);
+            fixture.notify(second, &["Watchdog!"]);
         }
-        assert!(told.level(121).starts_with("pass: "));
-        told.tell_cut(122, &["Other!"], 3, "Other");
-        assert!(told.level(122).starts_with("pass: "), "none of that group can be ours");
-        told.tell_cut(123, &["Down"], 3, "Down");
-        assert!(told.level(123).contains("3 alerts of a group `Down` were cut off"), "{}", told.level(123));
-        told.tell_cut(124, &["Down"], 0, "Down");
-        assert!(told.level(124).starts_with("pass: "));
-        told.alerts.miss("the body is too large".to_owned(), at(125));
-        assert!(told.level(126).contains("could not be processed: the body is too large"));
-        told.tell(180, &["Watchdog!"]);
-        assert!(told.level(206).starts_with("pass: "), "{}", told.level(206));
+        assert!(fixture.level(121).starts_with("pass: "));
+        fixture.notify_truncated(122, &["Other!"], 3, "Other");
+        assert!(fixture.level(122).starts_with("pass: "), "none of that group can be ours");
+        fixture.notify_truncated(123, &["Down"], 3, "Down");
+        assert!(
+            fixture.level(123).contains("3 alerts of a group `Down` were cut off"),
+            "{}",
+            fixture.level(123)
+        );
+        fixture.notify_truncated(124, &["Down"], 0, "Down");
+        assert!(fixture.level(124).starts_with("pass: "));
+        fixture.alerts.miss("the body is too large".to_owned(), at(125));
+        assert!(fixture.level(126).contains("could not be processed: the body is too large"));
+        fixture.notify(180, &["Watchdog!"]);
+        assert!(fixture.level(206).starts_with("pass: "), "{}", fixture.level(206));
     }
 
     #[test]
-    fn only_so_many_alerts_are_kept() {
-        let mut told = Told { alerts: Alerts::default() };
+    fn the_number_of_alerts_is_limited() {
+        let mut fixture = Told { alerts: Alerts::default() };
         let mut message = message(&[], 0, "g");
         let alert = |n: usize, status| Alert {
             status,
@@ -446,12 +461,16 @@ mod tests {
             annotations: Labels::new(),
         };
         message.alerts = (0..=FIRING_MAX).map(|n| alert(n, Status::Firing)).collect();
-        told.alerts.take(&rule(), message.clone(), |_| true, at(0));
-        assert!(told.level(1).ends_with(&format!("(and {} more)", FIRING_MAX - 1)), "{}", told.level(1));
+        fixture.alerts.take(&rule(), message.clone(), |_| true, at(0));
+        assert!(
+            fixture.level(1).ends_with(&format!("(and {} more)", FIRING_MAX - 1)),
+            "{}",
+            fixture.level(1)
+        );
         message.alerts = (0..=FIRING_MAX).map(|n| alert(n, Status::Resolved)).collect();
-        told.alerts.take(&rule(), message, |_| true, at(60));
-        assert!(told.level(80).contains("more than 2000 matching alerts"), "{}", told.level(80));
-        assert!(told.alerts.firing.is_empty());
+        fixture.alerts.take(&rule(), message, |_| true, at(60));
+        assert!(fixture.level(80).contains("more than 2000 matching alerts"), "{}", fixture.level(80));
+        assert!(fixture.alerts.firing.is_empty());
     }
 
     #[test]

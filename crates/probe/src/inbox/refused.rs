@@ -1,4 +1,4 @@
-//! Counts refused messages, so that an operator who looks into a silence finds the reason.
+//! Counts refused messages, so that a check's status can show why reports are missing.
 
 use std::time::Duration;
 
@@ -33,10 +33,10 @@ impl Refusals {
     }
 
     /// Formats them as "; 3 refused since, the last 2s ago: …"; empty if there were none.
-    pub(super) fn words(&self, now: Mono) -> String {
+    pub(super) fn describe(&self, now: Mono) -> String {
         match &self.0 {
             Some(Refused { times, at, words }) => {
-                format!("; {times} refused since, the last {} ago: {words}", show(now.since(*at)))
+                format!("; {times} refused since, the last {} ago: {words}", show_age(now.since(*at)))
             }
             None => String::new(),
         }
@@ -44,6 +44,6 @@ impl Refusals {
 }
 
 /// Formats a duration in whole seconds, which is enough for ages.
-pub(super) fn show(span: Duration) -> String {
+pub(super) fn show_age(span: Duration) -> String {
     show_span(Duration::from_secs(span.as_secs()))
 }

@@ -1,4 +1,4 @@
-//! One target that reports by itself, and its last report.
+//! One `push` target and its last report.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use pointsman_base::{CheckId, Mono, RegionId, show_span};
 use pointsman_config::{PushCheck, Silence};
 use pointsman_health::Finding;
 
-use super::refused::{Refusals, show};
-use super::word::Said;
+use super::push::Said;
+use super::refused::{Refusals, show_age};
 
 /// Minimum time between two reports of one target.
 pub(super) const GAP_MIN: Duration = Duration::from_millis(100);
@@ -31,13 +31,13 @@ pub(super) struct Memory {
     newest: Option<Newest>,
     /// The greatest sequence number that was accepted.
     sequence: Option<u64>,
-    overtaken: Option<Overtaken>,
+    outdated_run: Option<OutdatedRun>,
     pub(super) refused: Refusals,
 }
 
 impl Memory {
     pub(super) fn new(now: Mono) -> Self {
-        Self { since: now, newest: None, sequence: None, overtaken: None, refused: Refusals::default() }
+        Self { since: now, newest: None, sequence: None, outdated_run: None, refused: Refusals::default() }
     }
 
     /// When the newest report arrived.
@@ -53,13 +53,13 @@ struct Newest {
     words: String,
 }
 
-/// A run of reports that were refused as old since the last accepted one, each with a greater sequence number
+/// A run of reports that were refused as outdated since the last accepted one, each with a greater sequence number
 /// than the one before.
 ///
-/// Late or repeated deliveries make no long run. If a run lasts for a whole ttl while nothing newer arrives,
-/// the reporter has restarted its count: its clock was ahead and has been corrected, or its counter was lost.
+/// Late or repeated deliveries do not form a long run. If a run lasts for a whole ttl while nothing newer arrives,
+/// the reporter has restarted its sequence: its clock was ahead and has been corrected, or its counter was lost.
 #[derive(Clone, Copy, Debug)]
-struct Overtaken {
+struct OutdatedRun {
     since: Mono,
     at: Mono,
     sequence: Option<u64>,
@@ -67,9 +67,9 @@ struct Overtaken {
 
 /// Whether a reporter has a valid report.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Stand {
+pub(super) enum Validity {
     /// Its last report is valid, or the first one after the start may still come.
-    Stands,
+    Valid,
     /// It has no valid report.
     Silent {
         words: String,
@@ -89,7 +89,7 @@ impl Reporter {
         // Once a reporter has sent sequence numbers, a report without one may be an old one.
         if let Some(newest) = self.known.sequence
             && said.sequence.is_none_or(|sequence| sequence <= newest)
-            && !self.counts_anew(said.sequence, now)
+            && !self.has_restarted_sequence(said.sequence, now)
         {
             return Err(Refusal::Replayed { newest, ttl: self.rule.ttl });
         }
@@ -100,11 +100,11 @@ impl Reporter {
     }
 
     /// Whether a report that looks old comes from a reporter that has restarted its count (see
-    /// [`Overtaken`]).
-    fn counts_anew(&mut self, sequence: Option<u64>, now: Mono) -> bool {
-        let goes_on = |row: &Overtaken| sequence > row.sequence && now.since(row.at) <= self.rule.ttl;
-        let since = self.known.overtaken.filter(goes_on).map_or(now, |row| row.since);
-        self.known.overtaken = Some(Overtaken { since, at: now, sequence });
+    /// [`OutdatedRun`]).
+    fn has_restarted_sequence(&mut self, sequence: Option<u64>, now: Mono) -> bool {
+        let continues = |row: &OutdatedRun| sequence > row.sequence && now.since(row.at) <= self.rule.ttl;
+        let since = self.known.outdated_run.filter(continues).map_or(now, |row| row.since);
+        self.known.outdated_run = Some(OutdatedRun { since, at: now, sequence });
         now.since(since) > self.rule.ttl
     }
 
@@ -113,32 +113,32 @@ impl Reporter {
         let finding = said.finding();
         self.known.newest = Some(Newest { at: now, words: finding.words().to_owned() });
         self.known.sequence = said.sequence.or(self.known.sequence);
-        self.known.overtaken = None;
+        self.known.outdated_run = None;
         self.known.refused.forget();
         finding
     }
 
     /// Whether the reporter has a valid report. `awake`: since when this process has run without a break.
-    pub(super) fn stand(&self, awake: Mono, now: Mono) -> Stand {
+    pub(super) fn validity(&self, awake: Mono, now: Mono) -> Validity {
         let heard = self.known.newest.as_ref().map_or(self.known.since, |newest| newest.at);
         let silent = now.since(heard);
         // After the start the first report may still come, unless reports have already been refused.
         let is_refused = self.known.newest.is_none() && !self.known.refused.is_empty();
         let is_over = now.since(heard.max(awake)) > self.rule.ttl;
         if !is_over && !is_refused {
-            return Stand::Stands;
+            return Validity::Valid;
         }
-        let (silent, ttl) = (show(silent), show_span(self.rule.ttl));
+        let (silent, ttl) = (show_age(silent), show_span(self.rule.ttl));
         let mut words = match &self.known.newest {
             Some(newest) => {
-                format!("no report for {silent} (one stands for {ttl}); the last one {}", newest.words)
+                format!("no report for {silent} (a report is valid for {ttl}); the last one {}", newest.words)
             }
-            None => format!("no report yet, {silent} after the start (one stands for {ttl})"),
+            None => format!("no report yet, {silent} after the start (a report is valid for {ttl})"),
         };
-        words.push_str(&self.known.refused.words(now));
+        words.push_str(&self.known.refused.describe(now));
         // The reporter is alive and presents the right token: whatever is wrong, it is not silent.
-        let speaks = self.known.overtaken.is_some_and(|row| now.since(row.at) <= self.rule.ttl);
-        Stand::Silent { words, fails: is_over && !speaks && self.rule.silence == Silence::Fail }
+        let is_reporting = self.known.outdated_run.is_some_and(|row| now.since(row.at) <= self.rule.ttl);
+        Validity::Silent { words, fails: is_over && !is_reporting && self.rule.silence == Silence::Fail }
     }
 }
 
@@ -149,15 +149,13 @@ pub enum Refusal {
     #[error("no check expects reports under that name")]
     Unexpected,
     /// The daemon is stopping, or hands over to another process.
-    #[error(
-        "this daemon accepts nothing more: it is stopping, or handing over to a new process; send it again"
-    )]
+    #[error("this daemon is stopping, or handing over to a new process; send the request again")]
     Closed,
     /// Reports arrive faster than they are processed.
     #[error("the daemon is too busy; send it again")]
     Busy,
     /// The previous report arrived less than `GAP_MIN` ago.
-    #[error("the report before came less than {}ms ago; send it again in a moment", GAP_MIN.as_millis())]
+    #[error("the previous report came less than {}ms ago; send it again in a moment", GAP_MIN.as_millis())]
     TooSoon,
     /// The report is older than one that was accepted, or the same again.
     #[error(

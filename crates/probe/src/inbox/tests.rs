@@ -52,8 +52,8 @@ impl Bench {
         }
     }
 
-    fn look(&self, check: u32, now: f64) -> Option<String> {
-        let sample = self.inbox.look(CheckId(check), at(now))?;
+    fn poll(&self, check: u32, now: f64) -> Option<String> {
+        let sample = self.inbox.current_sample(CheckId(check), at(now))?;
         assert!(!sample.heard, "nothing was heard: others must vouch for it");
         Some(format!("{}: {}", sample.finding.word(), sample.finding.words()))
     }
@@ -68,59 +68,59 @@ const PASS: &str = r#"{"status":"pass"}"#;
 #[test]
 fn a_report_is_a_sample_and_stands_for_its_ttl() {
     let mut bench = Bench::open("10s");
-    assert_eq!(bench.look(1, 9.9), None, "it may still come");
+    assert_eq!(bench.poll(1, 9.9), None, "it may still come");
     assert_eq!(
-        bench.look(1, 11.0).unwrap(),
-        "unknown: no report yet, 11s after the start (one stands for 10s)"
+        bench.poll(1, 11.0).unwrap(),
+        "unknown: no report yet, 11s after the start (a report is valid for 10s)"
     );
     bench.say("b", r#"{"status":"fail","reason":"full"}"#, 12.0).unwrap();
     assert_eq!(bench.heard().unwrap(), "1 says fail: full");
     assert_eq!(bench.heard(), None, "once");
-    assert_eq!(bench.look(1, 22.0), None, "nothing to add while it stands");
+    assert_eq!(bench.poll(1, 22.0), None, "nothing to add while it stands");
     assert_eq!(
-        bench.look(1, 23.5).unwrap(),
-        "unknown: no report for 11s (one stands for 10s); the last one says fail: full"
+        bench.poll(1, 23.5).unwrap(),
+        "unknown: no report for 11s (a report is valid for 10s); the last one says fail: full"
     );
     bench.inbox.refused("b", "the token is not this one's", at(24.0));
     bench.inbox.refused("b", "the token is not this one's", at(25.0));
     assert!(
         bench
-            .look(1, 27.0)
+            .poll(1, 27.0)
             .unwrap()
             .ends_with("; 2 refused since, the last 2s ago: the token is not this one's")
     );
     bench.say("b", PASS, 28.0).unwrap();
-    assert_eq!(bench.look(1, 30.0), None);
+    assert_eq!(bench.poll(1, 30.0), None);
 }
 
 #[test]
-fn what_is_refused_before_the_first_report_is_told_at_once() {
+fn a_refusal_before_the_first_report_is_shown_at_once() {
     let bench = Bench::open("10s");
-    assert_eq!(bench.look(0, 1.0), None);
+    assert_eq!(bench.poll(0, 1.0), None);
     bench.inbox.refused("a", "wrong token", at(1.0));
-    let told = "unknown: no report yet, 2s after the start (one stands for 10s); 1 refused since, the last 1s ago: wrong token";
-    assert_eq!(bench.look(0, 2.0).unwrap(), told, "no failure before the ttl is over");
-    assert!(bench.look(0, 11.0).unwrap().starts_with("fail: "));
+    let told = "unknown: no report yet, 2s after the start (a report is valid for 10s); 1 refused since, the last 1s ago: wrong token";
+    assert_eq!(bench.poll(0, 2.0).unwrap(), told, "no failure before the ttl is over");
+    assert!(bench.poll(0, 11.0).unwrap().starts_with("fail: "));
 }
 
 #[test]
 fn silence_fails_where_that_is_said_and_reports_from_elsewhere_still_arrive() {
     let bench = Bench::open("10s");
     assert!(
-        bench.look(0, 11.0).unwrap().starts_with("fail: no report yet"),
+        bench.poll(0, 11.0).unwrap().starts_with("fail: no report yet"),
         "there is nothing to compare with"
     );
     bench.say("a", PASS, 20.0).unwrap();
     bench.say("b", PASS, 25.0).unwrap();
-    assert!(bench.look(0, 31.0).unwrap().starts_with("fail: no report for 11s"), "b was heard meanwhile");
-    let cut_off = bench.look(0, 40.0).unwrap();
+    assert!(bench.poll(0, 31.0).unwrap().starts_with("fail: no report for 11s"), "b was heard meanwhile");
+    let cut_off = bench.poll(0, 40.0).unwrap();
     assert!(
         cut_off.starts_with("unknown: ") && cut_off.ends_with("our own listener may be cut off"),
         "{cut_off}"
     );
     bench.say("b", PASS, 41.0).unwrap();
-    assert!(bench.look(0, 42.0).unwrap().starts_with("fail: "));
-    let sample = bench.inbox.look(CheckId(0), at(42.0)).unwrap();
+    assert!(bench.poll(0, 42.0).unwrap().starts_with("fail: "));
+    let sample = bench.inbox.current_sample(CheckId(0), at(42.0)).unwrap();
     assert_eq!(sample.took, SECOND * 10, "others must have answered for as long");
 }
 
@@ -150,7 +150,7 @@ fn what_is_old_or_too_much_is_refused() {
 }
 
 #[test]
-fn who_counts_anew_is_not_silent_and_is_heard_again() {
+fn a_restarted_sequence_is_accepted_after_one_ttl() {
     let bench = Bench::open("6s");
     let say = |sequence: u64, now: f64| {
         let told = bench.say("a", &format!(r#"{{"status":"pass","sequence":{sequence}}}"#), now);
@@ -165,23 +165,23 @@ fn who_counts_anew_is_not_silent_and_is_heard_again() {
     for second in 1..=7 {
         assert!(!say(second, second as f64), "{second}");
     }
-    let told = bench.look(0, 7.5).unwrap();
+    let told = bench.poll(0, 7.5).unwrap();
     assert!(told.starts_with("unknown: no report for 7s") && told.contains("grown for 6s"), "{told}");
     assert!(say(8, 8.0));
-    assert_eq!(bench.look(0, 13.0), None);
-    assert!(bench.look(0, 14.5).unwrap().starts_with("fail: "), "nobody speaks any more");
+    assert_eq!(bench.poll(0, 13.0), None);
+    assert!(bench.poll(0, 14.5).unwrap().starts_with("fail: "), "nobody speaks any more");
 
-    // Repeated or reordered reports never count as a restarted sequence, however long they go on …
+    // Repeated or reordered reports never count as a restarted sequence, however long they continue …
     assert!(say(100, 20.0));
     for second in 21..60 {
         assert!(!say(50 + second % 3, second as f64), "{second}");
     }
-    assert!(bench.look(0, 59.5).unwrap().starts_with("unknown: "));
+    assert!(bench.poll(0, 59.5).unwrap().starts_with("unknown: "));
     // … nor do a few with long pauses between them.
     for (sequence, second) in [(60, 70.0), (61, 77.0), (62, 84.0)] {
         assert!(!say(sequence, second), "{sequence}");
     }
-    assert!(bench.look(0, 91.0).unwrap().starts_with("fail: "));
+    assert!(bench.poll(0, 91.0).unwrap().starts_with("fail: "));
 }
 
 #[test]
@@ -189,16 +189,16 @@ fn silence_is_counted_only_while_we_listen() {
     let bench = Bench::open("6s");
     bench.say("a", PASS, 0.0).unwrap();
     bench.inbox.wake(at(9.0));
-    assert_eq!(bench.look(0, 9.0), None, "it could not report");
-    assert_eq!(bench.look(0, 14.9), None);
-    assert!(bench.look(0, 15.1).unwrap().starts_with("fail: no report for 15s"));
+    assert_eq!(bench.poll(0, 9.0), None, "it could not report");
+    assert_eq!(bench.poll(0, 14.9), None);
+    assert!(bench.poll(0, 15.1).unwrap().starts_with("fail: no report for 15s"));
 }
 
 #[test]
-fn another_configuration_goes_on_from_what_was_reported() {
+fn reports_survive_a_reload() {
     let bench = Bench::open("10s");
     bench.say("b", PASS, 0.0).unwrap();
     bench.inbox.open(&config("20s"), &bench.sender, at(5.0));
-    assert_eq!(bench.look(1, 19.0), None);
-    assert!(bench.look(1, 21.0).unwrap().contains("no report for 21s (one stands for 20s)"));
+    assert_eq!(bench.poll(1, 19.0), None);
+    assert!(bench.poll(1, 21.0).unwrap().contains("no report for 21s (a report is valid for 20s)"));
 }

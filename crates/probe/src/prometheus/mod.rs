@@ -1,8 +1,8 @@
 //! Queries a Prometheus server for the value of an expression and compares it with a bound.
 //!
 //! `POST /api/v1/query` (Prometheus, "HTTP API", instant queries). The server is not the target: if it cannot
-//! answer, the check is unknown, never failed. An empty result is not a failure by itself either: a target that
-//! was removed, a renamed rule and a typing mistake look the same, so the operator configures what it means.
+//! answer, the check is unknown, never failed. An empty result is not necessarily a failure either: a target that
+//! was removed, a renamed rule and a typo look the same, so the operator configures what it means.
 
 mod freshness;
 mod selectors;
@@ -20,7 +20,7 @@ use pointsman_io::{Clock, Contact, Net, TrustFiles};
 use serde::Deserialize;
 
 use self::freshness::outdated;
-use super::cluster::shown;
+use super::cluster::credential_header;
 
 /// Bytes of an answer that are read.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -62,7 +62,7 @@ async fn ask(
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
     if let Some(credential) = &check.access.credential {
-        let (name, value) = shown(credential, contact).await.map_err(|failure| failure.words)?;
+        let (name, value) = credential_header(credential, contact).await.map_err(|failure| failure.words)?;
         debug_assert_eq!(name, AUTHORIZATION);
         headers.insert(name, value);
     }
@@ -130,7 +130,7 @@ impl Found {
         let old = match old {
             Ok(old) => old.series,
             Err(why) => {
-                self.note += &format!("; how old its samples are cannot be asked: {why}");
+                self.note += &format!("; cannot query the age of its samples: {why}");
                 return Ok(self);
             }
         };
@@ -160,7 +160,7 @@ fn read(answer: &Answer, check: &PrometheusCheck, now: f64) -> Result<Found, Str
             (true, _) => format!("more than {BODY_BYTES_MAX} bytes of series: aggregate in the query"),
             (_, StatusCode::OK) => "the answer is not Prometheus's".to_owned(),
             (_, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-                format!("status {status}: Prometheus refuses the credential, or wants one")
+                format!("status {status}: Prometheus refuses the credential, or requires one")
             }
             _ => format!("status {status}, which is not Prometheus's answer"),
         })?;
@@ -379,10 +379,7 @@ mod tests {
         assert!(said(&[], old(all)).starts_with(none));
         assert_eq!(said(&[], old("")), "fail: the query has no result");
         let refused = said(&["0.9"], Err("no such function".to_owned()));
-        assert_eq!(
-            refused,
-            "fail: 0.9 is above 0.5; how old its samples are cannot be asked: no such function"
-        );
+        assert_eq!(refused, "fail: 0.9 is above 0.5; cannot query the age of its samples: no such function");
     }
 
     #[test]

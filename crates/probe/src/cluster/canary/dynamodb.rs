@@ -22,7 +22,7 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::result::{fresh, outcome};
+use super::result::{check_freshness, outcome};
 
 /// The answer is one small item.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -58,16 +58,16 @@ async fn write_and_read(
     let place = authority(url).map_or_else(|| url.to_string(), |place| place.to_string());
     let written = call(net, options, url, contact, "PutItem", &put.to_string()).await?;
     if written.status != StatusCode::OK {
-        return refusal(&place, &written, "the write");
+        return judge_error(&place, &written, "the write");
     }
     let get = json!({ "TableName": options.table, "Key": key, "ConsistentRead": true });
     let read = call(net, options, url, contact, "GetItem", &get.to_string()).await?;
     if read.status != StatusCode::OK {
-        return refusal(&place, &read, "the consistent read");
+        return judge_error(&place, &read, "the consistent read");
     }
     let read: Result<Got, _> = serde_json::from_slice(&read.body);
     let at = read.ok().and_then(|got| got.item?.at.n.parse().ok());
-    Ok(fresh(&place, now, at, contact.budget() / 2))
+    Ok(check_freshness(&place, now, at, contact.budget() / 2))
 }
 
 async fn call(
@@ -128,18 +128,18 @@ async fn call(
 /// An error: `{"__type":"com.amazonaws.dynamodb.v20120810#ThrottlingException","message":"…"}`
 #[derive(Deserialize, Debug, Default)]
 #[serde(default)]
-struct Trouble {
+struct ApiError {
     #[serde(rename = "__type")]
     kind: String,
     #[serde(alias = "Message")]
     message: String,
 }
 
-fn refusal(place: &str, answer: &Answer, what: &str) -> Result<CanaryFacts, Failure> {
-    let trouble: Trouble = serde_json::from_slice(&answer.body).unwrap_or_default();
-    let kind = trouble.kind.rsplit('#').next().unwrap_or_default();
+fn judge_error(place: &str, answer: &Answer, what: &str) -> Result<CanaryFacts, Failure> {
+    let error: ApiError = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let kind = error.kind.rsplit('#').next().unwrap_or_default();
     let status = answer.status.as_u16();
-    let words = format!("{place} refuses {what} with {status} {kind}: {}", trouble.message);
+    let words = format!("{place} refuses {what} with {status} {kind}: {}", error.message);
     match kind {
         // DynamoDB limits our requests, or another site wrote at the same moment.
         "ProvisionedThroughputExceededException"
@@ -194,7 +194,7 @@ mod tests {
             body: body.into(),
             cut: false,
         };
-        refusal("ddb", &answer, "the write").map_err(|failure| failure.class)
+        judge_error("ddb", &answer, "the write").map_err(|failure| failure.class)
     }
 
     /// According to AWS's documentation of errors ("Error handling with DynamoDB").

@@ -12,7 +12,7 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::result::{fresh, outcome};
+use super::result::{check_freshness, outcome};
 use crate::cluster::etcd::gateway::{api, complaint, gateway_error};
 use crate::cluster::etcd::user;
 
@@ -55,7 +55,7 @@ async fn write_and_read(
         let answer = user::post(&api, canary.options.user.as_ref(), contact, path, &body).await?;
         if answer.status != StatusCode::OK {
             return match gateway_error(&answer) {
-                Some(error) if error.for_want_of_a_quorum() || error.for_want_of_space() => {
+                Some(error) if error.is_no_quorum() || error.is_out_of_space() => {
                     Ok(CanaryFacts::Failed(format!("{} refuses {what}: {}", api.place(), error.message)))
                 }
                 _ => Err(complaint(&api, &answer)),
@@ -64,7 +64,7 @@ async fn write_and_read(
         let range: Range = api.parse(&answer)?;
         read = range.kvs.first().and_then(|pair| plain(&pair.value)?.parse().ok());
     }
-    Ok(fresh(&api.place(), now, read, contact.budget() / 2))
+    Ok(check_freshness(&api.place(), now, read, contact.budget() / 2))
 }
 
 fn plain(base64: &str) -> Option<String> {

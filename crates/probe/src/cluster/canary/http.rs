@@ -12,7 +12,7 @@ use pointsman_io::http::Answer;
 use pointsman_io::{Clock, Contact, Failure, Net};
 use reqwest::Url;
 
-use super::result::{fresh, outcome};
+use super::result::{check_freshness, outcome};
 use crate::cluster::api::{Api, excerpt};
 
 /// The answer is the value that was sent, perhaps with some JSON around it.
@@ -50,7 +50,7 @@ async fn write_and_read(
     };
     let written = api.send(contact, method, url, body).await?;
     if !written.status.is_success() {
-        return refusal(&api, &written, "the write");
+        return judge_error(&api, &written, "the write");
     }
     let mut from = url.clone();
     if let Some(query) = &options.read_query {
@@ -58,13 +58,13 @@ async fn write_and_read(
     }
     let read = api.send(contact, Method::GET, &from, String::new()).await?;
     if read.status != StatusCode::OK {
-        return refusal(&api, &read, "the read");
+        return judge_error(&api, &read, "the read");
     }
     Ok(compare(&api.place(), now, &String::from_utf8_lossy(&read.body)))
 }
 
 /// Judges a status that is no success. A server error is a definite answer: the store could not do it.
-fn refusal(api: &Api<'_>, answer: &Answer, what: &str) -> Result<CanaryFacts, Failure> {
+fn judge_error(api: &Api<'_>, answer: &Answer, what: &str) -> Result<CanaryFacts, Failure> {
     match answer.status.is_server_error() {
         true => Ok(CanaryFacts::Failed(format!(
             "{} refuses {what} with {}: {}",
@@ -81,7 +81,7 @@ fn compare(place: &str, written: i64, read: &str) -> CanaryFacts {
         .split(MARK)
         .nth(1)
         .map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default().parse::<i64>());
-    fresh(place, written, digits.and_then(Result::ok), CLOCKS_DIFFER_MAX)
+    check_freshness(place, written, digits.and_then(Result::ok), CLOCKS_DIFFER_MAX)
 }
 
 #[cfg(test)]
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(failed("pointsman-1700000041000"), "Passed");
         assert_eq!(
             failed("pointsman-1700000000000"),
-            "kv confirms a write, but a read returns what was written 100s before"
+            "kv confirms a write, but a read returns a value that is 100s older"
         );
         for nothing in ["", "[]", "pointsman-", "pointsman-x", "1700000100000"] {
             assert_eq!(failed(nothing), "kv confirms a write, but a read does not return it", "{nothing}");

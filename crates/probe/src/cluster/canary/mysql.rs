@@ -11,7 +11,7 @@ use pointsman_config::{HostPort, MysqlCanary};
 use pointsman_io::mysql::{MysqlFailure, quoted};
 use pointsman_io::{Clock, Contact, Failure, Net};
 
-use super::result::{fresh, outcome};
+use super::result::{check_freshness, outcome};
 use crate::cluster::mysql_session::open;
 
 /// Writes the value and reads it back.
@@ -36,9 +36,9 @@ async fn write_and_read(
     let (table, site) = (&canary.row.table, quoted(&canary.row.site));
     let now = Clock.now().wall.as_millisecond();
     // These settings take whole seconds, and at least one.
-    let patience = (contact.deadline().left().as_secs() * 3 / 4).max(1);
+    let server_timeout = (contact.deadline().left().as_secs() * 3 / 4).max(1);
     let settings = format!(
-        "SET SESSION autocommit = 1, innodb_lock_wait_timeout = {patience}, lock_wait_timeout = {patience}"
+        "SET SESSION autocommit = 1, innodb_lock_wait_timeout = {server_timeout}, lock_wait_timeout = {server_timeout}"
     );
     let upsert = format!(
         "INSERT INTO {table} (site, written_at_ms) VALUES ({site}, {now}) \
@@ -46,22 +46,22 @@ async fn write_and_read(
     );
     for statement in [settings, upsert] {
         if let Err(failed) = session.query(contact, &statement).await {
-            return refusal(failed, "the write");
+            return judge_error(failed, "the write");
         }
     }
     // The key is unique: there is one row at most.
     let select = format!("SELECT written_at_ms FROM {table} WHERE site = {site} LIMIT 1");
     let rows = match session.query(contact, &select).await {
         Ok(rows) => rows,
-        Err(failed) => return refusal(failed, "the read"),
+        Err(failed) => return judge_error(failed, "the read"),
     };
     let read = rows.first().and_then(|row| row.first()?.as_ref()?.parse().ok());
-    Ok(fresh(&address.to_string(), now, read, contact.budget() / 2))
+    Ok(check_freshness(&address.to_string(), now, read, contact.budget() / 2))
 }
 
 /// Judges an error of the server (MySQL, "Server Error Message Reference"; TiDB, "Error Codes and
 /// Troubleshooting").
-fn refusal(failed: MysqlFailure, what: &str) -> Result<CanaryFacts, Failure> {
+fn judge_error(failed: MysqlFailure, what: &str) -> Result<CanaryFacts, Failure> {
     let words = format!("{what} fails: {}", failed.failure.words);
     match failed.code {
         // Read-only by setting of the server, of the transaction, or of InnoDB.
@@ -92,7 +92,7 @@ mod tests {
     fn codes_tell_read_only_from_lost_from_unknown() {
         let refused = |code| {
             let failed = MysqlFailure { failure: Failure::rubbish("db says: m"), code: Some(code) };
-            refusal(failed, "the write").map_err(|failure| failure.class)
+            judge_error(failed, "the write").map_err(|failure| failure.class)
         };
         let words = || "the write fails: db says: m".to_owned();
         for code in [1290, 1792, 1836] {
@@ -104,7 +104,7 @@ mod tests {
         for code in [1213, 9003, 9004, 9007, 8028] {
             assert_eq!(refused(code), Err(Class::Denied), "{code}");
         }
-        // The table or a column is missing: a mistake in the configuration.
+        // The table or a column is missing: a configuration error.
         assert_eq!(refused(1146), Err(Class::Rubbish));
         assert_eq!(refused(1054), Err(Class::Rubbish));
     }

@@ -14,7 +14,7 @@ use pointsman_config::{DatabaseTarget, PostgresCanary};
 use pointsman_io::postgres::{Login, Session, SqlFailure};
 use pointsman_io::{Clock, Contact, Failure, Net};
 
-use super::result::{fresh, outcome};
+use super::result::{check_freshness, outcome};
 
 /// Writes the value and reads it back.
 pub(in crate::cluster) async fn status(
@@ -49,23 +49,23 @@ async fn write_and_read(
     let (table, site) = (&canary.row.table, text(&canary.row.site));
     let now = Clock.now().wall.as_millisecond();
     // Shorter than our own deadline, so that the server gives up first and reports why.
-    let patience = contact.deadline().left().as_millis() * 3 / 4;
+    let server_timeout = contact.deadline().left().as_millis() * 3 / 4;
     let upsert = format!(
-        "BEGIN; SET LOCAL lock_timeout = {patience}; SET LOCAL statement_timeout = {patience}; \
+        "BEGIN; SET LOCAL lock_timeout = {server_timeout}; SET LOCAL statement_timeout = {server_timeout}; \
          INSERT INTO {table} (site, written_at_ms) VALUES ({site}, {now}) \
          ON CONFLICT (site) DO UPDATE SET written_at_ms = excluded.written_at_ms; COMMIT"
     );
     if let Err(failed) = session.simple(&upsert, contact.deadline()).await {
-        return refusal(failed, "the write");
+        return judge_error(failed, "the write");
     }
     // The key is unique: there is one row at most.
     let select = format!("SELECT written_at_ms FROM {table} WHERE site = {site}");
     let rows = match session.simple(&select, contact.deadline()).await {
         Ok(rows) => rows,
-        Err(failed) => return refusal(failed, "the read"),
+        Err(failed) => return judge_error(failed, "the read"),
     };
     let read = rows.first().and_then(|row| row.try_get(0).ok()??.parse().ok());
-    Ok(fresh(&target.address.to_string(), now, read, contact.budget() / 2))
+    Ok(check_freshness(&target.address.to_string(), now, read, contact.budget() / 2))
 }
 
 /// Quotes a string literal.
@@ -74,7 +74,7 @@ fn text(plain: &str) -> String {
 }
 
 /// Judges an error of the server (PostgreSQL, appendix A).
-fn refusal(failed: SqlFailure, what: &str) -> Result<CanaryFacts, Failure> {
+fn judge_error(failed: SqlFailure, what: &str) -> Result<CanaryFacts, Failure> {
     let words = format!("{what} fails: {}", failed.failure.words);
     match failed.state.as_ref().map(|state| state.code()) {
         // A standby, or a server whose transactions are read-only by default.
@@ -102,7 +102,7 @@ mod tests {
         let refused = |code: &str| {
             let failure = Failure::rubbish("db says: m");
             let failed = SqlFailure { failure, state: Some(SqlState::from_code(code)), routine: None };
-            refusal(failed, "the write").map_err(|failure| failure.class)
+            judge_error(failed, "the write").map_err(|failure| failure.class)
         };
         let words = || "the write fails: db says: m".to_owned();
         assert_eq!(refused("25006"), Ok(CanaryFacts::ReadOnly(words())));
@@ -112,7 +112,7 @@ mod tests {
         for code in ["40001", "40P01"] {
             assert_eq!(refused(code), Err(Class::Denied), "{code}");
         }
-        // The table, a column or the unique key is missing: a mistake in the configuration.
+        // The table, a column or the unique key is missing: a configuration error.
         for code in ["42P01", "42P10", "42703"] {
             assert_eq!(refused(code), Err(Class::Rubbish), "{code}");
         }

@@ -11,7 +11,7 @@ use pointsman_config::{HostPort, RedisCanary};
 use pointsman_io::redis::{Login, Reply, ask};
 use pointsman_io::{Class, Clock, Contact, Failure, Net, TrustFiles};
 
-use super::result::{fresh, outcome};
+use super::result::{check_freshness, outcome};
 
 /// Errors of a Redis that answers but cannot accept a write: too few replicas
 /// (`min-replicas-to-write`), it cannot save to disk, its cluster is down, its master is down, it is still
@@ -46,9 +46,9 @@ async fn write_and_read(
     let now = Clock.now().wall.as_millisecond();
     let (value, replicas) = (now.to_string(), canary.replicas.to_string());
     // After this time WAIT returns the replicas that it has counted so far; 0 would wait forever.
-    let patience = (contact.budget().as_millis() / 2).max(1).to_string();
+    let server_timeout = (contact.budget().as_millis() / 2).max(1).to_string();
     let (set, wait, get) =
-        (["SET", &canary.key, &value], ["WAIT", &replicas, &patience], ["GET", &canary.key]);
+        (["SET", &canary.key, &value], ["WAIT", &replicas, &server_timeout], ["GET", &canary.key]);
     let (mut node, mut is_asking) = (address.clone(), false);
     for hop in 0..=REDIRECTIONS_MAX {
         // `ASKING` applies to the next command only.
@@ -95,28 +95,31 @@ fn judge(
     wanted: u32,
     now: i64,
     replies: &[Reply],
-    differ: Duration,
+    tolerance: Duration,
 ) -> Result<CanaryFacts, Failure> {
     for reply in replies {
         if let Reply::Error(words) = reply {
-            let told = format!("{place} says: {words}");
+            let message = format!("{place} says: {words}");
             let kind = words.split(' ').next().unwrap_or_default();
             return match kind {
-                "READONLY" => Ok(CanaryFacts::ReadOnly(told)),
-                kind if FAILURES.contains(&kind) => Ok(CanaryFacts::Failed(told)),
-                _ => Err(Failure::rubbish(told)),
+                "READONLY" => Ok(CanaryFacts::ReadOnly(message)),
+                kind if FAILURES.contains(&kind) => Ok(CanaryFacts::Failed(message)),
+                _ => Err(Failure::rubbish(message)),
             };
         }
     }
-    let odd = || Failure::rubbish(format!("{place} does not answer like Redis"));
-    let (Some(Reply::Text(set)), Some(get)) = (replies.first(), replies.last()) else { return Err(odd()) };
+    let invalid_response = || Failure::rubbish(format!("{place} does not answer like Redis"));
+    let (Some(Reply::Text(set)), Some(get)) = (replies.first(), replies.last()) else {
+        return Err(invalid_response());
+    };
     if set != "OK" {
-        return Err(odd());
+        return Err(invalid_response());
     }
     if wanted > 0 {
-        let Some(Reply::Number(have)) = replies.get(1) else { return Err(odd()) };
+        let Some(Reply::Number(have)) = replies.get(1) else { return Err(invalid_response()) };
         if *have < i64::from(wanted) {
-            let words = format!("{place} takes a write, and {have} of {wanted} replicas have it in time");
+            let words =
+                format!("{place} accepts a write, but only {have} of {wanted} replicas have it in time");
             return Ok(CanaryFacts::Failed(words));
         }
     }
@@ -124,7 +127,7 @@ fn judge(
         Reply::Text(text) => text.parse().ok(),
         _ => None,
     };
-    Ok(fresh(place, now, read, differ))
+    Ok(check_freshness(place, now, read, tolerance))
 }
 
 #[cfg(test)]
@@ -143,7 +146,7 @@ mod tests {
         let well = [text("OK"), Reply::Number(2), text("5000")];
         assert_eq!(judged(1, &well), Ok(CanaryFacts::Passed));
         assert_eq!(judged(2, &well), Ok(CanaryFacts::Passed));
-        let short = "r takes a write, and 2 of 3 replicas have it in time".to_owned();
+        let short = "r accepts a write, but only 2 of 3 replicas have it in time".to_owned();
         assert_eq!(judged(3, &well), Ok(CanaryFacts::Failed(short)));
         assert_eq!(judged(0, &[text("OK"), text("5000")]), Ok(CanaryFacts::Passed));
         assert!(matches!(judged(0, &[text("OK"), text("1000")]), Ok(CanaryFacts::Failed(_))));

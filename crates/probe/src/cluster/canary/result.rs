@@ -15,16 +15,21 @@ pub(super) fn outcome(contact: &Contact, done: Result<CanaryFacts, Failure>) -> 
     }
 }
 
-/// Whether the value read is at most `differ` older than the value written; both are in ms since 1970.
-pub(super) fn fresh(place: &str, written: i64, read: Option<i64>, differ: Duration) -> CanaryFacts {
-    let differ = i64::try_from(differ.as_millis()).unwrap_or(i64::MAX);
+/// Whether the value read is at most `tolerance` older than the value written; both are in ms since 1970.
+pub(super) fn check_freshness(
+    place: &str,
+    written: i64,
+    read: Option<i64>,
+    tolerance: Duration,
+) -> CanaryFacts {
+    let tolerance = i64::try_from(tolerance.as_millis()).unwrap_or(i64::MAX);
     match read {
         None => CanaryFacts::Failed(format!("{place} confirms a write, but a read does not return it")),
-        Some(read) if read >= written.saturating_sub(differ) => CanaryFacts::Passed,
+        Some(read) if read >= written.saturating_sub(tolerance) => CanaryFacts::Passed,
         Some(read) => {
             let before = written.saturating_sub(read) / 1000;
             CanaryFacts::Failed(format!(
-                "{place} confirms a write, but a read returns what was written {before}s before"
+                "{place} confirms a write, but a read returns a value that is {before}s older"
             ))
         }
     }

@@ -21,7 +21,7 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::result::{fresh, outcome};
+use super::result::{check_freshness, outcome};
 use crate::cluster::api::{Api, excerpt};
 
 /// The answer is one row and its metadata.
@@ -70,15 +70,15 @@ async fn write_and_read(
         "limit": "1",
     });
     let place = spanner.api.place();
-    if let Err(refusal) = spanner.ask(contact, session, "commit", &commit).await {
-        return refusal.meaning(&place, "the commit");
+    if let Err(call_error) = spanner.ask(contact, session, "commit", &commit).await {
+        return call_error.judge(&place, "the commit");
     }
     let rows = match spanner.ask(contact, session, "read", &read).await {
         Ok(answer) => spanner.api.parse::<Rows>(&answer)?.rows,
-        Err(refusal) => return refusal.meaning(&place, "the strong read"),
+        Err(call_error) => return call_error.judge(&place, "the strong read"),
     };
     let at = rows.first().and_then(|row| row.first()?.as_str()?.parse().ok());
-    Ok(fresh(&place, now, at, contact.budget() / 2))
+    Ok(check_freshness(&place, now, at, contact.budget() / 2))
 }
 
 #[derive(Deserialize)]
@@ -105,7 +105,7 @@ impl Spanner<'_> {
         (key, place): &mut (String, TokenPlace),
         method: &str,
         body: &Value,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, CallError> {
         let (nothing, mut first) = (Secret::new(""), true);
         loop {
             let session = match place.token(&nothing)? {
@@ -118,8 +118,8 @@ impl Spanner<'_> {
             };
             let path = format!("/v1/{}:{method}", session.reveal());
             match self.post(contact, &path, body).await {
-                Err(Refusal::Told(trouble)) if first && trouble.is_lost_session() => {
-                    place.refused(&session, &trouble.message);
+                Err(CallError::Api(error)) if first && error.is_lost_session() => {
+                    place.refused(&session, &error.message);
                     first = false;
                 }
                 done => return done,
@@ -128,7 +128,7 @@ impl Spanner<'_> {
     }
 
     /// Opens a session, and registers its deletion for when the daemon stops.
-    async fn open(&self, contact: &mut Contact, key: &str) -> Result<Secret, Refusal> {
+    async fn open(&self, contact: &mut Contact, key: &str) -> Result<Secret, CallError> {
         #[derive(Deserialize)]
         struct Session {
             name: String,
@@ -140,7 +140,7 @@ impl Spanner<'_> {
         // The name becomes part of a path. Projects of an organisation may have names like `example.com:shop`.
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
         if !name.starts_with(&format!("{}/sessions/", self.canary.database)) || !name.chars().all(plain) {
-            return Err(self.api.odd(&answer).into());
+            return Err(self.api.invalid_response(&answer).into());
         }
         let (net, canary, base) = (self.net.without_cleanups(), self.canary.clone(), self.api.base.clone());
         let session = name.clone();
@@ -153,7 +153,7 @@ impl Spanner<'_> {
         Ok(Secret::new(name))
     }
 
-    async fn post(&self, contact: &mut Contact, path: &str, body: &Value) -> Result<Answer, Refusal> {
+    async fn post(&self, contact: &mut Contact, path: &str, body: &Value) -> Result<Answer, CallError> {
         self.send(contact, Method::POST, path, body.to_string()).await
     }
 
@@ -163,7 +163,7 @@ impl Spanner<'_> {
         method: Method,
         path: &str,
         body: String,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, CallError> {
         let token = self.token(contact).await?;
         let shown = match &token {
             None => None,
@@ -185,7 +185,7 @@ impl Spanner<'_> {
             let _ = place.token(shown);
             place.refused(token, &excerpt(&answer));
         }
-        Err(Refusal::Told(Trouble::of(&answer)))
+        Err(CallError::Api(ApiError::of(&answer)))
     }
 
     /// The access token, with the key of its place and the credential it was requested with; `None` if no
@@ -228,24 +228,24 @@ impl Spanner<'_> {
 }
 
 /// Why a method call gave no result.
-enum Refusal {
+enum CallError {
     /// The request failed.
     Failure(Failure),
     /// Spanner answered with an error.
-    Told(Trouble),
+    Api(ApiError),
 }
 
-impl From<Failure> for Refusal {
+impl From<Failure> for CallError {
     fn from(failure: Failure) -> Self {
         Self::Failure(failure)
     }
 }
 
-impl Refusal {
-    fn meaning(self, place: &str, what: &str) -> Result<CanaryFacts, Failure> {
+impl CallError {
+    fn judge(self, place: &str, what: &str) -> Result<CanaryFacts, Failure> {
         match self {
             Self::Failure(failure) => Err(failure),
-            Self::Told(trouble) => trouble.meaning(place, what),
+            Self::Api(error) => error.judge(place, what),
         }
     }
 }
@@ -253,18 +253,18 @@ impl Refusal {
 /// An error (google/rpc/status.proto, as JSON): `{"error":{"code":…,"message":…,"status":…}}`.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default)]
-struct Trouble {
+struct ApiError {
     #[serde(skip)]
     http: u16,
     status: String,
     message: String,
 }
 
-impl Trouble {
+impl ApiError {
     fn of(answer: &Answer) -> Self {
         #[derive(Deserialize)]
         struct Wrapped {
-            error: Trouble,
+            error: ApiError,
         }
         let http = answer.status.as_u16();
         match serde_json::from_slice::<Wrapped>(&answer.body) {
@@ -280,7 +280,7 @@ impl Trouble {
         self.status == "NOT_FOUND" && gone
     }
 
-    fn meaning(self, place: &str, what: &str) -> Result<CanaryFacts, Failure> {
+    fn judge(self, place: &str, what: &str) -> Result<CanaryFacts, Failure> {
         let Self { http, status, message } = self;
         let words = format!("{place} refuses {what} with {http} {status}: {message}");
         match status.as_str() {
@@ -315,7 +315,7 @@ mod tests {
                 body: body.into(),
                 cut: false,
             };
-            Trouble::of(&answer).meaning("s", "the commit").map_err(|failure| failure.class)
+            ApiError::of(&answer).judge("s", "the commit").map_err(|failure| failure.class)
         };
         let told = |http: u16, status: &str| {
             refused(http, format!(r#"{{"error":{{"code":{http},"message":"m","status":"{status}"}}}}"#))
@@ -340,15 +340,13 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_is_gone_is_told_from_a_table() {
-        let trouble = |message: &str| Trouble {
+    fn distinguishes_a_lost_session_from_a_missing_table() {
+        let error = |message: &str| ApiError {
             http: 404,
             status: "NOT_FOUND".to_owned(),
             message: message.to_owned(),
         };
-        assert!(
-            trouble("Session not found: projects/p/instances/i/databases/d/sessions/s").is_lost_session()
-        );
-        assert!(!trouble("Table not found: pointsman_canary").is_lost_session());
+        assert!(error("Session not found: projects/p/instances/i/databases/d/sessions/s").is_lost_session());
+        assert!(!error("Table not found: pointsman_canary").is_lost_session());
     }
 }

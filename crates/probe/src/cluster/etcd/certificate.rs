@@ -7,13 +7,13 @@ use pointsman_io::grpc::{self, Value, fields};
 use pointsman_io::http::{Answer, whole_exchange};
 use pointsman_io::{Contact, Failure, TrustFiles};
 
-use super::gateway::{BODY_BYTES_MAX, GatewayError, Header, Status, for_want_of_a_name};
+use super::gateway::{BODY_BYTES_MAX, GatewayError, Header, Status, is_missing_user_name};
 use crate::cluster::api::{Api, excerpt};
 use crate::cluster::unanswered::unanswered;
 
 /// Whether the gateway refused because it has no user name, while we have a certificate to show over gRPC.
 pub(super) fn is_wanted(api: &Api<'_>, answer: &Answer) -> bool {
-    api.access.identity.is_some() && for_want_of_a_name(&excerpt(answer))
+    api.access.identity.is_some() && is_missing_user_name(&excerpt(answer))
 }
 
 /// Calls `Maintenance/Status`.
@@ -40,7 +40,7 @@ pub(super) async fn linearizable(api: &Api<'_>, contact: &mut Contact) -> Linear
         Ok(Ok(_)) => LinearizableResult::Passed,
         Ok(Err(error)) => {
             let words = format!("{} says: {}", api.place(), error.message);
-            match error.for_want_of_a_quorum() {
+            match error.is_no_quorum() {
                 true => LinearizableResult::NoQuorum(words),
                 false => LinearizableResult::Unmeasured(words),
             }
@@ -63,7 +63,7 @@ async fn call(
     match (grpc::status(&exchange), grpc::message(&exchange.answer.body)) {
         (Some((0, _)), Some(message)) => Ok(Ok(message.to_vec())),
         (Some((code @ 1.., message)), _) => Ok(Err(GatewayError { code: code.into(), message })),
-        _ => Err(api.odd(&exchange.answer)),
+        _ => Err(api.invalid_response(&exchange.answer)),
     }
 }
 

@@ -24,7 +24,7 @@ pub(in crate::cluster) fn complaint(api: &Api<'_>, answer: &Answer) -> Failure {
             Failure::denied(format!("{} answers {}: {}", api.place(), answer.status.as_u16(), error.message))
         }
         Some(error) => api.complaint(answer, &error.message),
-        None if for_want_of_a_name(&excerpt(answer)) => Failure::denied(format!(
+        None if is_missing_user_name(&excerpt(answer)) => Failure::denied(format!(
             "{} answers {}: {}",
             api.place(),
             answer.status.as_u16(),
@@ -49,21 +49,22 @@ pub(in crate::cluster) struct GatewayError {
 impl GatewayError {
     /// Whether etcd gave up because it found no quorum. "leader changed" does not count: such a request may
     /// be repeated at once.
-    pub(in crate::cluster) fn for_want_of_a_quorum(&self) -> bool {
+    pub(in crate::cluster) fn is_no_quorum(&self) -> bool {
         let message = &self.message;
-        let tired = message.contains("request timed out") || message.contains("context deadline exceeded");
-        tired || message.contains("no leader")
+        let timed_out =
+            message.contains("request timed out") || message.contains("context deadline exceeded");
+        timed_out || message.contains("no leader")
     }
 
     /// Whether etcd has no space left for a write. This is a definite answer, not throttling.
-    pub(in crate::cluster) fn for_want_of_space(&self) -> bool {
+    pub(in crate::cluster) fn is_out_of_space(&self) -> bool {
         self.message.contains("database space exceeded")
     }
 
     /// gRPC: 7 is PERMISSION_DENIED, 8 RESOURCE_EXHAUSTED, 16 UNAUTHENTICATED; 3 is
     /// INVALID_ARGUMENT, which etcd uses for "user name is empty" and for a wrong password.
     pub(super) fn about_credentials(&self) -> bool {
-        let named = for_want_of_a_name(&self.message) || self.message.contains("authentication failed");
+        let named = is_missing_user_name(&self.message) || self.message.contains("authentication failed");
         matches!(self.code, 7 | 8 | 16) || (self.code == 3 && named) || self.about_the_token()
     }
 
@@ -107,7 +108,7 @@ pub(in crate::cluster) struct Header {
 
 /// Whether the request lacked a user: the gateway does not pass on a common name, and complains if a
 /// certificate has one.
-pub(in crate::cluster) fn for_want_of_a_name(words: &str) -> bool {
+pub(in crate::cluster) fn is_missing_user_name(words: &str) -> bool {
     words.contains("user name is empty") || words.contains("CommonName of client")
 }
 

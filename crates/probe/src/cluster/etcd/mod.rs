@@ -17,7 +17,6 @@ use pointsman_config::EtcdOptions;
 use pointsman_io::http::Answer;
 use pointsman_io::{Contact, Failure, Net};
 use reqwest::Url;
-use serde::de::{self};
 
 use self::gateway::{Range, Status, api, complaint, gateway_error};
 use super::api::Api;
@@ -36,7 +35,7 @@ pub(super) async fn status(
     facts(&api(net, options, url), &mut Contact::new(timeout)).await.map(Facts::Raft)
 }
 
-/// The same for any server that embeds etcd.
+/// Reads the status of any server that embeds etcd.
 pub(super) async fn facts(api: &Api<'_>, contact: &mut Contact) -> Result<RaftFacts, Failure> {
     let answer = api.post(contact, "/v3/maintenance/status", "{}").await?;
     let status: Status = match answer.status {
@@ -47,7 +46,7 @@ pub(super) async fn facts(api: &Api<'_>, contact: &mut Contact) -> Result<RaftFa
     let header = status.header;
     // Another service may answer every request with 200 and a JSON object.
     if header.cluster_id == 0 || header.member_id == 0 {
-        return Err(api.odd(&answer));
+        return Err(api.invalid_response(&answer));
     }
     Ok(RaftFacts {
         // The alarms NOSPACE and CORRUPT on one member apply to all.
@@ -80,11 +79,11 @@ pub(super) async fn linearizable(net: &Net, options: &EtcdOptions, url: &Url) ->
         Ok(answer) if certificate::is_wanted(&api, &answer) => certificate::linearizable(&api, contact).await,
         Ok(answer) if answer.status == StatusCode::OK => match api.parse::<Range>(&answer) {
             Ok(range) if range.header.cluster_id != 0 => LinearizableResult::Passed,
-            Ok(_) => LinearizableResult::Unmeasured(api.odd(&answer).words),
+            Ok(_) => LinearizableResult::Unmeasured(api.invalid_response(&answer).words),
             Err(failure) => LinearizableResult::Unmeasured(failure.words),
         },
         Ok(answer) => match gateway_error(&answer) {
-            Some(error) if error.for_want_of_a_quorum() => {
+            Some(error) if error.is_no_quorum() => {
                 LinearizableResult::NoQuorum(format!("{} says: {}", api.place(), error.message))
             }
             _ => LinearizableResult::Unmeasured(complaint(&api, &answer).words),
@@ -98,6 +97,7 @@ mod tests {
     use pointsman_io::Class;
 
     use super::super::api;
+    use super::gateway::GatewayError;
     use super::*;
 
     fn with_api<T>(of: impl FnOnce(&Api<'_>) -> T) -> T {
@@ -144,7 +144,7 @@ mod tests {
             ("etcdserver: too many requests", false),
         ] {
             let error = GatewayError { code: 14, message: message.to_owned() };
-            assert_eq!(error.for_want_of_a_quorum(), definite, "{message}");
+            assert_eq!(error.is_no_quorum(), definite, "{message}");
         }
     }
 

@@ -48,12 +48,12 @@ pub(in crate::cluster) async fn post(
             },
         };
         drop(place);
-        let mut shown = HeaderValue::from_str(token.reveal())
-            .map_err(|_| api_odd(api, "a token that cannot be sent in a header"))?;
-        shown.set_sensitive(true);
+        let mut header = HeaderValue::from_str(token.reveal())
+            .map_err(|_| invalid_response(api, "a token that cannot be sent in a header"))?;
+        header.set_sensitive(true);
         let url = api.at(path)?;
-        let shown = Some((AUTHORIZATION, shown));
-        let answer = api.send_as(contact, Method::POST, &url, body.to_owned(), shown).await?;
+        let header = Some((AUTHORIZATION, header));
+        let answer = api.send_as(contact, Method::POST, &url, body.to_owned(), header).await?;
         match gateway_error(&answer) {
             Some(error) if error.about_the_token() => {
                 let mut place = api.net.tokens().place(&key, contact.deadline()).await?;
@@ -93,12 +93,12 @@ async fn log_in(
         let given: Option<Given> = serde_json::from_slice(&answer.body).ok();
         return match given.filter(|given| !given.token.is_empty()) {
             Some(given) => Ok(LoggedIn::Token(Secret::new(given.token))),
-            None => Err(api_odd(api, "no token after a login")),
+            None => Err(invalid_response(api, "no token after a login")),
         };
     }
     match gateway_error(&answer) {
         Some(error) if error.message.contains("authentication is not enabled") => Ok(LoggedIn::NotNeeded),
-        Some(error) if error.for_want_of_a_quorum() => Ok(LoggedIn::NoQuorum(answer)),
+        Some(error) if error.is_no_quorum() => Ok(LoggedIn::NoQuorum(answer)),
         Some(error) if error.about_credentials() => {
             let (place, name) = (api.place(), &user.name);
             let words = format!("{place} does not let `{name}` log in: {}", error.message);
@@ -108,6 +108,6 @@ async fn log_in(
     }
 }
 
-fn api_odd(api: &Api<'_>, what: &str) -> Failure {
+fn invalid_response(api: &Api<'_>, what: &str) -> Failure {
     Failure::rubbish(format!("{} does not answer like etcd: {what}", api.place()))
 }

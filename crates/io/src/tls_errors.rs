@@ -1,4 +1,4 @@
-//! TLS errors in words for operators, with advice. The library's own texts are names from its source.
+//! Describes TLS errors for operators, with hints. The library's own messages are identifiers from its source.
 
 use std::fmt;
 
@@ -9,20 +9,19 @@ use rustls::{CertificateError, Error as TlsError, PeerIncompatible};
 use super::causes;
 
 /// Describes a TLS error.
-pub(super) fn words(error: &TlsError) -> String {
+pub(super) fn describe(error: &TlsError) -> String {
     match error {
         TlsError::InvalidCertificate(why) => of_certificate(why),
         TlsError::AlertReceived(rustls::AlertDescription::HandshakeFailure) => {
-            "it breaks the handshake off: it takes none of the ciphers of today, or wants a certificate of ours \
-             (`cert` and `key`)"
+            "it aborts the handshake: it supports no modern cipher, or requires a client certificate (`cert` and `key`)"
                 .to_owned()
         }
         TlsError::AlertReceived(rustls::AlertDescription::UnrecognisedName) => {
             "it has no certificate for the name that it was asked for (SNI)".to_owned()
         }
-        TlsError::AlertReceived(alert) => format!("it breaks off ({})", spelled(alert)),
-        TlsError::PeerIncompatible(why) => format!("it does not support what we need for TLS ({})", spelled(why)),
-        TlsError::PeerMisbehaved(why) => format!("it breaks the rules of TLS ({})", spelled(why)),
+        TlsError::AlertReceived(alert) => format!("it aborts the connection ({})", split_identifier(alert)),
+        TlsError::PeerIncompatible(why) => format!("it does not support what we need for TLS ({})", split_identifier(why)),
+        TlsError::PeerMisbehaved(why) => format!("it breaks the rules of TLS ({})", split_identifier(why)),
         TlsError::InappropriateMessage { .. } | TlsError::InappropriateHandshakeMessage { .. } => {
             "it breaks the rules of TLS (a message out of turn)".to_owned()
         }
@@ -31,12 +30,12 @@ pub(super) fn words(error: &TlsError) -> String {
         TlsError::InconsistentKeys(_) => "key and certificate do not belong together".to_owned(),
         TlsError::General(words) => words.clone(),
         TlsError::Other(why) => causes::innermost(why),
-        other => spelled(other),
+        other => split_identifier(other),
     }
 }
 
 /// Whether TLS failed because the peer supports nothing newer than TLS 1.1.
-pub(super) fn is_of_version(error: &TlsError) -> bool {
+pub(super) fn is_version_error(error: &TlsError) -> bool {
     use PeerIncompatible::{ServerDoesNotSupportTls12Or13, ServerTlsVersionIsDisabledByOurConfig};
     matches!(
         error,
@@ -68,7 +67,7 @@ fn of_certificate(why: &CertificateError) -> String {
             let name = expected.to_str();
             match presented.split_last() {
                 None => format!(
-                    "it is not valid for name \"{name}\", nor for any other: make it anew with its names"
+                    "it is not valid for name \"{name}\", nor for any other: reissue it with its names"
                 ),
                 Some((last, [])) => {
                     format!("it is not valid for name \"{name}\", but for {last}: ask for it by that name")
@@ -80,31 +79,31 @@ fn of_certificate(why: &CertificateError) -> String {
             }
         }
         Why::InvalidPurpose | Why::InvalidPurposeContext { .. } => {
-            "it is not for servers: make it anew with `extendedKeyUsage = serverAuth`, or without that line"
+            "it is not for servers: reissue it with `extendedKeyUsage = serverAuth`, or without that line"
                 .to_owned()
         }
         Why::UnsupportedSignatureAlgorithmContext { .. }
         | Why::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "it is signed in a way that is no longer taken, as with SHA-1: have it signed anew with SHA-256"
+            "its signature algorithm is not supported (SHA-1, for example): reissue it with SHA-256"
                 .to_owned()
         }
         Why::BadEncoding => "it is not well formed".to_owned(),
         Why::Other(other) => match causes::find::<webpki::Error>(other) {
-            Some(why) => format!("it is not made as TLS wants it ({})", spelled(why)),
+            Some(why) => format!("it does not meet the requirements of TLS ({})", split_identifier(why)),
             None => causes::innermost(other),
         },
-        other => spelled(other),
+        other => split_identifier(other),
     }
 }
 
 fn shown(moment: UnixTime) -> String {
     let moment =
         i64::try_from(moment.as_secs()).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-    moment.map_or_else(|| "a time that makes no sense".to_owned(), |moment| moment.to_string())
+    moment.map_or_else(|| "an invalid time".to_owned(), |moment| moment.to_string())
 }
 
 /// Splits a name from a library's source into words: `UnknownStatus` becomes "unknown status".
-pub(super) fn spelled(thing: &impl fmt::Debug) -> String {
+pub(super) fn split_identifier(thing: &impl fmt::Debug) -> String {
     let name = format!("{thing:?}");
     let name = name.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default();
     let mut words = String::new();
@@ -129,22 +128,22 @@ mod tests {
 
     /// Messages never contain bare names from a library's source.
     #[test]
-    fn words_are_words() {
+    fn messages_contain_no_raw_identifiers() {
         let other = |why| CertificateError::Other(OtherError(Arc::new(why)));
         for (error, expected) in [
-            (TlsError::AlertReceived(AlertDescription::UnknownCA), "it breaks off (unknown ca)"),
+            (TlsError::AlertReceived(AlertDescription::UnknownCA), "it aborts the connection (unknown ca)"),
             (
                 TlsError::PeerMisbehaved(PeerMisbehaved::IllegalMiddleboxChangeCipherSpec),
                 "it breaks the rules of TLS (illegal middlebox change cipher spec)",
             ),
             (
                 TlsError::InvalidCertificate(other(webpki::Error::NameConstraintViolation)),
-                "it is not made as TLS wants it (name constraint violation)",
+                "it does not meet the requirements of TLS (name constraint violation)",
             ),
             (TlsError::InvalidCertificate(CertificateError::Revoked), "revoked"),
             (TlsError::BadMaxFragmentSize, "bad max fragment size"),
         ] {
-            assert_eq!(words(&error), expected);
+            assert_eq!(describe(&error), expected);
         }
     }
 }

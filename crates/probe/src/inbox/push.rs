@@ -44,7 +44,7 @@ pub enum Says {
 
 impl Says {
     /// The status as it is written in metric labels.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Pass => "pass",
             Self::Fail => "fail",
@@ -60,10 +60,10 @@ impl Said {
     /// The body is not a valid report; the message says why.
     pub fn read(body: &[u8]) -> Result<Self, String> {
         let said: Self = serde_json::from_slice(body).map_err(|why| {
-            format!("not a report: {why}; it reads like {{\"status\": \"pass\", \"reason\": \"…\", \"facts\": {{\"lag_seconds\": 0.4}}}}")
+            format!("not a report: {why}; a report looks like {{\"status\": \"pass\", \"reason\": \"…\", \"facts\": {{\"lag_seconds\": 0.4}}}}")
         })?;
         if said.facts.len() > FACTS_MAX {
-            return Err(format!("{} facts: at most {FACTS_MAX} are taken", said.facts.len()));
+            return Err(format!("{} facts: at most {FACTS_MAX} are allowed", said.facts.len()));
         }
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
         let is_name = |name: &str| !name.is_empty() && name.len() <= FACT_NAME_MAX && name.bytes().all(fine);
@@ -77,8 +77,8 @@ impl Said {
 
     /// The finding that the report means for its check.
     pub(super) fn finding(&self) -> Finding {
-        let word = self.says.word();
-        let mut words = match plain(&self.reason) {
+        let word = self.says.as_str();
+        let mut words = match single_line(&self.reason) {
             reason if reason.is_empty() => format!("says {word}"),
             reason => format!("says {word}: {reason}"),
         };
@@ -95,7 +95,7 @@ impl Said {
 }
 
 /// Puts a text on one line and shortens it, because it goes into logs and terminals.
-pub(super) fn plain(text: &str) -> String {
+pub(super) fn single_line(text: &str) -> String {
     let mut chars = text.trim().chars().map(|char| if char.is_control() { ' ' } else { char });
     let mut out: String = chars.by_ref().take(REASON_CHARS_MAX).collect();
     if chars.next().is_some() {
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_become_words() {
+    fn reports_become_findings() {
         assert_eq!(read(r#"{"status": "pass"}"#).unwrap(), "pass: says pass");
         assert_eq!(
             read(r#"{"status":"fail","reason":"disk\nfull\u001b[2J","facts":{"free_bytes":0,"lag_seconds":1.5}}"#).unwrap(),
@@ -128,12 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_report_is_told_with_the_cure() {
+    fn an_invalid_report_is_refused_with_a_hint() {
         let many: Vec<_> = (0..17).map(|n| format!("\"f{n}\":1")).collect();
         let many = format!(r#"{{"status":"pass","facts":{{{}}}}}"#, many.join(","));
         for (text, words) in [
             ("", "not a report"),
-            ("pass", "it reads like {\"status\": \"pass\""),
+            ("pass", "a report looks like {\"status\": \"pass\""),
             (r#"{"status":"ok"}"#, "unknown variant `ok`"),
             (r#"{"reason":"x"}"#, "missing field `status`"),
             (r#"{"status":"pass","ttl":"5s"}"#, "unknown field `ttl`"),
