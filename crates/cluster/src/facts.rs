@@ -216,7 +216,7 @@ impl RaftFacts {
 
     /// Whether it has a log and tells how far that goes. A member that reports not even a term may have a log
     /// all the same.
-    pub fn tells_log(&self) -> bool {
+    pub(crate) fn tells_log(&self) -> bool {
         !self.arbiter && (self.syncing || (self.term, self.index, self.applied) != (0, 0, 0))
     }
 
@@ -434,4 +434,10 @@ pub struct ReplicaFacts {
     pub locked_out: Option<String>,
     /// Errors that it reports.
     pub errors: Vec<String>,
+}
+
+/// Whether applications can write there. Timelines are no help: while the new writer does not answer, a
+/// fenced old one would be on the newest known timeline, and would hide the loss.
+pub(super) fn accepts_writes(facts: &DatabaseFacts) -> bool {
+    !facts.standby && !facts.fenced
 }

@@ -22,6 +22,7 @@ mod memory;
 mod past;
 mod patroni;
 mod peers;
+mod quorum_loss;
 mod quorum_probes;
 mod raft;
 mod replicas;
@@ -44,9 +45,8 @@ pub use facts::{
 pub use gtid::GtidSet;
 pub use judge::judge;
 pub use lag::{LagHistory, lags, tells_lag};
-pub use member_report::MemberReport;
 pub use memory::Memory;
 pub use ring::{HostId, Replication, Ring, RingHost};
 pub use shards::{Part, Scope, Shards};
-pub use standing::{Evidence, Judgement, Standing};
+pub use standing::{Evidence, Judgement, MemberReport, Standing};
 pub use view::{Linearizable, LinearizableResult, NodeView, Round};

@@ -4,39 +4,11 @@
 
 use pointsman_base::{Mono, legible};
 
-use super::NodeView;
 use super::case::Case;
+use super::{MemberReport, NodeView};
 
 /// Most characters kept of one voter's text: it goes into the journal with each verdict.
 const WORDS_MAX: usize = 300;
-
-/// The newest report of one voter.
-#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
-pub struct MemberReport {
-    /// The voter, as configured.
-    pub voter: String,
-    /// What it reported in this round, or how it failed to, in one word.
-    pub says: String,
-    /// The same in full, but cut off if it is very long.
-    pub words: String,
-    /// Seconds since it last answered; `None` if it never has since this process started.
-    pub answered_ago: Option<u64>,
-    /// The leader in its last answer; `None` if it knew of none, or the system does not tell.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leader: Option<String>,
-    /// The term, epoch, view or timeline in its last answer.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub term: Option<u64>,
-    /// The end of its log in its last answer.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub position: Option<u64>,
-    /// How far it is behind the longest log that any voter reported.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub behind: Option<u64>,
-    /// Seconds since its log last grew; `None` if it was never seen to grow.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub grew_ago: Option<u64>,
-}
 
 /// What is remembered of one voter between rounds: when it last answered, and its place in the log as far as
 /// its system tells.

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use pointsman_base::RegionId;
 
-use super::MemberReport;
-
 /// How a group stands as a whole, or how one region stands in it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -112,4 +110,32 @@ pub struct Evidence {
     /// What each voter reported; empty until requested ([`Memory::told`](super::Memory::told)).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub told: Vec<MemberReport>,
+}
+
+/// The newest report of one voter.
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct MemberReport {
+    /// The voter, as configured.
+    pub voter: String,
+    /// What it reported in this round, or how it failed to, in one word.
+    pub says: String,
+    /// The same in full, but cut off if it is very long.
+    pub words: String,
+    /// Seconds since it last answered; `None` if it never has since this process started.
+    pub answered_ago: Option<u64>,
+    /// The leader in its last answer; `None` if it knew of none, or the system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
+    /// The term, epoch, view or timeline in its last answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub term: Option<u64>,
+    /// The end of its log in its last answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<u64>,
+    /// How far it is behind the longest log that any voter reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind: Option<u64>,
+    /// Seconds since its log last grew; `None` if it was never seen to grow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grew_ago: Option<u64>,
 }

@@ -9,10 +9,7 @@ use pointsman_config::{
 };
 use pointsman_health::Verdict;
 
-use super::{ProbeTargets, breaks_in};
-
-/// Intervals are stretched by up to this share, so that probes of many sites drift apart.
-pub const JITTER: f64 = 0.05;
+use super::{JITTER, ProbeTargets, breaks_in};
 
 /// A target that answers or refuses a connection is assumed to do so within this.
 const ANSWER: Duration = Duration::from_millis(100);

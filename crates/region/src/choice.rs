@@ -3,8 +3,6 @@
 use pointsman_base::RegionId;
 use pointsman_config::StickyPrefix;
 
-use super::choose::Rule;
-
 /// What a service answers at present, decided from health, duty and dials.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Choice {
@@ -91,7 +89,7 @@ impl Choice {
     }
 
     /// Calls `show` for each of those regions, for some perhaps more than once.
-    pub fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
+    pub(crate) fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
         self.outcomes.iter().for_each(|outcome| outcome.pick.each_region(show));
     }
 }
@@ -160,7 +158,7 @@ impl Pick {
 
     /// Calls `show` for each region whose records may be answered, for some perhaps more than once. Allocates
     /// nothing, since every flip calls this for every service.
-    pub fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
+    pub(crate) fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
         match self {
             Self::One(parts) => parts.iter().for_each(|(region, _)| show(*region)),
             Self::All(regions) => regions.iter().for_each(|region| show(*region)),
@@ -204,4 +202,39 @@ impl Pick {
             Self::Nodata | Self::Servfail => {}
         }
     }
+}
+
+/// The rule that a choice came from.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Rule {
+    /// The dial, for a service that a workflow switches; before the first dial, its policy's first choice.
+    Dial {
+        /// A dial has been set.
+        dialled: bool,
+    },
+    /// The policy, among regions that may serve.
+    Policy {
+        /// Which group of regions it chose from.
+        among: Among,
+        /// A dial sets the shares among those regions.
+        dialled: bool,
+    },
+    /// No region is fit, so `all_down` decides.
+    AllDown,
+}
+
+impl Rule {
+    /// The policy chooses among member regions, without a dial.
+    pub const POLICY: Self = Self::Policy { among: Among::Members, dialled: false };
+}
+
+/// The group of regions that a policy chooses from. Each group is used only if the ones before it give nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Among {
+    /// Regions that have their place in the service.
+    Members,
+    /// Healthy regions that wait for failback.
+    Waiting,
+    /// Degraded regions.
+    Degraded,
 }

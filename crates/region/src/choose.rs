@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Expiry, Health, Mono, Named, RegionId, Token};
 use pointsman_config::{AllDown, Failback, Region, Service, SwitchedBy};
 
-use super::choice::{Outcome, Sticky};
+use super::choice::{Among, Outcome, Rule, Sticky};
 use super::{Choice, Eligibility, Membership, Pick, Tree};
 
 /// The inputs of a choice.
@@ -77,41 +77,6 @@ impl Dial {
     pub fn share(&self, region: &str) -> u32 {
         self.shares.get(region).copied().unwrap_or(0)
     }
-}
-
-/// The rule that a choice came from.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Rule {
-    /// The dial, for a service that a workflow switches; before the first dial, its policy's first choice.
-    Dial {
-        /// A dial has been set.
-        dialled: bool,
-    },
-    /// The policy, among regions that may serve.
-    Policy {
-        /// Which group of regions it chose from.
-        among: Among,
-        /// A dial sets the shares among those regions.
-        dialled: bool,
-    },
-    /// No region is fit, so `all_down` decides.
-    AllDown,
-}
-
-impl Rule {
-    /// The policy chooses among member regions, without a dial.
-    pub const POLICY: Self = Self::Policy { among: Among::Members, dialled: false };
-}
-
-/// The group of regions that a policy chooses from. Each group is used only if the ones before it give nothing.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Among {
-    /// Regions that have their place in the service.
-    Members,
-    /// Healthy regions that wait for failback.
-    Waiting,
-    /// Degraded regions.
-    Degraded,
 }
 
 /// The share of a region that gets all clients before the first dial.

@@ -4,7 +4,8 @@ use pointsman_base::{Health, RegionId};
 use pointsman_config::{AllDown, Policy, Service, SwitchedBy};
 use pointsman_geo::Facts;
 
-use super::choose::{Among, Rule, Scene};
+use super::choice::{Among, Rule};
+use super::choose::Scene;
 use super::tree::{distance, matching};
 use super::{Outcome, Pick, Tree};
 

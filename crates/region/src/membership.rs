@@ -135,7 +135,7 @@ impl Membership {
     }
 
     /// The time from now until a fit region returns by itself; `None` if it does not.
-    pub fn returns_in(&self, failback: Failback, now: Mono) -> Option<Duration> {
+    pub(crate) fn returns_in(&self, failback: Failback, now: Mono) -> Option<Duration> {
         match (self, failback) {
             (Self::Out { fit_since: Some(since), .. }, Failback::Auto { after }) => {
                 Some(after.saturating_sub(now.since(*since)))

@@ -10,7 +10,8 @@ use std::time::Duration;
 use pointsman_base::{CheckId, Diagnostics, GroupId, Index, Named, RegionId, show_span};
 use pointsman_config::{CheckKind, Config, Endpoint, Schedule};
 
-use super::bounds::JITTER;
+/// Intervals are stretched by up to this share, so that probes of many sites drift apart.
+pub const JITTER: f64 = 0.05;
 
 /// What a target belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -162,13 +163,13 @@ impl ProbeTargets {
     }
 
     /// The failure domain that a region belongs to.
-    pub fn domain_of(&self, region: RegionId) -> Option<usize> {
+    pub(crate) fn domain_of(&self, region: RegionId) -> Option<usize> {
         self.domains.iter().position(|regions| regions.contains(&region))
     }
 
     /// Whether an answer of a failure domain can confirm the silence of a target: it must be another domain, and one
     /// with only indirect reports counts only if no other domain is probed directly.
-    pub fn has_say(&self, domain: usize, about: TargetOwner) -> bool {
+    pub(crate) fn has_say(&self, domain: usize, about: TargetOwner) -> bool {
         let is_other = |domain: &usize| !about.is_of(*domain);
         is_other(&domain) && (self.asked.contains(&domain) || !self.asked.iter().any(is_other))
     }

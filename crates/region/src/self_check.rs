@@ -58,17 +58,16 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-pub use self::blindness::Blindness;
 use self::domain::FailureDomain;
-use self::pending::PendingFailures;
 pub use self::pending::{Doubt, Intake, RoundDoubt};
 use self::target::{Failing, TargetState};
 pub use self::target::{ProbeEcho, Source};
 use super::probe_targets::{CONFIRM_MAX, ProbeTargets, TargetOwner};
-use pointsman_base::{Mono, RegionId};
+use pointsman_base::{CheckId, Mono, RegionId};
+use pointsman_health::Sample;
 
 /// Losses that are further apart than this are two losses, however slow the targets are.
 const TOGETHER_MAX: Duration = Duration::from_secs(120);
@@ -93,6 +92,36 @@ pub struct SelfCheckState {
     patience: BTreeMap<TargetOwner, Duration>,
     pending: PendingFailures,
     blind: Option<Blindness>,
+}
+
+/// Why this site takes itself for blind.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Blindness {
+    /// When the site became blind.
+    pub since: Mono,
+    /// Which failure domains fell silent together, in words.
+    pub words: String,
+    /// Since when enough of them answer again.
+    back: Option<Mono>,
+    /// Failure domains of which there are only indirect reports are dark, too.
+    all: bool,
+}
+
+/// A failure without an answer, or with one that somebody on the way may have given.
+#[derive(Clone, Debug)]
+struct PendingFailure {
+    sample: Sample,
+    started: Mono,
+    ended: Mono,
+}
+
+/// Failures that wait until the answers of other failure domains show whether they count.
+#[derive(Clone, Debug, Default)]
+struct PendingFailures {
+    by_check: BTreeMap<CheckId, VecDeque<PendingFailure>>,
+    /// The owners of those that could change a verdict: an answer that settles one of them is acted on at once, and
+    /// not at the next tick.
+    awaited: BTreeSet<TargetOwner>,
 }
 
 impl SelfCheckState {

@@ -99,7 +99,7 @@ impl Tree {
 
     /// Its regions, each once, in order of preference: those of weight 0 come last. Each comes with the number of
     /// nested weights of 0 that it is behind.
-    pub fn preferences(&self) -> Vec<(RegionId, usize)> {
+    pub(crate) fn preferences(&self) -> Vec<(RegionId, usize)> {
         let mut ways = Vec::new();
         self.each(0, &mut |region, zeros| ways.push((region, zeros)));
         ways.sort_by_key(|(_, zeros)| *zeros);
@@ -113,7 +113,7 @@ impl Tree {
     }
 
     /// The longest address prefix that counts as one client in any sticky part, whichever region fails.
-    pub fn sticky_prefix(&self) -> StickyPrefix {
+    pub(crate) fn sticky_prefix(&self) -> StickyPrefix {
         let longest = |parts: &mut dyn Iterator<Item = &Self>| {
             parts.map(Self::sticky_prefix).fold(StickyPrefix::NONE, StickyPrefix::longer)
         };

@@ -18,6 +18,7 @@
 //!    truth.
 //! 8. If no member answers, the group is unreachable from here. Anything else is unknown.
 
+mod history;
 mod part;
 mod regions;
 #[cfg(test)]
@@ -25,27 +26,14 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::part::{Part, Rival};
-use super::absent::{Absent, Turnout, is_intact, nobody_answers, without_quorum};
+pub(super) use self::history::ComponentHistory;
+use self::part::{Member, Part, has_caught_up};
+use super::absent::{Absent, Turnout, is_intact, nobody_answers};
 use super::case::Case;
 use super::past::{CatchUp, Past};
-use super::quorum_probes::QuorumProbes;
+use super::quorum_loss::without_quorum;
 use super::same_cluster::of_one_cluster;
-use super::{ComponentFacts, Evidence, Facts, Judgement, LinearizableResult, Standing};
-
-type Member<'a> = (usize, &'a ComponentFacts);
-
-/// What is remembered of such a group between rounds.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct ComponentHistory {
-    /// Since when a second part has claimed that it may commit.
-    rival: Rival,
-    /// Members at which operations that take a quorum hang.
-    proofs: QuorumProbes,
-    /// Size of the membership that last could commit. It shrinks with every loss that the group survives, so
-    /// that in the end fewer than half of the configured members may go on.
-    size: Option<usize>,
-}
+use super::{Evidence, Facts, Judgement, LinearizableResult, Standing};
 
 pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHistory) -> Judgement {
     let answered = answered(case);
@@ -179,10 +167,6 @@ fn committing(
         words = format!("{words}; {stalled} held up by flow control");
     }
     absent.beside(is_intact(case, evidence), words)
-}
-
-fn has_caught_up(facts: &ComponentFacts, target: u64) -> bool {
-    facts.synced && facts.committed >= target
 }
 
 /// The states of these members, in the system's own words.

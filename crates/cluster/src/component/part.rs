@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_base::Mono;
-
-use super::{ComponentHistory, Member};
-use crate::ComponentView;
+use super::history::ComponentHistory;
 use crate::case::Case;
+use crate::{ComponentFacts, ComponentView};
+
+pub(super) type Member<'a> = (usize, &'a ComponentFacts);
 
 /// For this many times the time to truth a claim to commit that other members contradict may just be stale.
 const RIVAL_TRUTHS: u32 = 2;
@@ -16,10 +16,6 @@ pub(super) struct Part<'a> {
     pub(super) view: &'a ComponentView,
     pub(super) members: Vec<Member<'a>>,
 }
-
-/// Since when a second part has claimed that it may commit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Rival(Option<Mono>);
 
 impl<'a> Part<'a> {
     /// The membership that most members are in; of equally large ones the newest. One where operations that
@@ -88,4 +84,8 @@ impl<'a> Part<'a> {
             format!("{place} goes on in membership {theirs} by itself, and {n} others in {number}")
         })
     }
+}
+
+pub(super) fn has_caught_up(facts: &ComponentFacts, target: u64) -> bool {
+    facts.synced && facts.committed >= target
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use pointsman_base::RegionId;
 
-use super::part::Part;
-use super::{ComponentHistory, has_caught_up};
+use super::history::ComponentHistory;
+use super::part::{Part, has_caught_up};
 use crate::absent::out_of_sight;
 use crate::case::Case;
 use crate::past::Past;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use pointsman_base::{Now, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::writes;
+use crate::facts::accepts_writes;
 use crate::{DatabaseFacts, Facts, NodeView, Round};
 
 /// Most positions that are remembered of one writer.
@@ -203,7 +203,7 @@ impl WriterLog {
             known.watch = known.watch.map(|watch| watch.until(began));
         }
 
-        let writers = answers.clone().filter(|(_, facts)| writes(facts));
+        let writers = answers.clone().filter(|(_, facts)| accepts_writes(facts));
         let earlier = known.iter().flat_map(|known| known.rivals.iter().copied().chain(known.server));
         let silent = earlier.filter(
             |server| matches!(round.views.get(*server), Some(view) if !matches!(view, NodeView::Answered(_))),

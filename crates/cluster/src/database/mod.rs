@@ -26,6 +26,7 @@ use pointsman_config::{DatabaseTarget, Endpoint};
 
 use super::absent::{Absent, first_complaint, nobody_answers};
 use super::case::Case;
+use super::facts::accepts_writes;
 use super::past::Past;
 use super::{DatabaseFacts, Evidence, Facts, Judgement, NodeView, Standing};
 
@@ -38,7 +39,8 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<u
     });
     let absent = Absent::count(&case.round.views);
     let timeline = answered.iter().map(|(_, facts)| facts.timeline).max();
-    let writers: Vec<Server<'_>> = answered.iter().filter(|(_, facts)| writes(facts)).copied().collect();
+    let writers: Vec<Server<'_>> =
+        answered.iter().filter(|(_, facts)| accepts_writes(facts)).copied().collect();
     let writer = writers.first().copied();
     let streaming = || answered.iter().filter(|(_, facts)| facts.standby && facts.streaming);
     let followers = streaming()
@@ -159,12 +161,6 @@ fn gave_up(view: &NodeView) -> bool {
 /// Why a server that is no standby accepts no writes.
 fn why_fenced(facts: &DatabaseFacts) -> &str {
     facts.trouble.as_deref().unwrap_or("is fenced")
-}
-
-/// Whether applications can write there. Timelines are no help: while the new writer does not answer, a
-/// fenced old one would be on the newest known timeline, and would hide the loss.
-fn writes(facts: &DatabaseFacts) -> bool {
-    !facts.standby && !facts.fenced
 }
 
 fn no_writer(

@@ -29,9 +29,10 @@ use std::collections::BTreeMap;
 use pointsman_base::RegionId;
 use pointsman_config::Endpoint;
 
-use super::absent::{Absent, Turnout, nobody_answers, out_of_sight, without_quorum};
+use super::absent::{Absent, Turnout, nobody_answers, out_of_sight};
 use super::case::Case;
 use super::past::{CatchUp, Past};
+use super::quorum_loss::without_quorum;
 use super::{Evidence, Facts, Judgement, NodeView, PatroniFacts, Standing};
 
 type Server<'a> = (usize, &'a PatroniFacts);

@@ -23,9 +23,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::RegionId;
 
-use super::absent::{Absent, Turnout, is_intact, nobody_answers, out_of_sight, without_quorum};
+use super::absent::{Absent, Turnout, is_intact, nobody_answers, out_of_sight};
 use super::case::Case;
 use super::past::Past;
+use super::quorum_loss::without_quorum;
 use super::quorum_probes::QuorumProbes;
 use super::same_cluster::of_one_cluster;
 use super::{Evidence, Facts, Judgement, LinearizableResult, NodeView, PeerFacts, Standing};

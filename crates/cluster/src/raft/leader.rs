@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Voter;
 use crate::RaftFacts;
 use crate::case::Case;
+
+/// A voter that answered, by its position in the group.
+pub(super) type Voter<'a> = (usize, &'a RaftFacts);
 
 /// The leader that counts, and the voters that name it.
 pub(super) struct Leader {

@@ -35,6 +35,7 @@
 mod commit;
 mod electorate;
 mod contacts;
+mod history;
 mod leader;
 mod naming;
 mod regions;
@@ -45,38 +46,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_config::Voters;
 
-use self::commit::{Stall, margin, spare_copies};
-use self::contacts::ContactHistory;
-use self::electorate::Electorate;
-use self::leader::{Leader, split};
-use super::absent::{Absent, Turnout, is_intact, nobody_answers, without_quorum_among};
+use self::commit::{margin, spare_copies};
+pub(super) use self::history::RaftHistory;
+use self::leader::{Leader, Voter, split};
+use super::absent::{Absent, Turnout, is_intact, nobody_answers};
 use super::case::Case;
 use super::past::{CatchUp, Past};
-use super::quorum_probes::QuorumProbes;
+use super::quorum_loss::without_quorum_among;
 use super::same_cluster::of_one_cluster;
-use super::{Evidence, Facts, Judgement, LinearizableResult, RaftFacts, Standing};
-
-/// A voter that answered, by its position in the group.
-type Voter<'a> = (usize, &'a RaftFacts);
-
-/// What is remembered of such a group between rounds.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct RaftHistory {
-    /// Members without a vote, as configured or as they reported.
-    learners: BTreeSet<usize>,
-    /// Whether none of the members is a voter, as a leader last reported; `None` if none has.
-    elsewhere: Option<bool>,
-    /// The list of voters, where the system decides on it itself.
-    electorate: Electorate,
-    /// When each follower last heard its leader.
-    hearing: ContactHistory,
-    /// Term and name of a leader that a majority names but that does not answer itself, once it was believed.
-    vouched: Option<(u64, String)>,
-    /// Whether what the leader writes reaches a majority.
-    stall: Stall,
-    /// Voters at which operations that take a quorum hang.
-    proofs: QuorumProbes,
-}
+use super::{Evidence, Facts, Judgement, LinearizableResult, Standing};
 
 pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -> Judgement {
     let heard = notes.hearing.correct(case.round, case.now);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use pointsman_base::RegionId;
 
-use super::leader::Leader;
-use super::{RaftHistory, Voter};
+use super::history::RaftHistory;
+use super::leader::{Leader, Voter};
 use crate::absent::{Absent, out_of_sight};
 use crate::case::Case;
 use crate::past::{CatchUp, Past};

@@ -6,7 +6,7 @@ use pointsman_test_support::every;
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{Linearizable, Memory, NodeView, Round, judge};
+use crate::{Linearizable, Memory, NodeView, RaftFacts, Round, judge};
 
 /// Voters in the given regions, what is remembered of them, and a clock.
 struct Bench {

@@ -28,11 +28,12 @@ mod tests;
 use std::collections::BTreeMap;
 
 pub(super) use self::named::master_named;
-use self::named::{Named, is_sentinel};
-use super::absent::{Absent, Turnout, is_intact, may_go_on, nobody_answers, without_quorum};
+use self::named::{Named, Sentinel, Server, is_sentinel};
+use super::absent::{Absent, Turnout, is_intact, may_go_on, nobody_answers};
 use super::case::Case;
 use super::past::Past;
-use super::{Evidence, Facts, Judgement, NodeView, RedisFacts, SentinelFacts, Standing};
+use super::quorum_loss::without_quorum;
+use super::{Evidence, Facts, Judgement, NodeView, Standing};
 use pointsman_base::Mono;
 use pointsman_config::Endpoint;
 
@@ -42,9 +43,6 @@ pub(super) struct SentinelHistory {
     /// Since when another server has taken writes as a master beside the named one.
     rival_since: Option<Mono>,
 }
-
-type Server<'a> = (usize, &'a RedisFacts);
-type Sentinel<'a> = (usize, &'a SentinelFacts);
 
 pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistory) -> Judgement {
     let views = case.group.members.iter().zip(&case.round.views);

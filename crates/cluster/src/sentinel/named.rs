@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use pointsman_config::Endpoint;
 
-use super::{Sentinel, Server};
 use crate::case::Case;
-use crate::{Facts, NodeView, Round, SentinelFacts};
+use crate::{Facts, NodeView, RedisFacts, Round, SentinelFacts};
+
+pub(super) type Server<'a> = (usize, &'a RedisFacts);
+pub(super) type Sentinel<'a> = (usize, &'a SentinelFacts);
 
 /// A master as Sentinels name it, and the positions of those Sentinels.
 pub(super) struct Named<'a> {

@@ -3,7 +3,7 @@ use pointsman_config::{Cluster, ClusterKind, Group, HostPort, Member, RedisSenti
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{Memory, Round, judge};
+use crate::{Memory, RedisFacts, Round, SentinelFacts, judge};
 
 /// Hosts with a Sentinel and a server each; all Sentinels are listed first.
 struct Bench {

@@ -5,21 +5,8 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 
-use super::SelfCheckState;
+use super::{Blindness, SelfCheckState};
 use crate::probe_targets::TargetOwner;
-
-/// Why this site takes itself for blind.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Blindness {
-    /// When the site became blind.
-    pub since: Mono,
-    /// Which failure domains fell silent together, in words.
-    pub words: String,
-    /// Since when enough of them answer again.
-    pub(super) back: Option<Mono>,
-    /// Failure domains of which there are only indirect reports are dark, too.
-    pub(super) all: bool,
-}
 
 impl SelfCheckState {
     /// Decides anew whether this site is blind; true if that has changed.

@@ -1,16 +1,15 @@
 //! Results that may come from a loss of this site's own, from their arrival until it is known whether they count.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use pointsman_base::{CheckId, Mono};
 use pointsman_cluster::{CanaryFacts, Facts, NodeView, Round};
 use pointsman_config::Group;
 use pointsman_health::{Finding, Sample};
 
-use super::SelfCheckState;
 use super::target::{ProbeEcho, Source};
-use crate::probe_targets::TargetOwner;
+use super::{PendingFailure, SelfCheckState};
 
 /// Pending failures of one check; the oldest are dropped, as if they had not been measured.
 const PENDING_MAX: usize = 64;
@@ -19,23 +18,6 @@ const PENDING_MAX: usize = 64;
 const NO_OTHERS: &str = "nobody else has answered since";
 /// Why an answered failure counts as not measured.
 const NO_ANCHORS: &str = "the anchors of `self_check` have not passed since";
-
-/// A failure without an answer, or with one that somebody on the way may have given.
-#[derive(Clone, Debug)]
-struct PendingFailure {
-    sample: Sample,
-    started: Mono,
-    ended: Mono,
-}
-
-/// Failures that wait until the answers of other failure domains show whether they count.
-#[derive(Clone, Debug, Default)]
-pub(super) struct PendingFailures {
-    by_check: BTreeMap<CheckId, VecDeque<PendingFailure>>,
-    /// The owners of those that could change a verdict: an answer that settles one of them is acted on at once, and
-    /// not at the next tick.
-    awaited: BTreeSet<TargetOwner>,
-}
 
 /// What follows from the result of a check's probe.
 #[derive(Debug)]

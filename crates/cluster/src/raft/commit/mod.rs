@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use pointsman_base::Mono;
 
-use super::Voter;
+use super::leader::Voter;
 use crate::RaftFacts;
 
 /// How many more of the voters that follow the leader can be lost; where not all voters have data, also how

@@ -1,0 +1,62 @@
+//! Judges a group in which the voters that we can see have no quorum.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::RegionId;
+
+use super::absent::{Absent, Turnout, lost_unless_hidden, may_go_on};
+use super::case::Case;
+use super::past::Past;
+use super::{NodeView, Standing};
+
+/// Judges a group whose answering and refusing voters have no quorum: it is lost, unless the others may go on
+/// unseen. In that case the group is unknown, and only the regions whose own members report the loss are
+/// lost.
+pub(super) fn without_quorum(
+    case: &Case<'_>,
+    past: &mut Past,
+    absent: &Absent,
+    turnout: Turnout,
+    words: String,
+) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
+    without_quorum_among(case, past, absent, turnout, |_| true, words)
+}
+
+/// Like [`without_quorum`], where not every member has a vote: a member without one may be cut off while the
+/// voters go on.
+pub(super) fn without_quorum_among(
+    case: &Case<'_>,
+    past: &mut Past,
+    absent: &Absent,
+    turnout: Turnout,
+    may_vote: impl Fn(usize) -> bool,
+    words: String,
+) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
+    let mut regions = BTreeMap::new();
+    if !may_go_on(case, absent, turnout) {
+        return (Standing::NoQuorum, words, regions);
+    }
+    let unknown = format!("{words}; the others may still have a quorum");
+    if case.group.inside.is_some() {
+        return (Standing::Unknown, unknown, regions);
+    }
+    for (region, mut local) in case.group.by_region() {
+        local.retain(|position| may_vote(*position));
+        if local.is_empty() {
+            continue;
+        }
+        let there = Absent::count(case.views_of(&local));
+        let standing = if case.views_of(&local).any(|view| matches!(view, NodeView::Answered(_))) {
+            past.cut_off.entry(region).or_insert(case.now);
+            lost_unless_hidden(&there, words.clone())
+        } else {
+            let there = there.words();
+            (
+                Standing::Unknown,
+                format!("its voters: {there}; the voters that answer elsewhere are too few for a majority"),
+            )
+        };
+        regions.insert(region, standing);
+    }
+    (Standing::Unknown, unknown, regions)
+}
