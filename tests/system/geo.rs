@@ -220,7 +220,7 @@ services:
     };
     let said = check(CONFIG);
     for words in [
-        "nothing tells which clients are lib",
+        "no geo data or network list contains lib",
         "did you mean `lab`?",
         "`UK` is no code of a country in ISO 3166",
         "did you mean `GB`?",
@@ -228,12 +228,12 @@ services:
     ] {
         assert!(said.contains(words), "{words}: {said}");
     }
-    assert!(!said.contains("`XK` is") && !said.contains("nothing tells where clients are"), "{said}");
+    assert!(!said.contains("`XK` is") && !said.contains("there is no location data"), "{said}");
     // There are no locations in country databases, nor without any database.
     for geo in ["databases: [country.mmdb]", "databases: []"] {
         std::fs::copy(database("GeoLite2-Country-Test"), daemon.directory().join("country.mmdb")).unwrap();
         let said = check(&CONFIG.replace("databases: [geo.mmdb]", geo));
-        assert!(said.contains("the first fit region is `nearest` to everybody"), "{geo}: {said}");
+        assert!(said.contains("`nearest` sends all clients to the first fit region"), "{geo}: {said}");
         assert!(said.contains("pointsman.yaml:20:"), "{said}");
     }
 }

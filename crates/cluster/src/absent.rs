@@ -31,26 +31,26 @@ impl Absent {
         absent
     }
 
-    /// How many members are alive without reporting their state (denied, rubbish), or could not be asked at
-    /// all, for instance because a name does not resolve.
+    /// The number of members that are alive but do not report their state (denied, invalid response), or could not be
+    /// probed at all, for instance because a name does not resolve.
     pub(super) fn hidden(&self) -> usize {
         self.denied + self.rubbish + self.unmeasured
     }
 
-    /// Whether so many voters refuse connections that the rest cannot form a majority. Half of an even number
-    /// is enough: of four voters, the two that are left are no majority.
+    /// Whether the voters that do not refuse connections are too few for a majority. Of four voters, for example, two
+    /// refusals are enough.
     pub(super) fn leaves_no(&self, majority: usize, voters: usize) -> bool {
         voters.saturating_sub(self.refused) < majority
     }
 
     /// "2 silent, 1 refused", or an empty text.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let counts = [
             (self.refused, "refused"),
             (self.silent, "silent"),
-            (self.denied, "denied us"),
-            (self.rubbish, "answered rubbish"),
-            (self.unmeasured, "could not be asked"),
+            (self.denied, "denied access"),
+            (self.rubbish, "sent an invalid response"),
+            (self.unmeasured, "could not be probed"),
         ];
         let parts: Vec<_> =
             counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect();
@@ -58,16 +58,16 @@ impl Absent {
     }
 
     /// Standing of a group that can commit. `words` is the reason.
-    pub(super) fn beside(&self, is_intact: bool, words: String) -> (Standing, String) {
+    pub(super) fn standing_with_margin(&self, is_intact: bool, words: String) -> (Standing, String) {
         match is_intact {
             true => (Standing::Quorum, words),
-            false => (Standing::Degraded, format!("{words}; none can be spared{}", self.aside())),
+            false => (Standing::Degraded, format!("{words}; none can be spared{}", self.bracketed())),
         }
     }
 
     /// The counts in brackets, to append to another text; empty if no member is absent.
-    pub(super) fn aside(&self) -> String {
-        match self.words() {
+    pub(super) fn bracketed(&self) -> String {
+        match self.describe() {
             words if words.is_empty() => words,
             words => format!(" ({words})"),
         }
@@ -81,26 +81,34 @@ pub(super) fn is_intact(case: &Case<'_>, evidence: &Evidence) -> bool {
     evidence.margin > 0 || (evidence.voters <= 2 && evidence.agreeing == evidence.voters && all_answer)
 }
 
-/// Standing of a region in a group that goes on, when none of the region's members reported facts. If all of
-/// them refuse connections, their processes are dead, which is no partition: clients there still reach the
-/// other members.
-pub(super) fn out_of_sight<'a>(local: impl IntoIterator<Item = &'a NodeView>) -> (Standing, String) {
+/// Standing of a region whose members reported no facts, while the group has a quorum. If all of them refuse
+/// connections, their processes are dead. That is not a partition: clients in the region still reach the other
+/// members.
+pub(super) fn standing_without_reports<'a>(
+    local: impl IntoIterator<Item = &'a NodeView>,
+) -> (Standing, String) {
     let local: Vec<_> = local.into_iter().collect();
     let absent = Absent::count(local.iter().copied());
     match absent.refused == local.len() {
-        true => (Standing::Degraded, "its members refuse connections; the group goes on".to_owned()),
-        false => (Standing::Unknown, format!("its members: {}; the group goes on", absent.words())),
+        true => (Standing::Degraded, "its members refuse connections; the group is still working".to_owned()),
+        false => {
+            (Standing::Unknown, format!("its members: {}; the group is still working", absent.describe()))
+        }
     }
 }
 
 /// Standing of a group none of whose members answered. It cannot be reached from here, which says nothing
 /// about its quorum. `they` is what the members are called, such as "voter".
-pub(super) fn nobody_answers(they: &str, absent: &Absent, views: &[NodeView]) -> (Standing, String) {
-    let words = absent.words();
-    let complaint = first_complaint(views).map_or(String::new(), |why| format!(": {why}"));
+pub(super) fn standing_without_answers(
+    they: &str,
+    absent: &Absent,
+    views: &[NodeView],
+) -> (Standing, String) {
+    let words = absent.describe();
+    let error = first_error(views).map_or(String::new(), |why| format!(": {why}"));
     match absent.hidden() {
-        0 => (Standing::Unreachable, format!("no {they} answers ({words}){complaint}")),
-        _ => (Standing::Unknown, format!("no {they} could be judged ({words}){complaint}")),
+        0 => (Standing::Unreachable, format!("no {they} answers ({words}){error}")),
+        _ => (Standing::Unknown, format!("no {they} could be judged ({words}){error}")),
     }
 }
 
@@ -119,14 +127,14 @@ impl Turnout {
     }
 }
 
-/// Whether the group may have a quorum that only we cannot see: the voters that neither answered nor refused
-/// could be a majority.
+/// Whether the group may have a quorum that only we cannot see: the voters that neither answered nor refused could be
+/// a majority.
 ///
-/// Inside one region a silent voter counts as lost if another voter there reports that it is cut off: two
-/// have looked for the silent one, that voter and we. This no longer holds once an absent voter is known to
-/// be alive without reporting its state: the cut-off voter has missed it, so its search proves nothing. Nor
-/// does it hold where we could not ask: then only one has looked.
-pub(super) fn may_go_on(case: &Case<'_>, absent: &Absent, turnout: Turnout) -> bool {
+/// Inside one region, a silent voter counts as lost if another voter there reports that it is cut off, because two
+/// observers (that voter and this site) cannot reach the silent one. This does not apply if an absent voter is known
+/// to be alive without reporting its state: the cut-off voter cannot reach that one either, so its report proves
+/// nothing. Nor does it apply if we could not send a probe, which leaves only one observer.
+pub(super) fn may_have_hidden_quorum(case: &Case<'_>, absent: &Absent, turnout: Turnout) -> bool {
     let unheard = turnout.voters.saturating_sub(turnout.answered + absent.refused);
     let others = match case.cluster.silent_means {
         SilentMeans::NoQuorum => unheard.min(absent.hidden()),
@@ -143,13 +151,13 @@ pub(super) fn lost_unless_hidden(there: &Absent, words: String) -> (Standing, St
         0 => (Standing::NoQuorum, words),
         _ => (
             Standing::Unknown,
-            format!("{words}; other members there do not report their state{}", there.aside()),
+            format!("{words}; other members there do not report their state{}", there.bracketed()),
         ),
     }
 }
 
 /// The reason given by the first view that brought no facts.
-pub(super) fn first_complaint<'a>(views: impl IntoIterator<Item = &'a NodeView>) -> Option<&'a str> {
+pub(super) fn first_error<'a>(views: impl IntoIterator<Item = &'a NodeView>) -> Option<&'a str> {
     views.into_iter().find_map(|view| match view {
         NodeView::Answered(_) => None,
         NodeView::Refused(why)

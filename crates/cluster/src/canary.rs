@@ -9,15 +9,15 @@
 //!    failed write is not worth a failover.
 //! 3. A refused connection counts as a failure only if the group was ever seen to work; otherwise the address
 //!    may be wrong.
-//! 4. A member that denies us, throttles us, answers rubbish or cannot be reached: unknown.
+//! 4. A member that denies us, throttles us, sends an invalid response or cannot be reached: unknown.
 //!
-//! Each region stands as its own entry points do; the group stands as the best region does.
+//! Each region has the standing of its own entry points; the group has that of its best region.
 
 use std::collections::BTreeMap;
 
 use pointsman_base::RegionId;
 
-use super::absent::{Absent, first_complaint};
+use super::absent::{Absent, first_error};
 use super::case::Case;
 use super::past::Past;
 use super::{CanaryFacts, Evidence, Facts, Judgement, NodeView, Standing};
@@ -28,7 +28,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past) -> Judgement {
         .group
         .by_region()
         .into_iter()
-        .map(|(region, ways)| (region, way_in(case, past, region, &ways)))
+        .map(|(region, members_there)| (region, region_standing(case, past, region, &members_there)))
         .collect();
 
     let passed = views.iter().filter(|view| passes(view)).count();
@@ -45,7 +45,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past) -> Judgement {
     let worst = regions.values().max();
     let (verdict, reason) = match (best, worst) {
         (Some((Standing::Quorum, _)), _) if passed == members => {
-            (Standing::Quorum, format!("a write and its read pass through all of {members}"))
+            (Standing::Quorum, format!("a write and its read pass through all {members} members"))
         }
         (Some((Standing::Quorum, _)), Some((_, why))) => {
             (Standing::Degraded, format!("a write and its read pass through {passed} of {members}; {why}"))
@@ -64,13 +64,18 @@ fn passes(view: &NodeView) -> bool {
     matches!(view, NodeView::Answered(Facts::Canary(CanaryFacts::Passed)))
 }
 
-/// Standing of one region, whose members are at the positions `ways`.
-fn way_in(case: &Case<'_>, past: &mut Past, region: RegionId, ways: &[usize]) -> (Standing, String) {
-    if let Some(position) = ways.iter().find(|position| passes(&case.round.views[**position])) {
+/// Standing of one region, whose members are at the positions `members_there`.
+fn region_standing(
+    case: &Case<'_>,
+    past: &mut Past,
+    region: RegionId,
+    members_there: &[usize],
+) -> (Standing, String) {
+    if let Some(position) = members_there.iter().find(|position| passes(&case.round.views[**position])) {
         past.cut_off.remove(&region);
         return (Standing::Quorum, format!("a write and its read pass through {}", case.place(*position)));
     }
-    let failures: Vec<String> = ways
+    let failures: Vec<String> = members_there
         .iter()
         .filter_map(|position| match &case.round.views[*position] {
             NodeView::Answered(Facts::Canary(CanaryFacts::Failed(why) | CanaryFacts::ReadOnly(why))) => {
@@ -85,11 +90,11 @@ fn way_in(case: &Case<'_>, past: &mut Past, region: RegionId, ways: &[usize]) ->
         .collect();
     match failures.first() {
         // Only if every member fails: one that denies us or is silent may be healthy.
-        Some(why) if failures.len() == ways.len() => {
+        Some(why) if failures.len() == members_there.len() => {
             let read_only =
                 |view: &NodeView| matches!(view, NodeView::Answered(Facts::Canary(CanaryFacts::ReadOnly(_))));
             // Read-only only if all members say so; otherwise one that should take writes does not.
-            let then = match case.views_of(ways).all(read_only) {
+            let then = match case.views_of(members_there).all(read_only) {
                 true => Standing::ReadOnly,
                 false => Standing::NoQuorum,
             };
@@ -98,10 +103,10 @@ fn way_in(case: &Case<'_>, past: &mut Past, region: RegionId, ways: &[usize]) ->
         }
         _ => {
             past.cut_off.remove(&region);
-            let absent = Absent::count(case.views_of(ways));
-            let complaint = first_complaint(case.views_of(ways)).unwrap_or("no answer");
-            let words = format!("{complaint}{}", absent.aside());
-            match absent.silent == ways.len() {
+            let absent = Absent::count(case.views_of(members_there));
+            let error = first_error(case.views_of(members_there)).unwrap_or("no answer");
+            let words = format!("{error}{}", absent.bracketed());
+            match absent.silent == members_there.len() {
                 true => (Standing::Unreachable, words),
                 false => (Standing::Unknown, words),
             }
@@ -179,7 +184,7 @@ mod tests {
                 (1.., ..) => Standing::Degraded,
                 (0, _, 1..) => Standing::Unknown,
                 (0, 1.., 0) => Standing::Unreachable,
-                // The group stands as its best region does.
+                // The group has the standing of its best region.
                 _ if count("r") > 0 => Standing::ReadOnly,
                 _ => Standing::NoQuorum,
             };
@@ -204,13 +209,13 @@ mod tests {
             for _ in 0..6 {
                 assert_eq!(bench.round(failing).verdict, Standing::Electing, "{failing}");
             }
-            assert_eq!(bench.round("p").verdict, Standing::Quorum, "the time starts anew");
+            assert_eq!(bench.round("p").verdict, Standing::Quorum, "the timer restarts");
             for _ in 0..6 {
                 assert_eq!(bench.round(failing).verdict, Standing::Electing, "{failing}");
             }
             let lost = if failing == "r" { Standing::ReadOnly } else { Standing::NoQuorum };
             assert_eq!(bench.round(failing).verdict, lost, "{failing}");
-            // A round that could not be measured starts the time anew.
+            // A round that could not be measured restarts the timer.
             assert_eq!(bench.round("?").verdict, Standing::Unknown);
             assert_eq!(bench.round(failing).verdict, Standing::Electing, "{failing}");
         }
@@ -227,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_seen_well_is_mistyped() {
+    fn a_group_never_seen_working_is_unknown() {
         let mut bench = Bench::new(&[0]);
         bench.memory = Memory::default();
         assert_eq!(bench.settled("x").verdict, Standing::Unknown);

@@ -40,7 +40,7 @@ impl<'a> Case<'a> {
         &self.group.members[position].endpoint
     }
 
-    /// The newest result of the probe that takes a quorum, if it is at most `rounds` intervals old.
+    /// The newest result of the probe that needs a quorum, if it is at most `rounds` intervals old.
     pub(super) fn proof(&self, rounds: u32) -> Option<&'a Linearizable> {
         let within = self.cluster.schedule.interval * rounds;
         self.round.linearizable.as_ref().filter(|proof| self.now.since(proof.at) <= within)
@@ -55,13 +55,13 @@ impl<'a> Case<'a> {
         lasted
     }
 
-    /// Notes that from this moment on the same facts would be judged differently.
+    /// Records that the same facts would be judged differently from this moment on.
     pub(super) fn waits_for(&self, moment: Mono) {
         let soonest = self.decides_at.get().map_or(moment, |known| known.min(moment));
         self.decides_at.set(Some(soonest));
     }
 
-    /// Standing of a state that has lasted this long: an election within the time to truth, `then` afterwards.
+    /// Standing of a state that has lasted for `lasting`: `electing` within the time to truth, `then` afterwards.
     pub(super) fn in_time(&self, lasting: Duration, words: String, then: Standing) -> (Standing, String) {
         match lasting <= self.cluster.time_to_truth {
             true => {

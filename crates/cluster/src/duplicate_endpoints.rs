@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_config::Group;
 
-use super::absent::out_of_sight;
+use super::absent::standing_without_reports;
 use super::case::Case;
 use super::{Judgement, NodeView, Round, Standing};
 
@@ -21,7 +21,7 @@ use super::{Judgement, NodeView, Round, Standing};
 pub(super) struct DuplicateEndpoints(BTreeMap<String, Vec<usize>>);
 
 impl DuplicateEndpoints {
-    /// Takes in a round; returns whether other members are judged than before.
+    /// Records a round; returns whether the set of judged members has changed.
     pub(super) fn note(&mut self, round: &Round) -> bool {
         let answers = |position: usize| matches!(round.views[position], NodeView::Answered(_));
         let servers: Vec<Option<String>> = round
@@ -50,7 +50,7 @@ impl DuplicateEndpoints {
         before != extra(&self.0).collect()
     }
 
-    /// The group and the round with every server listed once; `None` if they are so already.
+    /// The group and the round with every server listed once; `None` if there are no duplicates.
     pub(super) fn once(&self, group: &Group, round: &Round) -> Option<(Group, Round)> {
         if self.0.is_empty() {
             return None;
@@ -83,7 +83,7 @@ impl DuplicateEndpoints {
                 let view = &case.round.views[place];
                 let standing = match view {
                     NodeView::Answered(_) => server.clone(),
-                    _ if commits => out_of_sight([view]),
+                    _ if commits => standing_without_reports([view]),
                     _ => (judgement.verdict, judgement.reason.clone()),
                 };
                 judgement.regions.insert(region(place), standing);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_tell_who_it_is_has_no_twin() {
+    fn a_server_without_an_identity_is_no_duplicate() {
         let nameless = [
             Facts::Raft(RaftFacts { cluster: "dc1".to_owned(), ..RaftFacts::default() }),
             Facts::Database(DatabaseFacts { system: 7, ..DatabaseFacts::default() }),

@@ -41,7 +41,7 @@ impl Facts {
         }
     }
 
-    /// Identifies the server, whatever name it was reached by; `None` if it does not tell.
+    /// Identifies the server, whatever name it was reached by; `None` if it does not report it.
     pub(super) fn server(&self) -> Option<String> {
         match self {
             Self::Raft(RaftFacts { cluster, member, .. }) if !cluster.is_empty() && !member.is_empty() => {
@@ -57,7 +57,7 @@ impl Facts {
         }
     }
 
-    /// Cluster that the member belongs to; empty if it does not tell.
+    /// Cluster that the member belongs to; empty if it does not report it.
     pub(super) fn cluster(&self) -> &str {
         match self {
             Self::Raft(facts) => &facts.cluster,
@@ -69,10 +69,10 @@ impl Facts {
         }
     }
 
-    /// Whether the member is of a kind that can tell how far it is behind.
-    pub(super) fn tells_log(&self) -> bool {
+    /// Whether this kind of member can report its lag.
+    pub(super) fn reports_log(&self) -> bool {
         match self {
-            Self::Raft(facts) => facts.tells_log(),
+            Self::Raft(facts) => facts.reports_log(),
             _ => true,
         }
     }
@@ -86,7 +86,7 @@ impl Facts {
                 leader: facts.leader.as_deref(),
                 // A member without a vote may have been cut off with entries that the others never saw.
                 ends: !facts.learner,
-                counts: facts.tells_log(),
+                counts: facts.reports_log(),
                 ..place(facts.term, facts.index.max(facts.applied), facts.applied)
             },
             Self::Database(facts) => LogPlace {
@@ -121,7 +121,7 @@ impl Facts {
     }
 }
 
-/// A member's position in the log that all members share; 0 for what its system does not tell.
+/// A member's position in the log that all members share; 0 for what its system does not report it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LogPlace<'a> {
     /// The member that writes the log, as this one names it.
@@ -155,22 +155,22 @@ pub enum CanaryFacts {
 /// system itself uses for its members.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RaftFacts {
-    /// Cluster that it belongs to; empty where the system does not tell.
+    /// Cluster that it belongs to; empty where the system does not report it.
     pub cluster: String,
-    /// Its own name; empty where it does not tell.
+    /// Its own name; empty where it does not report it.
     pub member: String,
     /// The leader that it follows in `term`. Empty: it follows one without naming it. `None`: it knows of no leader.
     pub leader: Option<String>,
-    /// Its term, epoch or view: grows with every election; 0 where the system does not tell.
+    /// Its term, epoch or view: grows with every election; 0 where the system does not report it.
     pub term: u64,
-    /// Index where its log ends; 0 where the system does not tell.
+    /// Index where its log ends; 0 where the system does not report it.
     pub index: u64,
-    /// How far it has applied the log; 0 where the system does not tell.
+    /// How far it has applied the log; 0 where the system does not report it.
     pub applied: u64,
     /// It has no vote.
     pub learner: bool,
     /// Names of the voters, as the system last decided. The list counts only once a majority of it confirms
-    /// it. Empty where the system does not tell.
+    /// it. Empty where the system does not report it.
     pub electorate: BTreeSet<String>,
     /// It belongs to no group: it was removed, or has not joined yet.
     pub outside: bool,
@@ -191,12 +191,12 @@ pub struct RaftFacts {
     pub refuses_writes: bool,
     /// The key of this server in `heard` of other members.
     pub server: String,
-    /// Number of messages received from each other server, for systems where a follower may go on naming a
+    /// Number of messages received from each other server, for systems where a follower may keep naming a
     /// leader that it has lost.
     pub heard: BTreeMap<String, u64>,
-    /// The probe that takes a quorum works only at the leader, and this member is not the leader.
+    /// The probe that needs a quorum works only at the leader, and this member is not the leader.
     pub cannot_prove: bool,
-    /// How many members its own configuration has, apart from hidden ones; 0 where the system does not tell.
+    /// How many members its own configuration has, apart from hidden ones; 0 where the system does not report it.
     pub listed: usize,
     /// The other members do not list it.
     pub hidden: bool,
@@ -214,9 +214,9 @@ impl RaftFacts {
         !self.arbiter && !self.syncing
     }
 
-    /// Whether it has a log and tells how far that goes. A member that reports not even a term may have a log
+    /// Whether it has a log and reports its position. A member that reports not even a term may have a log
     /// all the same.
-    pub(crate) fn tells_log(&self) -> bool {
+    pub(crate) fn reports_log(&self) -> bool {
         !self.arbiter && (self.syncing || (self.term, self.index, self.applied) != (0, 0, 0))
     }
 
@@ -235,7 +235,7 @@ pub struct PeerFacts {
     pub member: String,
     /// Names of the members that it considers alive and reachable, itself included.
     pub sees: BTreeSet<String>,
-    /// Number of live members, where being alive is proved by something that takes a majority; 0 if this
+    /// Number of live members, where being alive is proved by something that needs a majority; 0 if this
     /// member is not live itself. `None` for other systems.
     pub live: Option<u64>,
     /// Errors that it reports.
@@ -254,7 +254,7 @@ pub struct DatabaseFacts {
     pub started: u64,
     /// What its standbys call it; empty where the system has no such names.
     pub name: String,
-    /// The host and port that it gives itself; empty if it does not tell.
+    /// The host and port that it gives itself; empty if it does not report it.
     pub host: String,
     /// A standby, or still in recovery after a crash.
     pub standby: bool,
@@ -278,7 +278,7 @@ pub struct DatabaseFacts {
     pub sender: Option<(String, u16)>,
     /// Standby: its replay is paused, delayed or filtered on purpose, so that it is a poor choice for a promotion.
     pub replays_late: bool,
-    /// What keeps it from its work, in words; `None` if nothing is known to.
+    /// Why the server cannot write or replicate; `None` if no problem is known.
     pub trouble: Option<String>,
     /// Standby: the end of the sender's log, as the sender last reported it.
     pub writer_end: Option<LogEnd>,
@@ -294,7 +294,7 @@ pub struct LogEnd {
 }
 
 /// The report of a member whose group agrees on its own membership, and lets only the part with a majority of
-/// the previous membership go on: Galera's primary component, a view of MySQL Group Replication.
+/// the previous membership continue: Galera's primary component, a view of MySQL Group Replication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ComponentFacts {
     /// Cluster that it belongs to; empty while it belongs to none.
@@ -307,7 +307,7 @@ pub struct ComponentFacts {
     pub ready: bool,
     /// It reports that it has everything that the others have.
     pub synced: bool,
-    /// Its state, in the system's own words.
+    /// Its state, as the system names it.
     pub state: String,
     /// The member that takes writes, as this one names it; `None` where all members do.
     pub primary: Option<String>,
@@ -375,14 +375,14 @@ pub struct PatroniFacts {
     pub primary: bool,
     /// PostgreSQL runs: it neither starts nor stops nor has crashed.
     pub running: bool,
-    /// State of PostgreSQL, in Patroni's words.
+    /// The state of PostgreSQL, as Patroni names it.
     pub state: String,
     /// It reports that nobody holds the leader's lease.
     pub unlocked: bool,
     /// REST API address, as `host:port`, of the member that holds the leader's lease according to the store.
-    /// A member that is cut off from the store goes on reporting the last holder it knew.
+    /// A member that is cut off from the store keeps reporting the last holder it knew.
     pub holder: Option<String>,
-    /// Failsafe mode: it goes on without its store, because every member still reaches the primary.
+    /// Failsafe mode: it continues without its store, because every member still reaches the primary.
     pub failsafe: bool,
     /// Patroni is paused: it leaves PostgreSQL alone.
     pub paused: bool,
@@ -426,7 +426,7 @@ pub struct ReplicaFacts {
     /// Address of each host of the ring, as this node reports it.
     pub places: BTreeMap<HostId, String>,
     /// The newest heartbeat that has reached it from each host, as generation and number. Only the host
-    /// itself can produce one, so this is evidence and no opinion. `None`: the node does not tell.
+    /// itself can produce one, so this is evidence and no opinion. `None`: the node does not report it.
     pub beats: Option<BTreeMap<HostId, (i64, i64)>>,
     /// Number of hint files that it keeps for each other host: writes that the host has missed.
     pub hints: BTreeMap<HostId, u64>,

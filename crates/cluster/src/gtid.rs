@@ -2,7 +2,7 @@
 //!
 //! The two products number transactions differently:
 //!
-//! * MySQL numbers those of each server by themselves, and lists intervals: `UUID:1-100:105`. Since 8.3 a server may
+//! * MySQL numbers those of each server separately, and lists intervals: `UUID:1-100:105`. Since 8.3 a server may
 //!   have several series, told apart by a tag: `UUID:tag:1-7`.
 //! * MariaDB numbers those of a whole domain, whichever server commits them, and lists the last one of each server:
 //!   `0-1-100,0-2-120` are domain, server and number. Up to the last transaction that two servers have in common they
@@ -300,7 +300,7 @@ mod tests {
         }
 
         /// One writer after the other commits some transactions; two servers leave the common history at some point,
-        /// and go on as writers of their own.
+        /// and continue as writers of their own.
         #[test]
         fn positions_of_mariadb_count_what_came_since(
             turns in prop::collection::vec((1_u32..4, 1_u64..50), 1..8),

@@ -11,7 +11,7 @@ use super::{Facts, NodeView, RaftFacts, Round};
 pub(super) fn unified(round: &Round) -> Option<Round> {
     let elsewhere =
         |facts: &RaftFacts| common(round, facts).filter(|common| differs(common, &facts.electable));
-    if !told(round).any(|facts| elsewhere(facts).is_some()) {
+    if !reported(round).any(|facts| elsewhere(facts).is_some()) {
         return None;
     }
     let mut unified = round.clone();
@@ -31,7 +31,7 @@ pub(super) fn unified(round: &Round) -> Option<Round> {
 /// The list of names that is used for this whole cluster: the alphabetically first one, which stays the same
 /// for as long as any member reports it.
 fn common<'a>(round: &'a Round, of: &RaftFacts) -> Option<&'a [String]> {
-    let lists = told(round).filter(|facts| facts.cluster == of.cluster).map(|facts| &*facts.electable);
+    let lists = reported(round).filter(|facts| facts.cluster == of.cluster).map(|facts| &*facts.electable);
     lists.filter(|list| !list.is_empty()).min()
 }
 
@@ -41,7 +41,7 @@ fn differs(common: &[String], names: &[String]) -> bool {
     names.len() == common.len() && !names.iter().any(|name| common.contains(name))
 }
 
-fn told(round: &Round) -> impl Iterator<Item = &RaftFacts> {
+fn reported(round: &Round) -> impl Iterator<Item = &RaftFacts> {
     round.views.iter().filter_map(|view| match view {
         NodeView::Answered(Facts::Raft(facts)) => Some(facts),
         _ => None,

@@ -14,14 +14,13 @@ use super::{
     replicas, sentinel, shards,
 };
 
-/// Judges a group by what one round brought. What each voter told is left out of the evidence: see
-/// [`Memory::told`].
+/// Judges a group by the results of one round. The evidence omits the report of each voter: see [`Memory::told`].
 pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memory, now: Mono) -> Judgement {
     let Memory { past, family, parts_lost_since, duplicates } = memory;
     let unified = horizons::unified(round);
     let round = unified.as_ref().unwrap_or(round);
     if duplicates.note(round) {
-        // Its notes go by the members' positions among those that count.
+        // The family's history is keyed by position among the judged members, which has changed.
         *family = Family::default();
     }
     let decides_at = Cell::new(None);
@@ -42,7 +41,7 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
         SystemFamily::Canary => canary::judge(&case, past),
     };
     shards::weigh(&case, parts_lost_since, &mut judgement);
-    member_report::listen(&all, &mut past.members);
+    member_report::record_round(&all, &mut past.members);
     match judgement.verdict {
         Standing::Quorum | Standing::Degraded => past.seen_well = true,
         Standing::NoQuorum | Standing::ReadOnly | Standing::SplitBrain => {
@@ -62,7 +61,7 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
     legible_judgement(judgement)
 }
 
-/// Leaders, states and complaints are the members' own words.
+/// Escapes text that comes from the members: leader names, states and errors.
 fn legible_judgement(mut judgement: Judgement) -> Judgement {
     let regions = judgement.regions.values_mut().map(|(_, reason)| reason);
     for words in regions.chain([&mut judgement.reason]).chain(&mut judgement.evidence.leader) {

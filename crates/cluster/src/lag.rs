@@ -11,7 +11,7 @@
 //!    └─────────┘ ◄─────────────────────────────────── └────────┘
 //!              within `max` all the time for `for`
 //! ```
-//! Lag that cannot be told changes nothing. A region where no member ever tells its lag, for instance because
+//! Unknown lag changes nothing. A region where no member ever reports its lag, for instance because
 //! it has only arbiters, is not held to the bound.
 
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl LagHistory {
                 Finding::Fail(format!("{lag} behind, more than {}", bound.max))
             }
             _ if !self.behind => standing,
-            None => Finding::Hold(format!("{words}; how far it is behind cannot be told")),
+            None => Finding::Hold(format!("{words}; its lag is unknown")),
             Some(lag) => {
                 let lasting = now.since(*self.within_since.get_or_insert(now));
                 if lasting >= bound.lasting {
@@ -69,19 +69,19 @@ impl LagHistory {
     }
 }
 
-/// Whether a region can be held to a bound: not if all members that answer are of a kind that never tells its
+/// Whether a lag bound applies to a region. It does not if all answering members are of a kind that never reports
 /// lag, such as arbiters.
 pub fn tells_lag(group: &Group, round: &Round, region: RegionId) -> bool {
     let local = group.members.iter().zip(&round.views).filter(|(member, _)| member.region == region);
     let mut answers = local.filter_map(|(_, view)| match view {
-        NodeView::Answered(facts) => Some(facts.tells_log()),
+        NodeView::Answered(facts) => Some(facts.reports_log()),
         _ => None,
     });
     // That no member answers is a passing state: the bound stays.
     answers.next().is_none_or(|first| first || answers.any(|tells| tells))
 }
 
-/// Lag of each region, as far as its members tell. The best member counts, as it does for the region's standing.
+/// Lag of each region, as far as its members report it. The best member counts, as it does for the region's standing.
 pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionId, Lag> {
     let Some(unit) = cluster.kind.lag() else { return BTreeMap::new() };
     let mut answers: Vec<(RegionId, &Facts)> = group
@@ -93,23 +93,23 @@ pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionI
             _ => None,
         })
         .collect();
-    // Lag is not measured against another cluster, nor against a master that was left behind and goes on writing.
+    // Lag is not measured against another cluster, nor against a master that was left behind and keeps writing.
     of_one_cluster(&mut answers, |(_, facts)| facts.cluster());
     let master = sentinel::master_named(round);
     let left_behind = |facts: &Facts| match facts {
         Facts::Redis(server) => server.master && master.is_some_and(|named| named != server.run_id),
         _ => false,
     };
-    let told: Vec<(RegionId, LogPlace<'_>)> = answers
+    let reported: Vec<(RegionId, LogPlace<'_>)> = answers
         .into_iter()
         .filter(|(_, facts)| !left_behind(facts))
         .map(|(region, facts)| (region, facts.log()))
         .filter(|(_, log)| log.counts)
         .collect();
-    let ends = told.iter().filter(|(_, log)| log.ends);
+    let ends = reported.iter().filter(|(_, log)| log.ends);
     let Some(end) = ends.map(|(_, log)| log.position).max() else { return BTreeMap::new() };
     let mut lags: BTreeMap<RegionId, u64> = BTreeMap::new();
-    for (region, log) in told {
+    for (region, log) in reported {
         let lag = end.saturating_sub(log.has);
         lags.entry(region).and_modify(|least| *least = lag.min(*least)).or_insert(lag);
     }
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(
             run(&[('p', far), ('p', near), ('p', near), ('p', far), ('p', near)]),
             "fhhfh",
-            "it begins anew"
+            "the timer restarts"
         );
         assert_eq!(run(&[('p', near), ('h', near), ('h', far)]), "phf", "out of the group it is behind, too");
     }
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_told_changes_nothing() {
+    fn unknown_lag_changes_nothing() {
         assert_eq!(run(&[('p', None), ('u', Some(500)), ('p', None)]), "pup");
         assert_eq!(run(&[('p', Some(500)), ('p', None), ('u', None), ('p', Some(1))]), "fhuh");
     }
@@ -196,9 +196,9 @@ mod tests {
                 vec![view(false, false, 5, 1000), learner, view(false, true, 5, 0), view(false, false, 0, 0)];
             Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO }
         };
-        let told = |applied| lags(&cluster, &group, &round(view(true, false, 5, applied)));
-        assert_eq!(told(10), [(RegionId(0), Lag::Entries(0)), (RegionId(1), Lag::Entries(990))].into());
-        assert_eq!(told(1001)[&RegionId(0)], Lag::Entries(0), "the log ends where voters say");
+        let reported = |applied| lags(&cluster, &group, &round(view(true, false, 5, applied)));
+        assert_eq!(reported(10), [(RegionId(0), Lag::Entries(0)), (RegionId(1), Lag::Entries(990))].into());
+        assert_eq!(reported(1001)[&RegionId(0)], Lag::Entries(0), "the log ends where voters say");
         let can = |learner| {
             let round = round(learner);
             [0, 1, 2, 3].map(|region| tells_lag(&group, &round, RegionId(region)))
@@ -216,7 +216,7 @@ mod tests {
             }),
             false,
         );
-        let told = |kind, facts: Vec<Facts>| {
+        let reported = |kind, facts: Vec<Facts>| {
             let views = facts.into_iter().map(NodeView::Answered).collect();
             let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
             lags(&cluster(kind), &group, &round)
@@ -227,7 +227,7 @@ mod tests {
         };
         let voters = vec![voter("theirs", 9000), voter("ours", 100), voter("ours", 90)];
         let expected = [(RegionId(1), Lag::Entries(0)), (RegionId(2), Lag::Entries(10))];
-        assert_eq!(told(ClusterKind::Etcd(EtcdOptions::default()), voters), expected.into());
+        assert_eq!(reported(ClusterKind::Etcd(EtcdOptions::default()), voters), expected.into());
         let server = |run_id: &str, master, offset| {
             Facts::Redis(RedisFacts { run_id: run_id.to_owned(), master, offset, ..RedisFacts::default() })
         };
@@ -240,7 +240,7 @@ mod tests {
         ];
         let expected = [(RegionId(2), Lag::Bytes(0)), (RegionId(3), Lag::Bytes(10))];
         assert_eq!(
-            told(ClusterKind::RedisSentinel(RedisSentinelOptions::default()), servers),
+            reported(ClusterKind::RedisSentinel(RedisSentinelOptions::default()), servers),
             expected.into()
         );
     }
@@ -268,9 +268,9 @@ mod tests {
         };
         let silent = || NodeView::Silent("no answer".to_owned());
         let round = |views| Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
-        let told = round(vec![view(false, 1000), view(true, 100), view(true, 990), silent()]);
+        let reported = round(vec![view(false, 1000), view(true, 100), view(true, 990), silent()]);
         let expected = [(RegionId(0), Lag::Bytes(0)), (RegionId(1), Lag::Bytes(10))];
-        assert_eq!(lags(&cluster, &group, &told), expected.into());
+        assert_eq!(lags(&cluster, &group, &reported), expected.into());
         let without_writer = round(vec![silent(), view(true, 100), view(true, 990), silent()]);
         assert!(lags(&cluster, &group, &without_writer).is_empty(), "nobody knows where the log ends");
     }

@@ -1,9 +1,10 @@
-//! Node views → group verdict → each region's standing.
+//! Judges clustered systems: turns what each member reported ([`NodeView`]) into a verdict on the group and a
+//! standing for each region.
 //!
-//! A probe tells facts, never a verdict ([`NodeView`]). One pure judgement per group puts the
-//! facts of all voters together: first the group as a whole, then how each region stands in
-//! it, because a datacenter that is cut off from a group that goes on elsewhere is the only
-//! one lost.
+//! The crate does no I/O and reads no clock. Probes supply facts, never verdicts. [`judge()`] combines the facts of
+//! all voters, first for the group as a whole and then for each region, because a region that is cut off from a
+//! working group is the only one that is lost. By default, a group is not called lost while voters that we cannot see
+//! could still form a quorum.
 
 mod absent;
 #[cfg(test)]

@@ -1,6 +1,5 @@
-//! What each voter reported, kept beside the verdict. An operator who looks into a verdict, now or from the
-//! journal, sees whose reports it rests on, and how old each is. Most verdicts are never looked into, so the
-//! reports are put together only on request.
+//! The report of each voter, kept with the verdict, so that an operator can see which reports a verdict is based on
+//! and how old they are. Most verdicts are never inspected, so the reports are built only on request.
 
 use pointsman_base::{Mono, legible};
 
@@ -8,10 +7,10 @@ use super::case::Case;
 use super::{MemberReport, NodeView};
 
 /// Most characters kept of one voter's text: it goes into the journal with each verdict.
-const WORDS_MAX: usize = 300;
+const DESCRIPTION_CHARS_MAX: usize = 300;
 
-/// What is remembered of one voter between rounds: when it last answered, and its place in the log as far as
-/// its system tells.
+/// What is remembered of one voter between rounds: when it last answered, and its place in the log as far as its
+/// system reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct MemberHistory {
     answered: Option<Mono>,
@@ -22,39 +21,39 @@ pub(super) struct MemberHistory {
 }
 
 /// Updates what is remembered of each voter by the answers of a round.
-pub(super) fn listen(case: &Case<'_>, members: &mut Vec<MemberHistory>) {
+pub(super) fn record_round(case: &Case<'_>, members: &mut Vec<MemberHistory>) {
     let known = |value: u64| Some(value).filter(|value| *value > 0);
     members.resize_with(case.group.members.len(), MemberHistory::default);
-    for (voice, view) in members.iter_mut().zip(&case.round.views) {
+    for (history, view) in members.iter_mut().zip(&case.round.views) {
         let NodeView::Answered(facts) = view else { continue };
         let log = facts.log();
         let (leader, position) = (log.leader.filter(|leader| !leader.is_empty()), known(log.position));
-        if voice.position.is_some() && position > voice.position {
-            voice.grew = Some(case.now);
+        if history.position.is_some() && position > history.position {
+            history.grew = Some(case.now);
         }
-        if voice.leader.as_deref() != leader {
-            voice.leader = leader.map(str::to_owned);
+        if history.leader.as_deref() != leader {
+            history.leader = leader.map(str::to_owned);
         }
-        (voice.answered, voice.term, voice.position) = (Some(case.now), known(log.term), position);
+        (history.answered, history.term, history.position) = (Some(case.now), known(log.term), position);
     }
 }
 
-/// The report of each voter. [`listen`] must have taken in this round before.
-pub(super) fn tell(case: &Case<'_>, members: &[MemberHistory]) -> Vec<MemberReport> {
-    let end = members.iter().filter_map(|voice| voice.position).max();
+/// Builds the report of each voter. [`record_round`] must have recorded this round first.
+pub(super) fn reports(case: &Case<'_>, members: &[MemberHistory]) -> Vec<MemberReport> {
+    let end = members.iter().filter_map(|history| history.position).max();
     let ago = |then: Option<Mono>| then.map(|then| case.now.since(then).as_secs());
-    let tell = |((voice, view), position): ((&MemberHistory, &NodeView), usize)| MemberReport {
+    let report = |((history, view), position): ((&MemberHistory, &NodeView), usize)| MemberReport {
         voter: case.place(position).to_string(),
         says: view.word().to_owned(),
-        words: view.words().chars().take(WORDS_MAX).collect(),
-        answered_ago: ago(voice.answered),
-        leader: voice.leader.as_deref().map(|leader| legible(leader).into_owned()),
-        term: voice.term,
-        position: voice.position,
-        behind: end.zip(voice.position).map(|(end, own)| end - own),
-        grew_ago: ago(voice.grew),
+        words: view.words().chars().take(DESCRIPTION_CHARS_MAX).collect(),
+        answered_ago: ago(history.answered),
+        leader: history.leader.as_deref().map(|leader| legible(leader).into_owned()),
+        term: history.term,
+        position: history.position,
+        behind: end.zip(history.position).map(|(end, own)| end - own),
+        grew_ago: ago(history.grew),
     };
-    members.iter().zip(&case.round.views).zip(0..).map(tell).collect()
+    members.iter().zip(&case.round.views).zip(0..).map(report).collect()
 }
 
 #[cfg(test)]
@@ -70,7 +69,7 @@ mod tests {
     use crate::{Facts, RaftFacts, Round};
 
     #[test]
-    fn a_word_ages_and_a_log_is_held_against_the_longest() {
+    fn reports_show_their_age_and_lag() {
         let members = (0..2).map(|n| Member {
             region: RegionId(0),
             endpoint: Endpoint::Http(format!("http://m{n}:2379").parse().unwrap()),
@@ -78,30 +77,36 @@ mod tests {
         let cluster = bench::cluster(ClusterKind::Etcd(EtcdOptions::default()));
         let group = bench::group(members, true);
         let mut members = Vec::new();
-        let mut tell = |second: u32, views: [NodeView; 2]| {
+        let mut report = |second: u32, views: [NodeView; 2]| {
             let (group_id, took) = (GroupId(0), Duration::ZERO);
             let round = Round { group: group_id, views: views.into(), linearizable: None, took };
             let now = Mono(SECOND * (100 + second));
             let case =
                 Case { cluster: &cluster, group: &group, round: &round, now, decides_at: &Cell::new(None) };
-            listen(&case, &mut members);
-            super::tell(&case, &members)
+            record_round(&case, &mut members);
+            super::reports(&case, &members)
         };
         let at = |index| {
             let (leader, term) = (Some("a\u{1b}[2J".to_owned()), 7);
             NodeView::Answered(Facts::Raft(RaftFacts { leader, term, index, ..RaftFacts::default() }))
         };
-        let told = tell(0, [at(50), NodeView::Silent("no answer".into())]);
-        assert_eq!((told[0].answered_ago, told[0].behind, told[0].grew_ago), (Some(0), Some(0), None));
-        assert!(told[0].leader.as_ref().is_some_and(|leader| !leader.contains('\u{1b}')));
-        assert_eq!((told[1].says.as_str(), told[1].answered_ago, told[1].position), ("silent", None, None));
-        tell(5, [at(60), at(55)]);
-        let told = tell(12, [at(60), NodeView::Refused("refused".into())]);
-        assert_eq!((told[0].answered_ago, told[0].grew_ago), (Some(0), Some(7)));
+        let reports = report(0, [at(50), NodeView::Silent("no answer".into())]);
         assert_eq!(
-            (told[1].says.as_str(), told[1].answered_ago, told[1].term),
+            (reports[0].answered_ago, reports[0].behind, reports[0].grew_ago),
+            (Some(0), Some(0), None)
+        );
+        assert!(reports[0].leader.as_ref().is_some_and(|leader| !leader.contains('\u{1b}')));
+        assert_eq!(
+            (reports[1].says.as_str(), reports[1].answered_ago, reports[1].position),
+            ("silent", None, None)
+        );
+        report(5, [at(60), at(55)]);
+        let reports = report(12, [at(60), NodeView::Refused("refused".into())]);
+        assert_eq!((reports[0].answered_ago, reports[0].grew_ago), (Some(0), Some(7)));
+        assert_eq!(
+            (reports[1].says.as_str(), reports[1].answered_ago, reports[1].term),
             ("refused", Some(7), Some(7))
         );
-        assert_eq!((told[1].position, told[1].behind), (Some(55), Some(5)));
+        assert_eq!((reports[1].position, reports[1].behind), (Some(55), Some(5)));
     }
 }

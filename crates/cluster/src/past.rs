@@ -65,16 +65,18 @@ impl Past {
         now.since(*self.leaderless_since.get_or_insert(now))
     }
 
-    /// Standing of a group where so many members refuse connections that no quorum can be left: lost, or
-    /// unknown if the group was never seen with a quorum, since its address may be wrong.
+    /// Standing of a group in which too many members refuse connections for a quorum. It is lost, or unknown if it
+    /// was never seen with a quorum, since its address may be wrong.
     pub(super) fn refused(&self, words: String) -> (Standing, String) {
         match self.seen_well {
             true => (Standing::NoQuorum, words),
-            false => (Standing::Unknown, format!("{words}; never seen otherwise: is the address right?")),
+            false => {
+                (Standing::Unknown, format!("{words}; it was never seen working: is the address right?"))
+            }
         }
     }
 
-    /// Standing of a region whose members are out of a group that goes on: lost, unless they are back within
+    /// Standing of a region whose members are out of a working group: lost, unless they are back within
     /// the time to truth.
     pub(super) fn out_of_group(
         &mut self,
@@ -90,8 +92,8 @@ impl Past {
         }
     }
 
-    /// Standing of a region whose voters all claim to be in a group that goes on, while operations that take
-    /// a quorum have failed through them for `span`: they are cut off, and have not noticed yet.
+    /// Standing of a region whose voters all claim to be in a working group, while operations that need a quorum have
+    /// failed through them for `span`: they are cut off, and have not noticed yet.
     pub(super) fn failing_alone(
         &mut self,
         case: &Case<'_>,
@@ -115,8 +117,8 @@ impl Past {
     }
 }
 
-/// Standing of a region that is out of a group that goes on.
+/// Standing of a region that is out of a working group.
 fn lost_alone(case: &Case<'_>, local: &[usize], words: &str) -> (Standing, String) {
     let there = Absent::count(case.views_of(local));
-    lost_unless_hidden(&there, format!("{words}; the group goes on elsewhere"))
+    lost_unless_hidden(&there, format!("{words}; the rest of the group is working"))
 }

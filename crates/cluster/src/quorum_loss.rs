@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use pointsman_base::RegionId;
 
-use super::absent::{Absent, Turnout, lost_unless_hidden, may_go_on};
+use super::absent::{Absent, Turnout, lost_unless_hidden, may_have_hidden_quorum};
 use super::case::Case;
 use super::past::Past;
 use super::{NodeView, Standing};
 
-/// Judges a group whose answering and refusing voters have no quorum: it is lost, unless the others may go on
-/// unseen. In that case the group is unknown, and only the regions whose own members report the loss are
-/// lost.
+/// Judges a group whose answering and refusing voters have no quorum. The group is lost, unless the other voters may
+/// have a quorum that we cannot see. In that case the group is unknown, and only the regions whose own members report
+/// the loss are lost.
 pub(super) fn without_quorum(
     case: &Case<'_>,
     past: &mut Past,
@@ -22,8 +22,8 @@ pub(super) fn without_quorum(
     without_quorum_among(case, past, absent, turnout, |_| true, words)
 }
 
-/// Like [`without_quorum`], where not every member has a vote: a member without one may be cut off while the
-/// voters go on.
+/// Like [`without_quorum`], for groups with non-voting members, which may be cut off while the voters keep their
+/// quorum.
 pub(super) fn without_quorum_among(
     case: &Case<'_>,
     past: &mut Past,
@@ -33,7 +33,7 @@ pub(super) fn without_quorum_among(
     words: String,
 ) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
     let mut regions = BTreeMap::new();
-    if !may_go_on(case, absent, turnout) {
+    if !may_have_hidden_quorum(case, absent, turnout) {
         return (Standing::NoQuorum, words, regions);
     }
     let unknown = format!("{words}; the others may still have a quorum");
@@ -50,7 +50,7 @@ pub(super) fn without_quorum_among(
             past.cut_off.entry(region).or_insert(case.now);
             lost_unless_hidden(&there, words.clone())
         } else {
-            let there = there.words();
+            let there = there.describe();
             (
                 Standing::Unknown,
                 format!("its voters: {there}; the voters that answer elsewhere are too few for a majority"),

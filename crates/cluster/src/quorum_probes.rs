@@ -1,9 +1,9 @@
-//! Finds members that are cut off: they answer local questions, but operations that take a quorum hang.
+//! Finds members that are cut off: they answer local queries, but operations that need a quorum hang.
 //!
-//! A member that answers from its own memory is alive. If a read or write that takes a quorum hangs at it, or
+//! A member that answers from its own memory is alive. If a read or write that needs a quorum hangs at it, or
 //! is refused for lack of one, the member is in no quorum, whatever it reports. An active Vault node that was
-//! cut off went on calling itself active for 90 s, and isolated members of every system whose answers were
-//! recorded go on answering from memory.
+//! cut off kept calling itself active for 90 s, and isolated members of every system whose answers were
+//! recorded keep answering from memory.
 //!
 //! 1. The failures must last for longer than the time to truth, from the first to the last: a single one may
 //!    be a slow moment.
@@ -12,7 +12,7 @@
 //! 3. One member may fail for reasons of its own: the group has lost its quorum only if every member fails.
 //! 4. A probe that was denied or throttled, or did not reach the member, proves nothing, and ends a series of
 //!    failures there.
-//! 5. A failure at a member that does not answer local questions proves nothing.
+//! 5. A failure at a member that does not answer local queries proves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use pointsman_base::{Mono, show_span};
 use super::LinearizableResult;
 use super::case::Case;
 
-/// Results of the reads and writes that take a quorum, by the member that they went through.
+/// Results of the reads and writes that need a quorum, by the member that they went through.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct QuorumProbes {
     /// By member: the first and the last failure since a probe last passed there.
@@ -31,7 +31,7 @@ pub(super) struct QuorumProbes {
 }
 
 impl QuorumProbes {
-    /// Takes in the newest result. `answers` tells whether a member answers local questions.
+    /// Records the newest result. `answers` tells whether a member answers local queries.
     pub(super) fn note(&mut self, case: &Case<'_>, answers: impl Fn(usize) -> bool) {
         self.failing.retain(|member, _| answers(*member));
         let Some(proof) = &case.round.linearizable else { return };
@@ -50,7 +50,7 @@ impl QuorumProbes {
     }
 
     /// `members` without those that are cut off: probes have failed there for longer than the time to truth.
-    pub(super) fn sound(&self, case: &Case<'_>, members: &BTreeSet<usize>) -> BTreeSet<usize> {
+    pub(super) fn not_cut_off(&self, case: &Case<'_>, members: &BTreeSet<usize>) -> BTreeSet<usize> {
         members.iter().copied().filter(|member| self.fail_among(case, [*member]).is_none()).collect()
     }
 
@@ -59,8 +59,8 @@ impl QuorumProbes {
         self.failing.contains_key(&member)
     }
 
-    /// If probes have failed through each of these members, and passed nowhere, for longer than the time to
-    /// truth: for how long, in words.
+    /// Describes how long probes have failed through each of these members without passing anywhere; `None` unless
+    /// that is longer than the time to truth.
     pub(super) fn fail_throughout(
         &self,
         case: &Case<'_>,

@@ -1,10 +1,10 @@
-//! How a group stands, and how each region stands in it.
+//! The standing of a group and of each of its regions.
 
 use std::collections::BTreeMap;
 
 use pointsman_base::RegionId;
 
-/// How a group stands as a whole, or how one region stands in it.
+/// The standing of a whole group, or of one region in it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
@@ -95,7 +95,7 @@ pub struct Evidence {
     /// microseconds of its oplog.
     pub lag_max: Option<u64>,
     /// Number of sides: members that answer and hear one another, but not the members of other sides. If
-    /// there are several, each misses what the others write. `None` where the system does not tell.
+    /// there are several, each misses what the others write. `None` where the system does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sides: Option<u64>,
     /// Parts of a sharded system: queues, partitions, tablets, ranges.
@@ -123,7 +123,7 @@ pub struct MemberReport {
     pub words: String,
     /// Seconds since it last answered; `None` if it never has since this process started.
     pub answered_ago: Option<u64>,
-    /// The leader in its last answer; `None` if it knew of none, or the system does not tell.
+    /// The leader in its last answer; `None` if it knew of none, or the system does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// The term, epoch, view or timeline in its last answer.

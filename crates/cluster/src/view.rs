@@ -19,26 +19,26 @@ pub struct Round {
     pub took: Duration,
 }
 
-/// What one voter reported, or how it failed to.
+/// What one voter reported, or why there is no report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(clippy::large_enum_variant, reason = "nearly all of them are answers")]
 pub enum NodeView {
-    /// It answered, and the answer makes sense.
+    /// The member sent a valid answer.
     Answered(Facts),
     /// Nobody listens there: the connection was refused, or reset before any data came.
     Refused(String),
-    /// No answer within the timeout. A stopped process looks like this too: the kernel goes on
-    /// accepting connections for it.
+    /// No answer within the timeout. A stopped process looks like this too: the kernel keeps accepting connections
+    /// for it.
     Silent(String),
     /// It rejects our login, or throttles us: says nothing about its health.
     Denied(String),
-    /// The answer makes no sense: it is not the expected system, or TLS fails.
+    /// The answer is invalid: this is not the expected system, or TLS fails.
     Rubbish(String),
     /// We could not even ask: no route, no socket, no name resolution, no secret.
     Unmeasured(String),
 }
 
-/// The result of a read or write that takes a quorum.
+/// The result of a read or write that needs a quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Linearizable {
     /// When it ended.
@@ -49,15 +49,15 @@ pub struct Linearizable {
     pub result: LinearizableResult,
 }
 
-/// How a read or write that takes a quorum ended.
+/// How a read or write that needs a quorum ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LinearizableResult {
     /// It succeeded: there is a quorum, whatever else is reported.
     Passed,
-    /// A definite answer: no leader, or the system's own timeout for want of a quorum.
+    /// A definite answer: no leader, or the system's own timeout for lack of a quorum.
     NoQuorum(String),
     /// No answer within its budget.
     Hung,
-    /// Denied, rubbish or unreachable: says nothing about the quorum.
+    /// Denied, invalid or unreachable: says nothing about the quorum.
     Unmeasured(String),
 }

@@ -5,7 +5,7 @@ use pointsman_base::legible;
 use super::{CanaryFacts, Facts, NodeView, PeerFacts, Shards};
 
 impl NodeView {
-    /// One word for operators: what the voter reported, or how it failed to.
+    /// A short label for what the voter reported, or for why there is no report.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Answered(Facts::Raft(facts)) if facts.learner => "learner",
@@ -89,7 +89,7 @@ impl Facts {
                 facts.arbiter.then(|| "arbiter".to_owned()),
                 facts.syncing.then(|| "is being brought up to date".to_owned()),
                 facts.refuses_writes.then(|| "takes no writes".to_owned()),
-                (!facts.errors.is_empty()).then(|| format!("complains: {}", facts.errors.join("; "))),
+                (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
             ],
             Self::Database(facts) => vec![
                 some("timeline", facts.timeline.into()),
@@ -112,7 +112,7 @@ impl Facts {
                         format!("sees {}", facts.sees.iter().cloned().collect::<Vec<_>>().join(", "))
                     }
                 }),
-                (!facts.errors.is_empty()).then(|| format!("complains: {}", facts.errors.join("; "))),
+                (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
             ],
             Self::Component(facts) => vec![
                 Some(match &facts.view {
@@ -120,7 +120,7 @@ impl Facts {
                     None => "in no membership that may commit".to_owned(),
                 }),
                 Some(facts.state.clone()).filter(|state| !state.is_empty()),
-                (!facts.ready).then(|| "takes no statements".to_owned()),
+                (!facts.ready).then(|| "accepts no statements".to_owned()),
                 facts.primary.as_ref().map(|primary| format!("primary {primary}")),
                 facts.read_only.then(|| "read only".to_owned()),
                 facts.stalled.then(|| "held up by flow control".to_owned()),
@@ -154,8 +154,8 @@ impl Facts {
                 (!facts.datacenter.is_empty()).then(|| format!("in {}", facts.datacenter)),
                 facts.locked_out.as_ref().map(|why| format!("accepts no logins: {why}")),
                 facts.ring.as_ref().map(|ring| format!("knows {} hosts", ring.hosts.len())),
-                some("files of hints for others", facts.hints.values().sum()),
-                (!facts.errors.is_empty()).then(|| format!("complains: {}", facts.errors.join("; "))),
+                some("hint files for other nodes", facts.hints.values().sum()),
+                (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
             ],
         };
         let parts = parts.into_iter().chain([self.shards().map(Shards::words)]);

@@ -254,7 +254,7 @@ mod tests {
         let (chain, key) = pair(2032);
         directory.put("server.pem", &chain);
         assert!(certificate.refresh(now).unwrap_err().contains("is not the key of"));
-        assert_eq!(certificate.refresh(now), Ok(None), "a fault is told once");
+        assert_eq!(certificate.refresh(now), Ok(None), "a fault is reported once");
         assert_eq!(certificate.ends(), year(2031));
         directory.put("server.key", &key);
         assert_eq!(certificate.refresh(now), Ok(Some(year(2032))));

@@ -14,16 +14,16 @@ use super::Tally;
 #[derive(Clone, Debug)]
 pub struct CheckState {
     window: Window,
-    /// Damps changes between `quorum` (passes) and `degraded` (fails), as the window does for changes between pass
-    /// and fail. Set for clusters only.
+    /// Damps changes between `quorum` (pass) and `degraded` (fail), as `window` does for pass and fail. Set only for
+    /// clusters.
     grade: Option<Window>,
-    /// When the check last failed, its group of voters was lost as a whole, and not only this region's part of it.
+    /// At the last failure, the whole group of voters had lost its quorum, not only this region's members.
     group_lost: bool,
-    /// How far a cluster with a `lag` bound has been behind.
-    keeping: LagHistory,
+    /// The lag history of a cluster with a `lag` bound.
+    lag_history: LagHistory,
 }
 
-/// The part of a check's state that can change its region's health, without what a cluster adds. The rest is text.
+/// The part of a check's state that can change its region's health, excluding descriptions and cluster state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bearing {
     verdict: Verdict,
@@ -37,24 +37,24 @@ impl CheckState {
     pub fn new(check: &Check) -> Self {
         let window = Window::new(&check.schedule);
         let grade = matches!(check.kind, CheckKind::Cluster(_)).then(|| window.clone());
-        Self { window, grade, group_lost: false, keeping: LagHistory::default() }
+        Self { window, grade, group_lost: false, lag_history: LagHistory::default() }
     }
 
     /// Presumes a verdict that an earlier process knew, until this process has measured the check.
     pub fn presume(&mut self, pass: bool) {
         self.window.presume(pass);
         if !pass {
-            self.keeping = LagHistory::behind();
+            self.lag_history = LagHistory::behind();
         }
     }
 
-    /// Takes in a probe's result; returns whether the verdict changed.
+    /// Records a probe's result; returns whether the verdict changed.
     pub fn sample(&mut self, sample: &Sample, now: Mono) -> bool {
         self.window.take(&sample.finding, now)
     }
 
-    /// Takes in how the region stands in a group of voters, and how far it is behind if that is bounded; returns
-    /// whether the verdict or the grade changed.
+    /// Records the region's standing in a group of voters, and its lag if there is a bound; returns whether the
+    /// verdict or the grade changed.
     pub fn standing(
         &mut self,
         standing: Standing,
@@ -73,7 +73,7 @@ impl CheckState {
             Standing::Electing | Standing::Unreachable | Standing::Unknown => Finding::Unknown(words),
         };
         let finding = match lag {
-            Some((bound, lag)) => self.keeping.weigh(finding, bound, lag, now),
+            Some((bound, lag)) => self.lag_history.weigh(finding, bound, lag, now),
             None => finding,
         };
         let before = self.grade.as_ref().map(Window::verdict);
@@ -145,7 +145,7 @@ impl CheckState {
 pub struct Why {
     /// The first layer that does not pass; none if all do.
     pub layer: Option<Layer>,
-    /// The check of that layer that is to blame.
+    /// The check of that layer that caused the result.
     pub check: Option<String>,
     /// What was seen, as text for operators.
     pub words: String,
@@ -213,7 +213,7 @@ pub fn assess(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Assessmen
                 }
             }
             Verdict::Unknown => {
-                let id = first(Verdict::Unknown).expect("something unknown decides");
+                let id = first(Verdict::Unknown).expect("an unknown layer has an unknown check");
                 return Assessment { health: Health::Unknown, why: blame(id) };
             }
             Verdict::Fail => {
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_is_told_with_its_count() {
+    fn the_reason_of_a_vote_includes_the_count() {
         assert_eq!(health(&[(Service, "pff", 1)]).0, Health::Healthy);
         assert_eq!(
             health(&[(Service, "pff", 2)]),

@@ -1,4 +1,4 @@
-//! Which clients of a service its policy treats alike, by network and location.
+//! Groups the clients of a service into classes that its policy treats alike, by network and location.
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ impl Audience {
                 return Ok(Self::unlocated(service));
             }
             let same = |(policy, salt, _): &&(&Policy, u64, Arc<Self>)| {
-                **policy == service.policy && (*salt == service.salt || !draws_by_service(policy))
+                **policy == service.policy && (*salt == service.salt || !uses_service_salt(policy))
             };
             if let Some((_, _, audience)) = known.iter().find(same) {
                 return Ok(Arc::clone(audience));
@@ -88,7 +88,7 @@ impl Audience {
         Class { scope: class.scope.max(bound), ..class }
     }
 
-    /// Whether an answer of this choice holds only within the scope of a client's class. Otherwise it holds for all
+    /// Whether an answer of this choice is valid only within the ECS scope of the client's class, rather than for all
     /// clients.
     pub fn narrows(&self, choice: &Choice) -> bool {
         !choice.classes.is_empty() || !self.bound.is_empty()
@@ -100,8 +100,8 @@ impl Audience {
     }
 }
 
-/// Whether a `sticky` policy without a salt of its own uses the service's, so that equal policies bind clients
-/// differently.
-fn draws_by_service(policy: &Policy) -> bool {
-    matches!(policy, Policy::Sticky(sticky) if sticky.salt.is_none()) || policy.parts().any(draws_by_service)
+/// Whether a `sticky` policy has no salt and so uses the service's. Equal policies then map clients differently and
+/// cannot be shared.
+fn uses_service_salt(policy: &Policy) -> bool {
+    matches!(policy, Policy::Sticky(sticky) if sticky.salt.is_none()) || policy.parts().any(uses_service_salt)
 }

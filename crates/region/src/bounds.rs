@@ -175,7 +175,7 @@ pub fn guarantee(
         })
         .collect();
     let detection_max = detection.iter().map(|(_, detection)| detection.within).max().unwrap_or_default();
-    // While every check passes, the answer cannot change before the fastest has failed `fall` times.
+    // While every check passes, the answer cannot change before the fastest check has failed `fall` times.
     let ttl = regions
         .iter()
         .filter_map(|region| {

@@ -88,7 +88,7 @@ impl Choice {
         regions
     }
 
-    /// Calls `show` for each of those regions, for some perhaps more than once.
+    /// Calls `show` for each region that some client may get. A region may be passed more than once.
     pub(crate) fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
         self.outcomes.iter().for_each(|outcome| outcome.pick.each_region(show));
     }
@@ -168,8 +168,8 @@ impl Pick {
         }
     }
 
-    /// The share of clients that each region gets, each once, in the order of the pick. Regions that are answered
-    /// together each get all clients.
+    /// Each region's share of the clients, in the order of the pick. Regions that are answered together each get all
+    /// clients.
     pub fn shares(&self) -> Vec<(RegionId, f64)> {
         let mut shares: Vec<(RegionId, f64)> = Vec::new();
         self.add_shares(1.0, &mut shares);
@@ -231,7 +231,7 @@ impl Rule {
 /// The group of regions that a policy chooses from. Each group is used only if the ones before it give nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Among {
-    /// Regions that have their place in the service.
+    /// Regions that are members of the service.
     Members,
     /// Healthy regions that wait for failback.
     Waiting,

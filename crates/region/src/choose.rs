@@ -38,7 +38,7 @@ pub enum Serving<'a> {
 }
 
 impl Serving<'_> {
-    /// Whether this class of clients was led to this region.
+    /// Whether this class of clients was sent to this region.
     fn has(&self, class: usize, region: RegionId) -> bool {
         match self {
             Self::Choice(choice) => {
@@ -66,8 +66,8 @@ pub struct Dial {
 }
 
 impl Dial {
-    /// This dial without any share, so that the policy decides. The token stays, so that an older call is still
-    /// refused.
+    /// This dial without shares, so that the policy decides. The fencing token is kept, so that an older call is
+    /// still refused.
     #[must_use]
     pub fn released(&self) -> Self {
         Self { shares: BTreeMap::new(), expires: None, ..self.clone() }
@@ -186,8 +186,8 @@ fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) ->
             Among::Waiting => scene.eligibility[region].fully_fit(),
             Among::Degraded => scene.eligibility[region].fit(),
         };
-        // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists. The same holds
-        // for one that waits for failback, or else a flapping region would move all clients on every flap.
+        // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists. The same
+        // holds for one that waits for failback, or else a flapping region would move all clients on every flap.
         let stays = |region: RegionId| {
             let proven = among == Among::Members && scene.eligibility[region].known != Some(Health::Degraded);
             proven || scene.serving.has(class, region)
@@ -214,22 +214,22 @@ impl Tree {
     /// Weight 0 is a last resort of the whole policy, and not only of the weighted part that it is in: the rest of a
     /// failover list and the next geo rule come first, and a weight of 0 nested in another comes last.
     fn prefer(&self, may: &impl Fn(RegionId) -> bool, stays: &impl Fn(RegionId) -> bool) -> Option<Pick> {
-        self.grasp(0, may, stays).or_else(|| {
+        self.pick_within(0, may, stays).or_else(|| {
             let most = self.preferences().last().map_or(0, |(_, zeros)| *zeros);
-            (1..=most).find_map(|zeros| self.grasp(zeros, may, stays))
+            (1..=most).find_map(|zeros| self.pick_within(zeros, may, stays))
         })
     }
 
-    /// The same, counting only regions behind at most `zeros` nested weights of 0.
-    pub(super) fn grasp(
+    /// Like `prefer`, but considers only regions behind at most `zeros` nested weights of 0.
+    pub(super) fn pick_within(
         &self,
         zeros: usize,
         may: &impl Fn(RegionId) -> bool,
         stays: &impl Fn(RegionId) -> bool,
     ) -> Option<Pick> {
         let weighted = |weight: u32, part: &Self| match weight {
-            0 => part.grasp(zeros.checked_sub(1)?, may, stays),
-            _ => part.grasp(zeros, may, stays),
+            0 => part.pick_within(zeros.checked_sub(1)?, may, stays),
+            _ => part.pick_within(zeros, may, stays),
         };
         match self {
             Self::Region(region) => may(*region).then(|| Pick::certain(*region)),
@@ -240,7 +240,7 @@ impl Tree {
                         Self::Region(region) if !may(*region) => {}
                         Self::Region(region) if stays(*region) => return Some(Pick::certain(*region)),
                         part => {
-                            let Some(pick) = part.grasp(zeros, may, stays) else { continue };
+                            let Some(pick) = part.pick_within(zeros, may, stays) else { continue };
                             let mut any_stays = false;
                             pick.each_region(&mut |region| any_stays |= stays(region));
                             if any_stays {
@@ -268,7 +268,7 @@ impl Tree {
                 let mut regions = Vec::new();
                 for region in parts
                     .iter()
-                    .filter_map(|part| part.grasp(zeros, may, stays))
+                    .filter_map(|part| part.pick_within(zeros, may, stays))
                     .flat_map(|pick| pick.regions())
                 {
                     if !regions.contains(&region) {
@@ -291,8 +291,8 @@ fn weighed<P>(mut parts: Vec<P>, weight: impl Fn(&mut P) -> &mut u32) -> Vec<P> 
     parts
 }
 
-/// The regions to answer when none is fit. Drained and quarantined regions are left out as long as any other is left.
-/// A drained one comes first then, because a quarantined one may hold a second writer.
+/// The regions to answer when none is fit. Drained and quarantined regions are excluded while any other region is
+/// left. After that, drained regions are preferred, because a quarantined region may have a second writer.
 pub fn last_resort(mut regions: Vec<RegionId>, eligibility: &Named<RegionId, Eligibility>) -> Vec<RegionId> {
     let barred = |region: &RegionId| (eligibility[*region].quarantined, eligibility[*region].drained);
     let least = regions.iter().map(barred).min();
@@ -329,7 +329,7 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
                         (None, Failback::Manual) => Duration::MAX,
                     }
                 }
-                // It is a member already and another region is preferred: its changes do not matter.
+                // The region is a member, but another one is preferred, so its changes do not affect the answer.
                 _ => Duration::MAX,
             };
             soonest = soonest.min(change);
@@ -406,7 +406,7 @@ mod tests {
             };
             eligibility.push(name, own).ok();
             let fit_since = (state == 'w').then_some(Mono(SECOND));
-            let out = Membership::Out { had_place: true, fit_since, released: false };
+            let out = Membership::Out { was_member: true, fit_since, released: false };
             members.insert(id, if "hdu?".contains(state) { Membership::In } else { out });
         }
         let scene = Scene {
@@ -437,11 +437,11 @@ mod tests {
     }
 
     #[test]
-    fn failover_takes_the_first_that_has_its_place() {
+    fn failover_picks_the_first_member() {
         assert_eq!(failover("hhh", &[]), [A]);
         assert_eq!(failover("nhh", &[A]), [B]);
         assert_eq!(failover("nnh", &[A]), [C]);
-        // An unmeasured region keeps its place, and so does one that was never measured.
+        // An unmeasured region stays a member, and so does one that was never measured.
         assert_eq!(failover("uhh", &[A]), [A]);
         assert_eq!(failover("???", &[]), [A]);
         // While a healthy region waits for failback, another one serves.
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn a_degraded_region_serves_on_and_is_no_target() {
+    fn a_degraded_region_keeps_its_clients_but_gets_no_new_ones() {
         assert_eq!(failover("dhh", &[A]), [A]);
         assert_eq!(failover("ndh", &[A]), [C]);
         assert_eq!(failover("ndn", &[A]), [B]);
@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dial_bends_health_and_never_empties() {
+    fn a_dial_changes_shares_but_never_empties_the_answer() {
         let service = service(list(), SwitchedBy::Health);
         let dial = Dial { shares: [("b".to_owned(), 70), ("c".to_owned(), 30)].into(), ..Dial::default() };
         let pick = |states: &str| try_it(&service, states, Some(&dial), &[]).0.pick;

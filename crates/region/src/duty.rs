@@ -8,13 +8,13 @@ use pointsman_base::{Expiry, Timestamp};
 pub enum Duty {
     /// Serves as its health allows.
     Active,
-    /// An operator keeps traffic off it.
+    /// An operator keeps traffic off the region.
     Drained,
-    /// An operator keeps traffic on it, whatever its health.
+    /// An operator keeps traffic on the region, whatever its health.
     Forced,
-    /// Healthy again, and failback is not released.
+    /// The region is healthy again, but failback has not been released.
     Held,
-    /// It owes an obligation, such as fencing its old writer, and must not serve before that is done.
+    /// The region has an open obligation, such as fencing its old writer, and must not serve until it is met.
     Quarantined,
 }
 
@@ -22,7 +22,7 @@ impl Duty {
     /// All duties.
     pub const ALL: [Duty; 5] = [Duty::Active, Duty::Drained, Duty::Forced, Duty::Held, Duty::Quarantined];
 
-    /// As written in labels.
+    /// The duty as a metric label.
     pub fn word(self) -> &'static str {
         match self {
             Self::Active => "active",
@@ -34,7 +34,7 @@ impl Duty {
     }
 }
 
-/// What an operator can order for a region.
+/// The kinds of override that an operator can set on a region.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OverrideKind {
@@ -57,18 +57,18 @@ impl OverrideKind {
     }
 }
 
-/// An operator's order for a region. It has an owner, a reason and an end.
+/// An operator's override of a region, with its owner, reason and expiry.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Override {
     /// Drain, force or hold.
     pub kind: OverrideKind,
-    /// Operator who gave the order.
+    /// The operator who set the override.
     pub owner: String,
-    /// Reason given for the order.
+    /// The reason for the override.
     pub reason: String,
-    /// When it was given.
+    /// When the override was set.
     pub since: Timestamp,
-    /// When it ends.
+    /// When the override expires.
     pub expires: Expiry,
 }
 

@@ -39,23 +39,22 @@ pub fn rule_words(service: &Service, scene: &Scene<'_>, rule: Rule) -> String {
         Rule::Dial { dialled: false } => "not dialled yet: the policy's first choice".to_owned(),
         Rule::Policy { among: Among::Members, dialled } => by(dialled),
         Rule::Policy { among: Among::Waiting, dialled } => {
-            format!(
-                "no region has its place; one that waits for failback is better than none; {}",
-                by(dialled)
-            )
+            format!("no region is in service, so one that waits for failback is used; {}", by(dialled))
         }
         Rule::Policy { among: Among::Degraded, dialled } => {
-            format!("no region is healthy; a degraded one is better than none; {}", by(dialled))
+            format!("no region is healthy, so a degraded one is used; {}", by(dialled))
         }
         Rule::AllDown => {
-            let dialled = scene.dial.map(|dial| format!("; what {} dialled waits for one that is", dial.by));
-            let word = all_down_word(service.all_down);
+            let dialled = scene
+                .dial
+                .map(|dial| format!("; the dial of {} applies again when a region is fit", dial.by));
+            let word = all_down_name(service.all_down);
             format!("no region is fit: all_down is {word}{}", dialled.unwrap_or_default())
         }
     }
 }
 
-fn all_down_word(policy: AllDown) -> &'static str {
+fn all_down_name(policy: AllDown) -> &'static str {
     match policy {
         AllDown::ServeAll => "serve_all",
         AllDown::ServeFirst => "serve_first",
@@ -72,10 +71,10 @@ pub fn reasons(service: &Service, tree: &Tree, scene: &Scene<'_>, outcome: &Outc
     let each = service.regions.iter().map(|&region| {
         let chosen = outcome.pick.has(region);
         let words = match service.switched_by {
-            SwitchedBy::Workflow => dial_words(scene, chosen, region),
+            SwitchedBy::Workflow => describe_dial(scene, chosen, region),
             SwitchedBy::Health => {
                 let zeros = led.iter().find(|(there, _)| *there == region).map(|(_, zeros)| *zeros);
-                health_words(service, scene, outcome.rule, region, chosen, zeros, &preferred)
+                describe_health(service, scene, outcome.rule, region, chosen, zeros, &preferred)
             }
         };
         Reason {
@@ -103,8 +102,8 @@ pub fn share(pick: &Pick, region: RegionId) -> Option<u32> {
     }
 }
 
-/// How a policy gets to its regions for a client with these facts: each geo rule and each choice by distance, from
-/// the outside in. `name` gives the names of regions.
+/// Describes how a policy selects regions for a client with these facts: each geo rule and each choice by distance,
+/// outermost first. `name` returns the name of a region.
 pub fn branch<'n>(policy: &Policy, facts: &Facts, name: &impl Fn(RegionId) -> &'n str) -> Vec<String> {
     let mut words = Vec::new();
     describe(policy, facts, name, &mut words);
@@ -125,12 +124,12 @@ fn describe<'n>(
                 words.push(format!("{} → {}", rule.who, rule.to.text(name)));
                 describe(&rule.to, facts, name, words);
             }
-            let why = if holding.is_empty() { "no rule holds: default" } else { "else default" };
+            let why = if holding.is_empty() { "no rule matches: default" } else { "else default" };
             words.push(format!("{why} → {}", geo.default.text(name)));
             describe(&geo.default, facts, name, words);
         }
         Policy::Nearest(regions) => words.push(match facts.location {
-            None => "nobody knows where the client is: regions as listed".to_owned(),
+            None => "the client's location is unknown: regions as listed".to_owned(),
             Some(client) => {
                 let mut far: Vec<_> =
                     regions.iter().map(|(region, at)| (distance(client, *at), name(*region))).collect();
@@ -143,7 +142,7 @@ fn describe<'n>(
     }
 }
 
-fn dial_words(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
+fn describe_dial(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
     let eligibility = &scene.eligibility[region];
     let mut words = match chosen {
         true => "dialled here".to_owned(),
@@ -153,13 +152,13 @@ fn dial_words(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
         words.push_str(&format!("; it is {health}"));
     }
     if eligibility.quarantined {
-        words.push_str("; quarantined: it owes an obligation");
+        words.push_str("; quarantined: it has an open obligation");
     }
     words
 }
 
 /// `zeros`: how many nested weights of 0 the region is behind; `None` if the policy does not lead to it.
-fn health_words(
+fn describe_health(
     service: &Service,
     scene: &Scene<'_>,
     rule: Rule,
@@ -179,7 +178,7 @@ fn health_words(
         .get(&region)
         .and_then(|member| member.words(service.failback, eligibility.held, scene.now));
     let detail = if eligibility.quarantined {
-        "quarantined: it owes an obligation".to_owned()
+        "quarantined: it has an open obligation".to_owned()
     } else if eligibility.drained {
         "drained by an operator".to_owned()
     } else if eligibility.forced {
@@ -199,7 +198,7 @@ fn health_words(
     } else {
         let first = preferred.join(", ");
         match zeros {
-            None => "fit, but the policy does not lead these clients there".to_owned(),
+            None => "fit, but the policy does not send these clients there".to_owned(),
             Some(0) => format!("fit, but {first} comes first"),
             Some(_) => format!("fit, but its weight is 0: {first} comes first"),
         }

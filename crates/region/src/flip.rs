@@ -36,7 +36,7 @@ pub struct Flip {
 pub struct Known {
     /// The last known health.
     pub health: Health,
-    /// When it became so.
+    /// When the region's health changed to this value.
     pub since: Timestamp,
     /// Reason for this health.
     pub why: Why,
@@ -65,7 +65,7 @@ impl RegionState {
         Self { known: Some(known), ..Self::default() }
     }
 
-    /// Takes in an assessment; returns the flip, if it causes one.
+    /// Records an assessment; returns the flip, if it causes one.
     pub fn take(&mut self, region: RegionId, assessment: Assessment, now: Now) -> Option<Flip> {
         let Assessment { health, why } = assessment;
         if health == Health::Unknown {

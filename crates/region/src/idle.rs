@@ -1,4 +1,4 @@
-//! Warnings about policy rules that can never hold, and about distances that cannot be measured.
+//! Warns about policy rules that can never match, and about distances that cannot be measured.
 
 use std::collections::HashSet;
 
@@ -58,8 +58,8 @@ impl<'w> Known<'w> {
     }
 }
 
-/// A warning for each policy rule and view that names a value which no client network has, so that it never holds, and
-/// for each policy by distance if no data say where clients are.
+/// Warns about each policy rule and view that can never match because no client network has its value, and about each
+/// `nearest` policy if there is no location data.
 pub fn idle_rules(config: &Config, world: &World) -> Diagnostics {
     let (mut diagnostics, services) = (Diagnostics::default(), &config.services);
     let views = config.zones.iter().flat_map(|zone| &zone.views);
@@ -74,7 +74,7 @@ pub fn idle_rules(config: &Config, world: &World) -> Diagnostics {
     for (who, place) in services.values().flat_map(|service| &service.rules).chain(&views) {
         let lacks = known.lacks(who);
         if !lacks.is_empty() {
-            let message = format!("nothing tells which clients are {}", lacks.join(", "));
+            let message = format!("no geo data or network list contains {}", lacks.join(", "));
             let meant = match who {
                 Who::Networks(_) => {
                     lacks.iter().find_map(|label| nearest(label, known.labels.iter().copied()))
@@ -84,7 +84,8 @@ pub fn idle_rules(config: &Config, world: &World) -> Diagnostics {
             diagnostics.warn(place, message).help(match meant {
                 Some(meant) => format!("did you mean `{meant}`?"),
                 None => {
-                    "list a database or a list of networks that does under `geo:`, or take it out".to_owned()
+                    "add a database or a list of networks that contains it under `geo:`, or remove it here"
+                        .to_owned()
                 }
             });
         }
@@ -94,7 +95,7 @@ pub fn idle_rules(config: &Config, world: &World) -> Diagnostics {
             diagnostics
                 .warn(
                     place,
-                    "nothing tells where clients are: the first fit region is `nearest` to everybody",
+                    "there is no location data, so `nearest` sends all clients to the first fit region",
                 )
                 .help(
                     "list a database with locations under `geo:`, such as GeoLite2-City, or write `failover`",

@@ -54,7 +54,7 @@ impl Tally {
     }
 }
 
-/// The soonest that a layer could cease to pass, if each check can fail after its own span.
+/// The minimum time until a layer could stop passing, where `span` is the minimum time until a check can fail.
 pub fn breaks_in(
     layer: &LayerChecks,
     verdict: impl Fn(CheckId) -> Verdict,
@@ -77,8 +77,8 @@ pub fn breaks_in(
     Duration::MAX
 }
 
-/// The soonest that a layer could pass again, if each check can pass after its own span; zero if it
-/// passes.
+/// The minimum time until a layer could pass again, where `span` is the minimum time until a check can pass; zero if
+/// the layer passes.
 pub fn mends_in(
     layer: &LayerChecks,
     verdict: impl Fn(CheckId) -> Verdict,
@@ -193,10 +193,13 @@ mod tests {
                     "{layer:?} {verdicts:?} {spans:?} {breaks:?}"
                 );
             }
-            let mends = mends_in(&layer, verdict, span);
+            let recovers = mends_in(&layer, verdict, span);
             let passes = |time: Duration| after(time, Verdict::Pass).verdict() == Verdict::Pass;
-            assert!(passes(mends), "{layer:?} {verdicts:?} {spans:?} {mends:?}");
-            assert!(mends.is_zero() || !passes(mends - SECOND), "{layer:?} {verdicts:?} {spans:?} {mends:?}");
+            assert!(passes(recovers), "{layer:?} {verdicts:?} {spans:?} {recovers:?}");
+            assert!(
+                recovers.is_zero() || !passes(recovers - SECOND),
+                "{layer:?} {verdicts:?} {spans:?} {recovers:?}"
+            );
         }
     }
 }

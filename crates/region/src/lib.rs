@@ -1,5 +1,10 @@
-//! Turns verdicts, standings and operators' orders into each region's health, duty and flips, and into what each
-//! service answers.
+//! Turns the verdicts of checks, the standings in clusters and operators' overrides into each region's health, duty
+//! and flips, and chooses the regions that each service answers with.
+//!
+//! The crate does no I/O and reads no clock; callers pass the time in. A region that cannot be measured keeps its
+//! last known health. A timeout counts against a region only after the self-check has ruled out a failure of this
+//! site's own network, where there is anything to compare with. Only a service's `all_down` setting can make its
+//! answer empty.
 
 mod assess;
 mod audience;

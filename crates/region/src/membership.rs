@@ -1,11 +1,11 @@
-//! Whether a region has its place in a service, and how it gets it back.
+//! Whether a region is a member of a service, and how it returns after an outage.
 //!
 //! ```text
 //!            unfit, drained or quarantined
 //!   ┌────┐ ─────────────────────────────────► ┌─────┐
 //!   │ In │                                    │ Out │
 //!   └────┘ ◄───────────────────────────────── └─────┘
-//!            fit, and failback lets it: at once if it never had the place,
+//!            fit, and failback lets it: at once if it never was a member,
 //!            after a time without a break, or when an operator releases it
 //! ```
 
@@ -19,13 +19,13 @@ use pointsman_config::Failback;
 pub enum Membership {
     /// The region is a member.
     In,
-    /// It has lost its place, or never had it.
+    /// The region is not a member.
     Out {
         /// It was a member before, so its return is a failback and follows those rules.
-        had_place: bool,
+        was_member: bool,
         /// Since when it is fit again; `None` while it is not.
         fit_since: Option<Mono>,
-        /// An operator lets it back as soon as it is fit.
+        /// An operator has released the region, so it returns as soon as it is fit.
         released: bool,
     },
 }
@@ -43,7 +43,7 @@ pub struct Eligibility {
     pub forced: bool,
     /// An operator holds it out.
     pub held: bool,
-    /// It owes an obligation and must not serve before that is fulfilled.
+    /// The region has an open obligation and must not serve until it is met.
     pub quarantined: bool,
     /// The shortest time in which its health could change, if every coming result contradicted it.
     pub could_change_in: Duration,
@@ -64,17 +64,17 @@ impl Eligibility {
 }
 
 impl Membership {
-    /// The state at the start. A region of unknown health is a member: nothing speaks against it.
+    /// The initial state. A region of unknown health is a member, because there is no evidence against it.
     pub fn initial(eligibility: &Eligibility) -> Self {
         match eligibility.fit() {
             true => Self::In,
-            false => Self::Out { had_place: false, fit_since: None, released: false },
+            false => Self::Out { was_member: false, fit_since: None, released: false },
         }
     }
 
     /// The state of a region that was out according to the store.
     pub fn restored_out() -> Self {
-        Self::Out { had_place: true, fit_since: None, released: false }
+        Self::Out { was_member: true, fit_since: None, released: false }
     }
 
     /// Moves to the next state. `alone`: no other region of the service is fully fit, so that a degraded one may
@@ -82,10 +82,10 @@ impl Membership {
     pub fn step(&mut self, eligibility: &Eligibility, failback: Failback, alone: bool, now: Mono) {
         match self {
             Self::In if !eligibility.fit() => {
-                *self = Self::Out { had_place: true, fit_since: None, released: false }
+                *self = Self::Out { was_member: true, fit_since: None, released: false }
             }
             Self::In => {}
-            Self::Out { had_place, fit_since, released } => {
+            Self::Out { was_member, fit_since, released } => {
                 let may_return = eligibility.fully_fit()
                     || (alone && eligibility.fit() && !eligibility.unmeasured && eligibility.known.is_some());
                 if !may_return {
@@ -97,7 +97,7 @@ impl Membership {
                     return;
                 }
                 let fit_for = now.since(*fit_since.get_or_insert(now));
-                let back = !*had_place
+                let back = !*was_member
                     || eligibility.forced
                     || (!eligibility.held
                         && (*released
@@ -126,15 +126,15 @@ impl Membership {
 
     /// Whether the region is healthy again, and still waits for an operator or for time to pass.
     pub fn is_held(&self) -> bool {
-        matches!(self, Self::Out { had_place: true, fit_since: Some(_), .. })
+        matches!(self, Self::Out { was_member: true, fit_since: Some(_), .. })
     }
 
-    /// Whether the region was a member and lost its place. This is kept in the store.
+    /// Whether the region was a member and is out. This is kept in the store.
     pub fn had_place_and_lost_it(&self) -> bool {
-        matches!(self, Self::Out { had_place: true, .. })
+        matches!(self, Self::Out { was_member: true, .. })
     }
 
-    /// The time from now until a fit region returns by itself; `None` if it does not.
+    /// The time until a fit region returns automatically; `None` if it will not.
     pub(crate) fn returns_in(&self, failback: Failback, now: Mono) -> Option<Duration> {
         match (self, failback) {
             (Self::Out { fit_since: Some(since), .. }, Failback::Auto { after }) => {
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_had_its_place_does_not_fail_back() {
+    fn a_region_that_never_was_a_member_joins_at_once() {
         let (good, bad) = (eligibility(Health::Healthy), eligibility(Health::NoQuorum));
         let mut membership = Membership::initial(&bad);
         assert_eq!(run(&mut membership, Failback::Manual, &[bad, good]), "OI");

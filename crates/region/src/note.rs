@@ -1,4 +1,4 @@
-//! What is unusual about an answer, for clients that ask for more than addresses.
+//! Flags unusual answers, for clients that ask for more than addresses.
 
 use pointsman_base::{Named, RegionId};
 
@@ -47,7 +47,7 @@ mod tests {
     use crate::Pick;
 
     #[test]
-    fn the_weightiest_thing_is_said() {
+    fn the_most_serious_note_wins() {
         let plain = Eligibility {
             known: Some(Health::Healthy),
             unmeasured: false,

@@ -1,8 +1,8 @@
-//! Which probed targets can fail together, and which are independent.
+//! Groups the probed targets by which of them can fail together.
 //!
-//! Whether this site itself is cut off can only be told by comparing targets that share nothing but this site's way
-//! out. The targets of one region can fail together; so can regions that are probed at one address. Each such group
-//! is a *failure domain*. Beside them are the anchors that the operator chose for this purpose.
+//! A site can detect that it is cut off only by comparing targets that share nothing but its own uplink. The targets
+//! of one region can fail together, and so can regions that are probed at the same address. Each such group is a
+//! *failure domain*. The anchors that the operator configures for this purpose form a separate group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,10 +20,10 @@ pub enum TargetOwner {
     FailureDomain(usize),
     /// The site's own anchors.
     Anchor,
-    /// Indirect reports on the failure domain with this number, which is probed directly as well: what the target
-    /// reports by itself, or what a program, a Prometheus or an Alertmanager says about it. A bad report may come
-    /// from this site's own loss, as a silence may. A good one confirms no other target's silence, because it may
-    /// have come another way or be old.
+    /// Indirect reports on the failure domain with this number, which is also probed directly. They come from the
+    /// target itself (`push`), a program, Prometheus or Alertmanager. Like a timeout, a bad report may be caused by
+    /// this site's own network. A good report confirms no timeout of another target, because it may be old or have
+    /// taken another route.
     Indirect(usize),
 }
 
@@ -41,22 +41,22 @@ pub struct Target {
     pub who: TargetOwner,
     /// The longest time from one result to the next.
     pub pace: Duration,
-    /// The longest time in which it answers when asked out of turn; if its schedule is not eager, it is asked only at
-    /// its next turn.
-    pub word: Duration,
-    /// The longest time from a loss until enough results for a verdict have come in.
-    pub patience: Duration,
-    /// Silences in a row that make it fail.
+    /// The longest time until the result of an early probe. If the schedule is not eager, the target is probed only
+    /// at its next regular turn.
+    pub confirmation_time: Duration,
+    /// The longest time from an outage until there are enough results for a verdict.
+    pub confirm_within: Duration,
+    /// The number of consecutive timeouts that make the target fail.
     pub fall: u32,
-    /// Others report on the target. A bad report is no answer of its own, because the reporter may have lost the
-    /// target along with this site.
+    /// A third party reports on the target. A bad report does not count as a response, because the reporter may have
+    /// lost contact together with this site.
     pub by_others: bool,
 }
 
 /// All targets of a configuration, and what each belongs to.
 #[derive(Clone, Debug, Default)]
 pub struct ProbeTargets {
-    /// The targets of checks; `None` for checks that say nothing about the way to their region.
+    /// The targets of checks; `None` for checks that say nothing about the route to their region.
     pub checks: Named<CheckId, Option<Target>>,
     /// The targets of voter groups: one for each region in which a group has members.
     pub groups: BTreeMap<(GroupId, RegionId), Target>,
@@ -69,44 +69,48 @@ pub struct ProbeTargets {
 }
 
 impl ProbeTargets {
-    /// Sorts the targets of a configuration.
+    /// Groups the targets of a configuration.
     pub fn of(config: &Config) -> Self {
         let mut hosts: Vec<BTreeSet<String>> = vec![BTreeSet::new(); config.regions.len()];
         for check in config.checks.values() {
             if let (Some(region), Some(host)) = (check.region, host_of(&check.kind)) {
-                hosts[region.position()].insert(plain(host));
+                hosts[region.position()].insert(normalize_host(host));
             }
         }
         for group in config.groups.values() {
             for member in &group.members {
-                let host = host_of_member(&member.endpoint).map(plain);
+                let host = host_of_member(&member.endpoint).map(normalize_host);
                 hosts[member.region.position()].extend(host);
             }
         }
         // Regions that are probed at one address form one failure domain, and so do chains of such regions.
-        let mut fates: Vec<usize> = (0..hosts.len()).collect();
+        let mut components: Vec<usize> = (0..hosts.len()).collect();
         for a in 0..hosts.len() {
             for b in 0..a {
-                if fates[a] != fates[b] && !hosts[a].is_disjoint(&hosts[b]) {
-                    let (old, new) = (fates[a], fates[b]);
-                    fates.iter_mut().filter(|fate| **fate == old).for_each(|fate| *fate = new);
+                if components[a] != components[b] && !hosts[a].is_disjoint(&hosts[b]) {
+                    let (old, new) = (components[a], components[b]);
+                    components
+                        .iter_mut()
+                        .filter(|component| **component == old)
+                        .for_each(|component| *component = new);
                 }
             }
         }
         let checks = config.checks.values().filter(|check| indirect(&check.kind).is_some());
         let members = config.groups.values().flat_map(|group| &group.members);
         let members = members.filter(|member| host_of_member(&member.endpoint).is_none());
-        let told: BTreeSet<RegionId> =
+        let reported: BTreeSet<RegionId> =
             checks.filter_map(|check| check.region).chain(members.map(|member| member.region)).collect();
         let (mut domains, mut asked): (Vec<Vec<RegionId>>, BTreeSet<usize>) = Default::default();
         let mut of_region = Vec::new();
         let mut numbers: BTreeMap<usize, usize> = BTreeMap::new();
         for region in config.regions.ids() {
-            let fate = fates[region.position()];
-            let probed = hosts.iter().zip(&fates).any(|(hosts, other)| *other == fate && !hosts.is_empty());
-            // A region about which nothing is ever heard is no failure domain.
-            let number = (probed || told.contains(&region)).then(|| {
-                *numbers.entry(fate).or_insert_with(|| {
+            let component = components[region.position()];
+            let probed =
+                hosts.iter().zip(&components).any(|(hosts, other)| *other == component && !hosts.is_empty());
+            // A region without any probes or reports is not a failure domain.
+            let number = (probed || reported.contains(&region)).then(|| {
+                *numbers.entry(component).or_insert_with(|| {
                     domains.push(Vec::new());
                     let number = domains.len() - 1;
                     asked.extend(probed.then_some(number));
@@ -141,12 +145,19 @@ impl ProbeTargets {
                     .filter(|own| own.anchors.contains(&id))
                     .map(|_| TargetOwner::Anchor)?,
             };
-            let Target { pace, patience, .. } = target(who, &check.schedule);
-            // A target that reports itself is missed only once its last report has expired.
-            let stands = if let CheckKind::Push(push) = &check.kind { push.ttl } else { Duration::ZERO };
-            let (pace, patience) = (pace + stands, patience + stands);
-            let word = if check.schedule.is_eager() { check.schedule.timeout } else { pace };
-            Some(Target { who, pace, word, patience, fall: check.schedule.fall, by_others })
+            let Target { pace, confirm_within, .. } = target(who, &check.schedule);
+            // A `push` target is missed only after its last report has expired.
+            let ttl = if let CheckKind::Push(push) = &check.kind { push.ttl } else { Duration::ZERO };
+            let (pace, confirm_within) = (pace + ttl, confirm_within + ttl);
+            let confirmation_time = if check.schedule.is_eager() { check.schedule.timeout } else { pace };
+            Some(Target {
+                who,
+                pace,
+                confirmation_time,
+                confirm_within,
+                fall: check.schedule.fall,
+                by_others,
+            })
         });
         let mut groups = BTreeMap::new();
         for (id, group) in config.groups.iter() {
@@ -169,7 +180,7 @@ impl ProbeTargets {
 
     /// Whether an answer of a failure domain can confirm the silence of a target: it must be another domain, and one
     /// with only indirect reports counts only if no other domain is probed directly.
-    pub(crate) fn has_say(&self, domain: usize, about: TargetOwner) -> bool {
+    pub(crate) fn can_confirm(&self, domain: usize, about: TargetOwner) -> bool {
         let is_other = |domain: &usize| !about.is_of(*domain);
         is_other(&domain) && (self.asked.contains(&domain) || !self.asked.iter().any(is_other))
     }
@@ -187,27 +198,30 @@ impl ProbeTargets {
     /// The longest that a silence of this failure domain waits for confirmation while one of the others answers
     /// slowly; zero if there are no others.
     pub fn confirmation(&self, domain: usize) -> Duration {
-        let words = |who: &dyn Fn(TargetOwner) -> bool| {
-            let mut words: Vec<Duration> =
-                self.targets().filter(|target| who(target.who)).map(|target| target.word).collect();
-            words.sort_unstable();
-            words
+        let confirmation_times = |who: &dyn Fn(TargetOwner) -> bool| {
+            let mut confirmation_times: Vec<Duration> = self
+                .targets()
+                .filter(|target| who(target.who))
+                .map(|target| target.confirmation_time)
+                .collect();
+            confirmation_times.sort_unstable();
+            confirmation_times
         };
-        let word = match self.anchors {
+        let confirmation_time = match self.anchors {
             Some((_, at_least)) => {
-                words(&|who| who == TargetOwner::Anchor).get(at_least.saturating_sub(1)).copied()
+                confirmation_times(&|who| who == TargetOwner::Anchor).get(at_least.saturating_sub(1)).copied()
             }
             None => {
-                let has_say = |who| match who {
+                let can_confirm = |who| match who {
                     TargetOwner::FailureDomain(other) => {
-                        self.has_say(other, TargetOwner::FailureDomain(domain))
+                        self.can_confirm(other, TargetOwner::FailureDomain(domain))
                     }
                     TargetOwner::Anchor | TargetOwner::Indirect(_) => false,
                 };
-                words(&has_say).first().copied()
+                confirmation_times(&can_confirm).first().copied()
             }
         };
-        word.unwrap_or_default().min(CONFIRM_MAX)
+        confirmation_time.unwrap_or_default().min(CONFIRM_MAX)
     }
 }
 
@@ -223,18 +237,18 @@ pub fn late_domains(config: &Config) -> Diagnostics {
     }
     for (domain, regions) in targets.domains.iter().enumerate().filter(|(one, _)| targets.is_needed(*one)) {
         let own = targets.targets().filter(|target| target.who == TargetOwner::FailureDomain(domain));
-        let soonest = own.map(|target| target.patience).min().unwrap_or_default();
+        let soonest = own.map(|target| target.confirm_within).min().unwrap_or_default();
         if soonest <= CONFIRM_MAX {
             continue;
         }
         for region in regions {
             let name = config.regions.name(*region);
             let (soonest, most) = (show_span(soonest), show_span(CONFIRM_MAX));
-            let words = format!(
-                "if this site is cut off, `{name}` is missed after {soonest}, and others are withdrawn after {most}"
+            let message = format!(
+                "if this site is cut off, it notices that for `{name}` only after {soonest}, but withdraws other regions after {most}"
             );
             diagnostics
-                .warn(&config.regions[*region].place, words)
+                .warn(&config.regions[*region].place, message)
                 .help("give it a check with a shorter `interval` or `ttl`, or name anchors in `self_check`");
         }
     }
@@ -247,15 +261,15 @@ fn target(who: TargetOwner, schedule: &Schedule) -> Target {
     Target {
         who,
         pace,
-        word: if schedule.is_eager() { schedule.timeout } else { pace },
-        patience: interval * schedule.fall + schedule.timeout,
+        confirmation_time: if schedule.is_eager() { schedule.timeout } else { pace },
+        confirm_within: interval * schedule.fall + schedule.timeout,
         fall: schedule.fall,
         by_others: false,
     }
 }
 
-/// Whether a check gives indirect reports: `Some(true)` if others report on the target, `Some(false)` if it reports
-/// by itself, `None` if it is probed directly.
+/// Whether a check gives indirect reports: `Some(true)` if a third party reports on the target, `Some(false)` if the
+/// target pushes its own reports, `None` if it is probed directly.
 fn indirect(kind: &CheckKind) -> Option<bool> {
     match kind {
         CheckKind::Push(_) => Some(false),
@@ -267,7 +281,7 @@ fn indirect(kind: &CheckKind) -> Option<bool> {
     }
 }
 
-/// The host that a check connects to; `None` if its result says nothing about the way there.
+/// The host that a check connects to; `None` if its result says nothing about the route to the region.
 fn host_of(kind: &CheckKind) -> Option<&str> {
     match kind {
         CheckKind::Tcp(check) => Some(&check.address.host),
@@ -282,7 +296,7 @@ fn host_of(kind: &CheckKind) -> Option<&str> {
         },
         CheckKind::Dns(check) => Some(&check.server.host),
         CheckKind::Icmp(check) => Some(&check.host),
-        // A report from a program or a Prometheus server came another way; voters are asked as a group.
+        // Indirect reports take another route. Voters are probed as a group.
         CheckKind::Exec(_)
         | CheckKind::Prometheus(_)
         | CheckKind::Kubernetes(_)
@@ -298,13 +312,13 @@ fn host_of_member(endpoint: &Endpoint) -> Option<&str> {
         Endpoint::Postgres(target) => Some(&target.address.host),
         Endpoint::Port(at) => Some(&at.host),
         Endpoint::Redis(target) => Some(&target.address.host),
-        // What a program reports came another way.
+        // A program's report takes another route.
         Endpoint::Named(_) => None,
     }
 }
 
-/// One spelling for one host. All loopback addresses count as one.
-fn plain(host: &str) -> String {
+/// Normalizes a host name. All loopback addresses count as one host.
+fn normalize_host(host: &str) -> String {
     let host = host.trim_matches(['[', ']']).trim_end_matches('.').to_ascii_lowercase();
     let own = host == "localhost" || host == "::1" || host.strip_prefix("127.").is_some_and(is_rest);
     if own { "localhost".to_owned() } else { host }

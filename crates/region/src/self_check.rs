@@ -1,6 +1,6 @@
-//! Whether this site is cut off, and which silences count.
+//! Decides whether this site is cut off, and which silences (probes without a response) count.
 //!
-//! A site whose own uplink is lost finds every region dead. So a silence is never believed on its own: it counts only
+//! A site whose own uplink is lost finds every region dead. So a silence counts only
 //! if a target of another failure domain has answered since.
 //!
 //! ```text
@@ -9,12 +9,12 @@
 //!         no other failure domain is probed at all ────────► counts at once
 //!                             │
 //!         another one has answered every probe from
-//!         before it until after it ────────────────────────► counts: our way out worked
+//!         before it until after it ────────────────────────► counts: our uplink worked
 //!                             │
 //!         none did, and all are silent by now ─────────────► blind: not measured
 //!                             │
-//!         none did for `patience` of the slowest:
-//!             those that answer now were silent, too ──────► not measured: our way out came back
+//!         none did for `confirm_within` of the slowest:
+//!             those that answer now were silent, too ──────► not measured: our uplink came back
 //!             none answers at all ─────────────────────────► counts: there is nothing to compare with
 //!
 //!             all failure domains dark, two of them together;
@@ -31,21 +31,21 @@
 //! fall dark *together* if that lies no further apart than the slowest target takes to notice. A region that has been
 //! dead for days says nothing about the next one that dies.
 //!
-//! Blindness takes all failure domains, and not most of them: with two of three regions dark, the third answers. If
-//! that is a mass outage, its users must be led away now; if half of our uplink is lost, they are led to a region that
-//! works as well. The first mistake is an outage, the second one is not. Operators who want half an uplink told from a
-//! mass outage name anchors, which then decide alone: while their quorum answers the site is never blind, and without
-//! it every silence is suspect. Anchors that were dark long before a region fell silent say nothing about that
-//! silence; then the failure domains decide as if there were no anchors. With one failure domain and no anchors the
-//! site is never blind, because there is nothing to compare with.
+//! Blindness requires all failure domains to be dark, not just most of them. Suppose that two of three regions are
+//! dark and the third answers. If that is a mass outage, clients must be moved now; if half of our uplink is lost,
+//! they are moved to a region that works too. Not moving them in the first case prolongs an outage; moving them in
+//! the second is harmless. To distinguish the two cases, operators configure anchors, which then decide alone: while
+//! their quorum answers the site is never blind, and without it every silence is suspect. Anchors that were dark long
+//! before a region fell silent say nothing about that silence; then the failure domains decide as if there were no
+//! anchors. With one failure domain and no anchors the site is never blind, because there is nothing to compare with.
 //!
-//! An *indirect report* is what a program, a Prometheus or an Alertmanager says of a region, or what a target reports
-//! by itself. A bad one may come from our own loss as well, so it counts as silence. A region with nothing but
-//! indirect reports is a failure domain; but since a good report may have come another way or be old, it confirms
-//! silences only where no other region is probed directly, and does not keep the site from being blind.
+//! An *indirect report* is what a program, a Prometheus or an Alertmanager says of a region, or what a target pushes.
+//! A bad one may also be caused by our own network, so it counts as silence. A region with nothing but indirect
+//! reports is a failure domain; but since a good report may be old or have taken another route, it confirms silences
+//! only where no other region is probed directly, and does not keep the site from being blind.
 //!
 //! Any answer of a region counts as one: a refused connection or a status 500 came from there. Anchors must pass,
-//! since somebody who intercepts our way out may answer in their place. The same may happen to regions, as with a
+//! since a middlebox may answer in their place. The same may happen to regions, as with a
 //! firewall that rejects connections: with anchors, an answered failure counts only once their quorum has passed from
 //! before it began until after it. A region that began to fail together with the anchors' quorum is dark, whatever it
 //! answered.
@@ -69,45 +69,47 @@ use super::probe_targets::{CONFIRM_MAX, ProbeTargets, TargetOwner};
 use pointsman_base::{CheckId, Mono, RegionId};
 use pointsman_health::Sample;
 
-/// Losses that are further apart than this are two losses, however slow the targets are.
+/// Outages that begin further apart than this are unrelated, however slow the targets are.
 const TOGETHER_MAX: Duration = Duration::from_secs(120);
 
-/// What the probes of this site brought back, and whether it is blind.
+/// The recent probe results of this site, and whether the site is blind.
 #[derive(Clone, Debug, Default)]
 pub struct SelfCheckState {
     targets: ProbeTargets,
     states: BTreeMap<Source, TargetState>,
-    /// By the numbers that [`ProbeTargets::domains`] gives them.
+    /// Indexed like [`ProbeTargets::domains`].
     domains: Vec<FailureDomain>,
-    /// Since when each failure domain answers without a gap: while one of its targets was silent, others answered.
-    /// Domains with a gap are left out, so that in an outage the few that can confirm a silence are found at once.
+    /// Since when each failure domain has answered without a gap (while one target was silent, others answered).
+    /// Domains with a gap are left out, so that during an outage the few that can confirm a silence are found
+    /// quickly.
     clear: BTreeMap<usize, Mono>,
     anchors: Vec<Source>,
-    /// Targets with as many answered failures in a row as a verdict takes, which may come from somebody on the way, by
-    /// when they began. Kept only with anchors, which they are compared with.
+    /// Targets with enough consecutive answered failures for a verdict, ordered by the first failure. A middlebox may
+    /// have sent these answers. Kept only if there are anchors to compare with.
     failing: BTreeSet<(Mono, Source)>,
-    /// How far apart losses that happen at once may be noticed: the slowest target's time from one result to the next.
+    /// The longest time between noticing two simultaneous outages: the slowest target's time from one result to the
+    /// next.
     together: Duration,
-    /// How long silences of each failure domain, and of anchors, wait for the others at most.
-    patience: BTreeMap<TargetOwner, Duration>,
+    /// For each failure domain and for the anchors: how long a silence waits for confirmation at most.
+    confirm_within: BTreeMap<TargetOwner, Duration>,
     pending: PendingFailures,
     blind: Option<Blindness>,
 }
 
-/// Why this site takes itself for blind.
+/// Why this site assumes that its own network has failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Blindness {
     /// When the site became blind.
     pub since: Mono,
-    /// Which failure domains fell silent together, in words.
+    /// Describes which failure domains fell silent together.
     pub words: String,
-    /// Since when enough of them answer again.
+    /// Since when enough targets have been answering again.
     back: Option<Mono>,
-    /// Failure domains of which there are only indirect reports are dark, too.
+    /// Failure domains that have only indirect reports are dark too.
     all: bool,
 }
 
-/// A failure without an answer, or with one that somebody on the way may have given.
+/// A timeout, or a failure whose answer may have come from a middlebox.
 #[derive(Clone, Debug)]
 struct PendingFailure {
     sample: Sample,
@@ -119,8 +121,8 @@ struct PendingFailure {
 #[derive(Clone, Debug, Default)]
 struct PendingFailures {
     by_check: BTreeMap<CheckId, VecDeque<PendingFailure>>,
-    /// The owners of those that could change a verdict: an answer that settles one of them is acted on at once, and
-    /// not at the next tick.
+    /// The owners of pending failures that could change a verdict. An answer that confirms one of them is acted on at
+    /// once, without waiting for the next tick.
     awaited: BTreeSet<TargetOwner>,
 }
 
@@ -139,15 +141,16 @@ impl SelfCheckState {
         let mut slowest: BTreeMap<TargetOwner, Duration> = BTreeMap::new();
         for state in asked() {
             let slowest = slowest.entry(state.target.who).or_default();
-            *slowest = state.target.patience.max(*slowest);
+            *slowest = state.target.confirm_within.max(*slowest);
         }
-        let patience = states.values().map(|state| {
+        let confirm_within = states.values().map(|state| {
             let own = state.target.who;
             let is_other = |who: &TargetOwner| match who {
-                TargetOwner::FailureDomain(domain) => targets.has_say(*domain, own),
+                TargetOwner::FailureDomain(domain) => targets.can_confirm(*domain, own),
                 who => own != *who,
             };
-            let others = slowest.iter().filter(|(who, _)| is_other(who)).map(|(_, patience)| *patience);
+            let others =
+                slowest.iter().filter(|(who, _)| is_other(who)).map(|(_, confirm_within)| *confirm_within);
             (own, others.max().unwrap_or_default().min(CONFIRM_MAX))
         });
         let together = asked().filter(
@@ -161,7 +164,7 @@ impl SelfCheckState {
             anchors: anchors.map(|(source, _)| *source).collect(),
             failing: BTreeSet::new(),
             together: together.min(TOGETHER_MAX),
-            patience: patience.collect(),
+            confirm_within: confirm_within.collect(),
             pending: PendingFailures::default(),
             blind: None,
             states,
@@ -169,8 +172,8 @@ impl SelfCheckState {
         }
     }
 
-    /// Goes on with the results of another configuration. `before` gives the source that a target had there. Pending
-    /// failures are dropped: their targets are probed again soon.
+    /// Carries the results over a reload. `before` maps a source to its id in the old configuration. Pending failures
+    /// are dropped, because their targets are probed again soon.
     pub fn resumed(mut self, old: &Self, before: impl Fn(Source) -> Option<Source>) -> Self {
         for (source, state) in &mut self.states {
             let Some(known) = before(*source).and_then(|source| old.states.get(&source)) else { continue };
@@ -200,8 +203,8 @@ impl SelfCheckState {
             let silent = domain.silent.iter().filter_map(|source| self.states.get(source));
             domain.dark = silent.filter_map(|state| state.dark(domain.heard)).min();
         }
-        // With nothing left to compare with the site is not blind; and where nothing is probed directly any more,
-        // indirect reports must do to end its blindness.
+        // A site with nothing left to compare with is not blind. If no target is probed directly any more, indirect
+        // reports are enough to end the blindness.
         let compares = self.targets.anchors.is_some() || self.domains.len() > 1;
         let all = |blind: &Blindness| blind.all || self.targets.asked.is_empty();
         let blind = old.blind.as_ref().filter(|_| compares);
@@ -209,9 +212,9 @@ impl SelfCheckState {
         self
     }
 
-    /// Takes in what a probe of a target brought back that started at `started` and is over now.
-    fn hear(&mut self, source: Source, echo: ProbeEcho, started: Mono, now: Mono) {
-        self.weigh(source, echo, started);
+    /// Records the outcome of a probe that started at `started` and has just ended.
+    fn record(&mut self, source: Source, echo: ProbeEcho, started: Mono, now: Mono) {
+        self.count_failure(source, echo, started);
         let Some(state) = self.states.get_mut(&source) else { return };
         let who = state.target.who;
         if echo != ProbeEcho::Silence {
@@ -253,12 +256,13 @@ impl SelfCheckState {
     }
 
     /// Counts a target's answered failures in a row, to compare their beginning with that of the anchors' failure.
-    fn weigh(&mut self, source: Source, echo: ProbeEcho, started: Mono) {
+    fn count_failure(&mut self, source: Source, echo: ProbeEcho, started: Mono) {
         let Some(TargetState { target, failing, .. }) = self.states.get(&source).copied() else { return };
         if self.targets.anchors.is_none() || target.who == TargetOwner::Anchor {
             return;
         }
-        // The silence of a failure domain makes it dark. That of an indirect reporter does not, and is compared here.
+        // A direct silence makes the failure domain dark. An indirect one does not, so it is counted here as a
+        // failure.
         let echo = match (target.who, echo) {
             (TargetOwner::Indirect(_), ProbeEcho::Silence) => ProbeEcho::Failure,
             (_, echo) => echo,
@@ -269,9 +273,13 @@ impl SelfCheckState {
         let failing = match (echo, failing) {
             (ProbeEcho::Answer, _) | (ProbeEcho::Silence, None) => None,
             (_, Some(Failing { since, count, own })) if own || !self.anchors_returned(since) => {
-                Some(Failing { since, count: count.saturating_add(1), own: own || self.anchors_vouch(since) })
+                Some(Failing {
+                    since,
+                    count: count.saturating_add(1),
+                    own: own || self.anchors_confirm(since),
+                })
             }
-            // Failures that were answered while the anchors did not pass say nothing.
+            // Failures that were answered while the anchors did not pass prove nothing, so restart the count.
             _ => Some(Failing { since: started, count: 1, own: false }),
         };
         if let Some(state) = self.states.get_mut(&source) {
@@ -291,13 +299,13 @@ impl SelfCheckState {
         })
     }
 
-    /// Whether others report on the target, so that a bad report is no answer of its own.
+    /// Whether a third party reports on the target, so that a bad report does not count as a response.
     fn is_indirect(&self, source: Source) -> bool {
         self.states.get(&source).is_some_and(|state| state.target.by_others)
     }
 
     fn is_anchor(&self, source: Source) -> bool {
-        self.whose(source) == Some(TargetOwner::Anchor)
+        self.owner_of(source) == Some(TargetOwner::Anchor)
     }
 
     /// Whether the target has ever answered.
@@ -305,7 +313,7 @@ impl SelfCheckState {
         self.states.get(&source).is_some_and(|state| state.answered.is_some())
     }
 
-    fn whose(&self, source: Source) -> Option<TargetOwner> {
+    fn owner_of(&self, source: Source) -> Option<TargetOwner> {
         self.states.get(&source).map(|state| state.target.who)
     }
 }

@@ -1,16 +1,16 @@
-//! Some regions of many in one answer: the two nearest, or three of eight by weight.
+//! Selects several regions for one answer, such as the two nearest, or three of eight by weight.
 
 use pointsman_base::RegionId;
 
 use super::{Pick, Tree};
 
-/// Shares that are no whole numbers, because policies are nested, are counted in this many parts.
+/// Fractional shares, which come from nested policies, are scaled by this factor.
 const PARTS: f64 = 1_000_000.0;
 
 impl Tree {
-    /// The pick of `count` regions of this policy together, or as many as there are. They are chosen one after the
-    /// other, each as if those before it could not serve. Regions for which `stays` is false only join others like
-    /// them.
+    /// Picks `count` regions of this policy, or as many as there are. They are chosen one after the other, each as if
+    /// the earlier ones could not serve. A region for which `stays` is false is added only if that is also so for the
+    /// first region.
     pub(super) fn several(
         &self,
         count: usize,
@@ -22,7 +22,8 @@ impl Tree {
         while chosen.len() < count {
             let is_strict = chosen.first().is_some_and(|region| stays(*region));
             let may_join = |region| may(region) && !chosen.contains(&region) && (!is_strict || stays(region));
-            let Some(pick) = self.grasp(zeros, &(&may_join as &dyn Fn(RegionId) -> bool), &stays) else {
+            let Some(pick) = self.pick_within(zeros, &(&may_join as &dyn Fn(RegionId) -> bool), &stays)
+            else {
                 break;
             };
             let weights = match &pick {

@@ -9,10 +9,10 @@ use crate::quorum_probes::QuorumProbes;
 pub(crate) struct ComponentHistory {
     /// Since when a second part has claimed that it may commit.
     pub(super) rival: Rival,
-    /// Members at which operations that take a quorum hang.
+    /// Members at which operations that need a quorum hang.
     pub(super) proofs: QuorumProbes,
     /// Size of the membership that last could commit. It shrinks with every loss that the group survives, so
-    /// that in the end fewer than half of the configured members may go on.
+    /// that in the end fewer than half of the configured members may continue.
     pub(super) size: Option<usize>,
 }
 

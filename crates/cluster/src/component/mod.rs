@@ -3,16 +3,16 @@
 //! Every member reports which membership it is in, and whether that one has a majority of the previous one.
 //! The rules, in order:
 //! 1. Only members of one cluster count, and votes are never summed over memberships.
-//! 2. Two parts that both go on claiming the right to commit are a split brain. For a while the second claim
+//! 2. Two parts that both keep claiming the right to commit are a split brain. For a while the second claim
 //!    may only be a stale one of members that were cut off: Galera's dies after some 6.5 seconds, and a Group
 //!    Replication primary repeats its own for 3 seconds after a partition has healed.
-//! 3. Members that answer while operations that take a quorum hang at every one of them: no quorum, after the
+//! 3. Members that answer while operations that need a quorum hang at every one of them: no quorum, after the
 //!    time to truth, whatever they report about themselves.
 //! 4. A quorum is a majority of the configured voters in one membership that may commit. Arbitrators cannot
 //!    be asked: as many of them count as the membership has room for.
-//! 5. A read that takes a quorum and succeeded in this interval proves one, also in a membership that has
-//!    shrunk in good order below a majority of the configured voters.
-//! 6. If so many voters refuse connections that the rest is no majority of the last membership that could
+//! 5. A read that needs a quorum and succeeded in this interval proves one, also in a membership that has
+//!    shrunk in an orderly way below a majority of the configured voters.
+//! 6. If the voters that do not refuse connections are not a majority of the last membership that could
 //!    commit, there is no quorum, provided that the group was ever seen with one.
 //! 7. Members that answer and are in no membership that may commit: no quorum, after the time to
 //!    truth.
@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use self::history::ComponentHistory;
 use self::part::{Member, Part, has_caught_up};
-use super::absent::{Absent, Turnout, is_intact, nobody_answers};
+use super::absent::{Absent, Turnout, is_intact, standing_without_answers};
 use super::case::Case;
 use super::past::{CatchUp, Past};
 use super::quorum_loss::without_quorum;
@@ -46,7 +46,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
     let part = Part::biggest(&answered, |member| notes.proofs.fails_at(member));
     let votes = part.as_ref().map_or(0, |part| {
         let unheard = members - answered.len() - absent.refused;
-        // Places that the membership has beside the members that are, or may be, in it.
+        // The size of the membership, minus the members that are or may be in it.
         let unseen = part.view.size.saturating_sub(part.members.len() + unheard);
         part.members.len() + unseen.min(arbitrators)
     });
@@ -91,7 +91,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
         } else if !answered.is_empty() {
             outside(case, past, &answered, &evidence, &absent)
         } else {
-            nobody_answers("voter", &absent, &case.round.views)
+            standing_without_answers("voter", &absent, &case.round.views)
         };
     if !verdict.is_measured() && answered.is_empty() {
         past.leaderless_since = None;
@@ -137,7 +137,7 @@ fn committing(
 ) -> (Standing, String) {
     let Part { view, members } = part;
     if !members.iter().any(|(_, facts)| facts.ready) {
-        return (Standing::Recovering, format!("no member takes statements yet ({})", states(members)));
+        return (Standing::Recovering, format!("no member accepts statements yet ({})", states(members)));
     }
     if let Some(catch_up) = past.catching_up {
         let target = catch_up.target(members.iter().map(|(_, facts)| facts.committed).max().unwrap_or(0));
@@ -166,10 +166,10 @@ fn committing(
     if stalled > 0 {
         words = format!("{words}; {stalled} held up by flow control");
     }
-    absent.beside(is_intact(case, evidence), words)
+    absent.standing_with_margin(is_intact(case, evidence), words)
 }
 
-/// The states of these members, in the system's own words.
+/// The states of these members, as the system names them.
 fn states(members: &[Member<'_>]) -> String {
     let states: BTreeSet<&str> = members.iter().map(|(_, facts)| facts.state.as_str()).collect();
     states.into_iter().collect::<Vec<_>>().join(", ")
@@ -184,7 +184,7 @@ fn outside(
     absent: &Absent,
 ) -> (Standing, String) {
     let Evidence { voters, reached, agreeing, .. } = *evidence;
-    let (states, others) = (states(answered), absent.aside());
+    let (states, others) = (states(answered), absent.bracketed());
     let (words, then) = match agreeing {
         0 => (
             format!(

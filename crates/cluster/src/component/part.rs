@@ -1,4 +1,4 @@
-//! The membership that counts, and those that contradict it.
+//! Finds the authoritative membership, and memberships that contradict it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +8,8 @@ use crate::{ComponentFacts, ComponentView};
 
 pub(super) type Member<'a> = (usize, &'a ComponentFacts);
 
-/// For this many times the time to truth a claim to commit that other members contradict may just be stale.
-const RIVAL_TRUTHS: u32 = 2;
+/// A contradicted claim to commit may just be stale for this multiple of the time to truth.
+const RIVAL_GRACE_FACTOR: u32 = 2;
 
 /// The membership that counts, and the members in it that answer.
 pub(super) struct Part<'a> {
@@ -18,8 +18,8 @@ pub(super) struct Part<'a> {
 }
 
 impl<'a> Part<'a> {
-    /// The membership that most members are in; of equally large ones the newest. One where operations that
-    /// take a quorum fail at every member (`fails_at`) ranks below one where they do not.
+    /// The membership that most members are in; of equally large ones the newest. One where operations that need a
+    /// quorum fail at every member (`fails_at`) ranks below one where they do not.
     pub(super) fn biggest(answered: &[Member<'a>], fails_at: impl Fn(usize) -> bool) -> Option<Self> {
         let mut parts: BTreeMap<&ComponentView, Vec<Member<'a>>> = BTreeMap::new();
         for (position, facts) in answered {
@@ -27,9 +27,10 @@ impl<'a> Part<'a> {
                 parts.entry(view).or_default().push((*position, facts));
             }
         }
-        let sound = |members: &[Member<'_>]| members.iter().any(|(position, _)| !fails_at(*position));
-        let most =
-            parts.into_iter().max_by_key(|(view, members)| (sound(members), members.len(), view.number));
+        let not_cut_off = |members: &[Member<'_>]| members.iter().any(|(position, _)| !fails_at(*position));
+        let most = parts
+            .into_iter()
+            .max_by_key(|(view, members)| (not_cut_off(members), members.len(), view.number));
         most.map(|(view, members)| Self { view, members })
     }
 
@@ -37,8 +38,8 @@ impl<'a> Part<'a> {
         self.members.iter().any(|(member, _)| *member == position)
     }
 
-    /// Whether more than half of this membership answers. Then it has shrunk in good order, and is no stale
-    /// claim of members that have lost the others; a read can prove it.
+    /// Whether more than half of this membership answers. If so, it has shrunk in an orderly way and is not a stale
+    /// claim of isolated members; a read can prove that.
     pub(super) fn has_shrunk(&self) -> bool {
         2 * self.members.len() > self.view.size
     }
@@ -53,7 +54,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// The reason for a split brain, if two parts both go on claiming the right to commit.
+    /// The reason for a split brain, if two parts both keep claiming the right to commit.
     pub(super) fn split(
         &self,
         case: &Case<'_>,
@@ -70,7 +71,7 @@ impl<'a> Part<'a> {
         }
         let other = answered
             .iter()
-            // A member at which operations that take a quorum fail is no rival: it is cut off, and has not
+            // A member at which operations that need a quorum fail is no rival: it is cut off, and has not
             // noticed yet.
             .filter(|(position, _)| !self.holds(*position) && !notes.proofs.fails_at(*position))
             .find_map(|(position, facts)| Some((position, facts.view.as_ref()?)));
@@ -79,9 +80,9 @@ impl<'a> Part<'a> {
             return None;
         };
         let since = case.now.since(*notes.rival.0.get_or_insert(case.now));
-        (since > case.cluster.time_to_truth * RIVAL_TRUTHS).then(|| {
+        (since > case.cluster.time_to_truth * RIVAL_GRACE_FACTOR).then(|| {
             let (place, theirs, n) = (case.place(*position), view.number, self.members.len());
-            format!("{place} goes on in membership {theirs} by itself, and {n} others in {number}")
+            format!("{place} continues separately in membership {theirs}, and {n} others in {number}")
         })
     }
 }

@@ -1,4 +1,4 @@
-//! How each region stands in a group that goes on.
+//! The standing of each region in a working group.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use pointsman_base::RegionId;
 
 use super::history::ComponentHistory;
 use super::part::{Part, has_caught_up};
-use crate::absent::out_of_sight;
+use crate::absent::standing_without_reports;
 use crate::case::Case;
 use crate::past::Past;
 use crate::{ComponentFacts, Facts, NodeView, Standing};
@@ -21,7 +21,7 @@ pub(super) fn stand(
     let mut regions = BTreeMap::new();
     for (region, local) in case.group.by_region() {
         let inside = part.members.iter().filter(|(position, _)| local.contains(position));
-        // The most advanced member stands for its region.
+        // The most advanced member represents its region.
         let best =
             inside.map(|(_, facts)| *facts).max_by_key(|facts| (facts.ready, facts.synced, facts.committed));
         let facts = |position: &usize| match &case.round.views[*position] {
@@ -40,9 +40,12 @@ pub(super) fn stand(
             let words = format!("its members are not in membership {}", part.view.number);
             past.out_of_group(case, (region, &local), &words)
         } else if !heard.is_empty() {
-            (Standing::Unknown, "its members answer for another membership; the group goes on".to_owned())
+            (
+                Standing::Unknown,
+                "its members answer for another membership; the group is still working".to_owned(),
+            )
         } else {
-            out_of_sight(case.views_of(&local))
+            standing_without_reports(case.views_of(&local))
         };
         regions.insert(region, standing);
     }
@@ -59,7 +62,7 @@ fn within(
 ) -> (Standing, String) {
     let ComponentFacts { state, committed, .. } = facts;
     if !facts.ready {
-        return (Standing::Recovering, format!("its member takes no statements yet ({state})"));
+        return (Standing::Recovering, format!("its member accepts no statements yet ({state})"));
     }
     if let Some(catch_up) = past.rejoining.get(&region) {
         let target = catch_up.target(*committed);

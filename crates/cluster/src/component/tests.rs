@@ -84,7 +84,7 @@ fn well(n: usize) -> Bench {
 
 #[test]
 fn an_old_claim_is_not_counted_and_dies() {
-    // Right after a partition the member that is cut off goes on in the old membership.
+    // Right after a partition the member that is cut off continues in the old membership.
     let mut bench = well(3);
     assert_eq!(bench.round("o22").verdict, Standing::Degraded);
     // Alone it is no quorum, but not lost yet either; then it notices.
@@ -95,11 +95,11 @@ fn an_old_claim_is_not_counted_and_dies() {
 }
 
 #[test]
-fn two_parts_that_both_go_on_are_a_split_brain() {
+fn two_parts_that_both_commit_are_a_split_brain() {
     let mut bench = well(3);
     assert_ne!(bench.round("o22").verdict, Standing::SplitBrain);
     assert_eq!(bench.settled("o22"), Standing::SplitBrain);
-    // Two members that were each told to go on alone, in memberships with the same number.
+    // Two members that were each bootstrapped alone, in memberships with the same number.
     assert_eq!(well(3).round("11c").verdict, Standing::SplitBrain);
 }
 
@@ -217,7 +217,7 @@ fn a_group_that_refuses_writes_is_read_only() {
 }
 
 #[test]
-fn words_say_what_was_seen() {
+fn reasons_describe_the_evidence() {
     let mut bench = well(3);
     assert_eq!(bench.round("333").reason, "3 of 3 voters are in membership 8");
     assert_eq!(
@@ -234,9 +234,9 @@ fn words_say_what_was_seen() {
     assert!(bench.round("xxx").reason.contains("is the address right?"));
 }
 
-/// Three of five members have died one by one, and the rest went on. That the last two fall silent to us is no loss.
+/// Three of five members have died one by one, and the rest continued. That the last two fall silent to us is no loss.
 #[test]
-fn what_is_left_of_a_membership_that_shrank_may_go_on_out_of_sight() {
+fn a_shrunken_membership_may_work_unseen() {
     let mut bench = well(5);
     assert_eq!(bench.settled("4444x"), Standing::Quorum);
     assert_eq!(bench.settled("333xx"), Standing::Degraded);
@@ -250,7 +250,7 @@ fn what_is_left_of_a_membership_that_shrank_may_go_on_out_of_sight() {
     assert_eq!(well(5).settled("--xxx"), Standing::NoQuorum);
     // Half of four members refuse connections.
     assert_eq!(well(4).settled("--xx"), Standing::NoQuorum);
-    // Over several regions, two of the three that are left may go on without the one that is cut off.
+    // Over several regions, two of the three that are left may continue without the one that is cut off.
     let mut bench = Bench::new(&[0, 1, 2, 3, 4], false, 0);
     for (states, expected) in [
         ("55555", Standing::Quorum),

@@ -1,8 +1,7 @@
-//! How far a writer's log went, and when: all that is known of its end once the writer cannot be asked any more.
+//! The history of a writer's log position, which is all that is known of the log once the writer is unreachable.
 //!
-//! A standby that is promoted in its place lacks everything between its own end of the log and the writer's.
-//! The writer's last known position tells how much that is at least; the positions before it tell since when
-//! the standby has been behind.
+//! A promoted standby lacks everything between its own position and the writer's. The writer's last known position
+//! gives a lower bound for that loss; earlier positions show how long the standby has been behind.
 
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ pub struct WriterLog {
     marks: Vec<LogMark>,
     /// When the last position was last confirmed; it stays the same while nothing is written.
     at: Timestamp,
-    /// How closely the checks have watched the writer. Release 0.1 does not note that.
+    /// How continuously the checks have observed the writer. Release 0.1 does not store this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     watch: Option<Watch>,
     /// The writer's position in the configuration.
@@ -35,7 +34,7 @@ pub struct WriterLog {
     /// The log went backwards without a new timeline, and not all standbys have replicated since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     rewound: bool,
-    /// MySQL: the writer's name. There a promotion by hand begins no timeline.
+    /// MySQL: the writer's name, because a manual promotion starts no new timeline there.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     name: String,
     /// The other servers that accepted writes when they last answered, by their position in the configuration.
@@ -71,7 +70,7 @@ pub struct LogMark {
     pub at: Timestamp,
 }
 
-/// What a standby lacks of a writer's log, at least.
+/// A lower bound for what a standby lacks of a writer's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct LogGap {
     /// Missing bytes.
@@ -102,7 +101,8 @@ impl WriterLog {
         self.watch.map_or(Duration::ZERO, |watch| watch.until(now).gap)
     }
 
-    /// This log, or `other` if that goes further. Either way it was watched as closely as this one.
+    /// This log, or `other` if that is further ahead. On the same timeline, the record of observation gaps is this
+    /// log's.
     #[must_use]
     pub fn or_further(&self, other: &Self) -> Self {
         let progress = |log: &Self| (log.timeline, log.last().position, log.at);
@@ -154,7 +154,7 @@ impl WriterLog {
         LogMark { position: self.marks.last().map_or(0, |mark| mark.position), at: self.at }
     }
 
-    /// Takes in another position of the same log. One before the last known position adds nothing.
+    /// Records another position of the same log. A position before the last known one is ignored.
     pub fn note(&mut self, mark: LogMark) {
         let last = self.last();
         if mark.position > last.position {
@@ -191,7 +191,7 @@ impl WriterLog {
         }
     }
 
-    /// Takes in the positions of one round: the writer's own, and those that standbys heard from their writer.
+    /// Records the positions of one round: the writer's own, and those that standbys received from their writer.
     pub fn hear(mut known: Option<Self>, round: &Round, now: Now) -> Option<Self> {
         let answers = round.views.iter().enumerate().filter_map(|(server, view)| match view {
             NodeView::Answered(Facts::Database(facts)) => Some((server, facts)),
@@ -225,7 +225,8 @@ impl WriterLog {
                     known.note(mark);
                     match mark.position < known.last().position {
                         true => {
-                            // The times at which it reached the remaining positions still show how far a standby is behind.
+                            // The times at which it reached the remaining positions still show how far a standby is
+                            // behind.
                             known
                                 .marks
                                 .iter_mut()

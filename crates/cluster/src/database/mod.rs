@@ -24,7 +24,7 @@ pub use log::{LogGap, LogMark, WriterLog};
 use pointsman_base::RegionId;
 use pointsman_config::{DatabaseTarget, Endpoint};
 
-use super::absent::{Absent, first_complaint, nobody_answers};
+use super::absent::{Absent, first_error, standing_without_answers};
 use super::case::Case;
 use super::facts::accepts_writes;
 use super::past::Past;
@@ -152,7 +152,7 @@ fn sender<'a>(case: &'a Case<'_>, standby: &DatabaseFacts) -> Option<&'a Databas
     })
 }
 
-/// Whether a server stopped being the writer without a promotion elsewhere: as MySQL does when it restarts, if it is
+/// Whether a server stopped being the writer without a promotion elsewhere, as MySQL does on a restart if it is
 /// configured to start read-only.
 fn gave_up(view: &NodeView) -> bool {
     matches!(view, NodeView::Answered(Facts::Database(facts)) if facts.fenced && facts.trouble.is_some())
@@ -170,10 +170,10 @@ fn no_writer(
     answered: &[Server<'_>],
     absent: &Absent,
 ) -> (Standing, String) {
-    let complaint = first_complaint(&case.round.views).map_or(String::new(), |why| format!(": {why}"));
+    let error = first_error(&case.round.views).map_or(String::new(), |why| format!(": {why}"));
     if answered.is_empty() && absent.refused < case.group.members.len() {
         past.leaderless_since = None;
-        return nobody_answers("server", absent, &case.round.views);
+        return standing_without_answers("server", absent, &case.round.views);
     }
     let last = writer.map(|position| (&case.round.views[position], case.place(position)));
     let words = match last {
@@ -183,18 +183,18 @@ fn no_writer(
         }
         Some((NodeView::Answered(_), place)) => format!("{place} is no longer the writer, and no other is"),
         Some((_, place)) => {
-            // It may go on writing where we cannot see it.
+            // It may keep writing where we cannot see it.
             past.leaderless_since = None;
-            return (Standing::Unknown, format!("the writer {place} does not answer{complaint}"));
+            return (Standing::Unknown, format!("the writer {place} does not answer{error}"));
         }
         None if absent.refused == case.group.members.len() => {
-            let words = "every server refuses connections; never seen otherwise: is the address right?";
+            let words = "every server refuses connections; it was never seen working: is the address right?";
             return (Standing::Unknown, words.to_owned());
         }
         None if absent.refused + answered.len() < case.group.members.len() => {
             past.leaderless_since = None;
-            let others = absent.aside();
-            let words = format!("the writer may be one that could not be asked{others}{complaint}");
+            let others = absent.bracketed();
+            let words = format!("the writer may be a server that could not be probed{others}{error}");
             return (Standing::Unknown, words);
         }
         None => {
@@ -250,7 +250,7 @@ fn without_writer(
     regions
 }
 
-/// A region stands as the group does while its server writes or follows.
+/// A region has the group's standing while its server is the writer or follows it.
 fn regions(
     case: &Case<'_>,
     writer: Option<Server<'_>>,
@@ -263,8 +263,11 @@ fn regions(
             NodeView::Answered(Facts::Database(facts)) if !facts.standby && facts.fenced => {
                 let words = match &facts.trouble {
                     Some(trouble) => format!("{place} {trouble}"),
-                    // What MySQL's fenced writer has is compared with the new one's before it follows.
-                    None if !facts.name.is_empty() => format!("{place} is fenced and follows nobody"),
+                    // A fenced MySQL writer is not rewound: its transactions are compared with the new writer's
+                    // before it follows.
+                    None if !facts.name.is_empty() => {
+                        format!("{place} is fenced and has no replication source")
+                    }
                     None => format!("{place} is fenced and must be rewound"),
                 };
                 (Standing::Degraded, words)
@@ -276,11 +279,11 @@ fn regions(
                 (Standing::Recovering, format!("{place} does not follow the writer{why}"))
             }
             NodeView::Answered(_) => (verdict, reason.to_owned()),
-            NodeView::Refused(why) => (Standing::Degraded, format!("{why}; the writer goes on")),
+            NodeView::Refused(why) => (Standing::Degraded, format!("{why}; the writer is still working")),
             NodeView::Silent(why)
             | NodeView::Denied(why)
             | NodeView::Rubbish(why)
-            | NodeView::Unmeasured(why) => (Standing::Unknown, format!("{why}; the writer goes on")),
+            | NodeView::Unmeasured(why) => (Standing::Unknown, format!("{why}; the writer is still working")),
         };
         // Several servers in one region: the best of them counts.
         regions

@@ -205,7 +205,7 @@ fn a_writer_whose_commits_wait_is_lost_in_time() {
     // The group is lost as a whole: no region is to take over from a writer that only waits.
     assert_eq!(standings(&judged), [Standing::NoQuorum; 2]);
     assert_eq!(bench.round("WS").verdict, Standing::Quorum);
-    assert_eq!(bench.round("Hs").verdict, Standing::Electing, "its time begins anew");
+    assert_eq!(bench.round("Hs").verdict, Standing::Electing, "its timer restarts");
 }
 
 #[test]
@@ -217,14 +217,14 @@ fn no_writer_is_electing_for_as_long_as_a_restart_may_take() {
         }
         assert_eq!(bench.round(states).verdict, Standing::NoQuorum, "{states}");
     }
-    // A restart in time: nothing happened, and the time starts anew.
+    // A restart in time: nothing happened, and the timer restarts.
     let mut bench = well(2);
     for _ in 0..5 {
         bench.round("xS");
     }
     assert_eq!(bench.round("WS").verdict, Standing::Quorum);
     assert_eq!(bench.round("xS").verdict, Standing::Electing);
-    // A round in which the writer is silent starts the time anew.
+    // A round in which the writer is silent restarts the timer.
     let mut bench = well(2);
     for _ in 0..5 {
         bench.round("xS");
@@ -334,7 +334,7 @@ fn lag_is_counted_from_the_writer() {
 }
 
 #[test]
-fn how_far_the_writer_was_is_known_by_its_own_word_and_by_its_standbys() {
+fn the_writers_position_comes_from_the_writer_and_its_standbys() {
     let second =
         |n: u64| Now { mono: Mono(SECOND * n as u32), wall: Timestamp::from_second(n as i64).unwrap() };
     let writer = |position: u64| DatabaseFacts {
@@ -449,7 +449,7 @@ fn a_writer_that_comes_back_read_only_is_lost_and_its_standby_can_take_over() {
     assert_eq!(settled.verdict, Standing::NoQuorum, "{}", settled.reason);
     assert_eq!(settled.regions[&RegionId(0)].0, Standing::NoQuorum);
     assert_eq!(settled.regions[&RegionId(1)].0, Standing::Degraded);
-    // One that a workflow has fenced has given the role to nobody yet: nothing moves on its own account.
+    // A server that a workflow has fenced is in the middle of a promotion, so no other failover must start.
     let fenced = DatabaseFacts { trouble: None, ..restarted(1) };
     let regions = bench.hear(&[fenced, mysql(2, Some(1))]).regions;
     assert!(regions.values().all(|(standing, _)| *standing == Standing::NoQuorum), "{regions:?}");

@@ -18,7 +18,7 @@
 //!    regions alone, as long as a single member is out of sight that may have been made the writer.
 //!    A member that is alive without reporting its state may be the writer, too. So may one that refuses
 //!    connections, if Patroni was paused when it last answered, or if no member has answered since this
-//!    process started: during a pause PostgreSQL goes on without the Patroni daemon.
+//!    process started: during a pause PostgreSQL continues without the Patroni daemon.
 //! 5. A region whose members are missing from the store's list, as the writer reports it, is cut off.
 
 #[cfg(test)]
@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 use pointsman_base::RegionId;
 use pointsman_config::Endpoint;
 
-use super::absent::{Absent, Turnout, nobody_answers, out_of_sight};
+use super::absent::{Absent, Turnout, standing_without_answers, standing_without_reports};
 use super::case::Case;
 use super::past::{CatchUp, Past};
 use super::quorum_loss::without_quorum;
@@ -89,7 +89,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PatroniHistory
                     (Standing::Degraded, format!("{words}; failsafe mode: the store of leases is lost"))
                 }
                 (_, true) => {
-                    (Standing::Degraded, format!("{words}; Patroni is paused: nobody would take over"))
+                    (Standing::Degraded, format!("{words}; Patroni is paused: no replica would take over"))
                 }
                 _ if followers == 0 => (Standing::Degraded, words),
                 _ => (Standing::Quorum, words),
@@ -131,10 +131,10 @@ fn no_writer(
     let all_refuse = absent.refused == case.group.members.len();
     if answered.is_empty() && !all_refuse {
         past.leaderless_since = None;
-        return nobody_answers("voter", absent, &case.round.views);
+        return standing_without_answers("voter", absent, &case.round.views);
     }
     if all_refuse && !past.seen_well {
-        let words = "every member refuses connections; never seen otherwise: is the address right?";
+        let words = "every member refuses connections; it was never seen working: is the address right?";
         return (Standing::Unknown, words.to_owned());
     }
     let last = notes.writer.map(|position| (&case.round.views[position], case.place(position)));
@@ -159,14 +159,17 @@ fn no_writer(
             (format!("{} of {members} members answer, none the writer", answered.len()), sure)
         }
     };
-    // If the loss is not certain, the writer may go on where we cannot see it.
+    // If the loss is not certain, the writer may still be running where we cannot see it.
     let (words, then) = if notes.paused != Some(false) && absent.refused > 0 {
         let was = if notes.paused.is_some() { "was" } else { "may have been" };
-        (format!("{words}; Patroni {was} paused, and PostgreSQL may go on without it"), Standing::Unknown)
+        (
+            format!("{words}; Patroni {was} paused, and PostgreSQL may still be running without it"),
+            Standing::Unknown,
+        )
     } else if lost && absent.hidden() == 0 {
         (words, Standing::NoQuorum)
     } else {
-        (format!("{words}{}", absent.aside()), Standing::Unknown)
+        (format!("{words}{}", absent.bracketed()), Standing::Unknown)
     };
     case.in_time(past.leaderless_for(case.now), words, then)
 }
@@ -185,15 +188,16 @@ fn place_of(case: &Case<'_>, position: usize) -> Option<String> {
 fn regions(
     case: &Case<'_>,
     past: &mut Past,
-    (writer, told): Server<'_>,
+    (writer, reported): Server<'_>,
     (verdict, reason): (Standing, &str),
 ) -> BTreeMap<RegionId, (Standing, String)> {
     let listed = |position: usize| {
-        place_of(case, position)
-            .is_some_and(|place| told.members.iter().any(|member| member.place == place && member.running))
+        place_of(case, position).is_some_and(|place| {
+            reported.members.iter().any(|member| member.place == place && member.running)
+        })
     };
     // If Patroni knows the members by other addresses, its list says nothing about them.
-    let telling = listed(writer);
+    let list_applies = listed(writer);
     let mut regions = BTreeMap::new();
     for (region, local) in case.group.by_region() {
         let facts = |position: &usize| match &case.round.views[*position] {
@@ -203,7 +207,8 @@ fn regions(
         let mut heard = local.iter().filter_map(|position| Some((*position, facts(position)?))).peekable();
         let standing = if heard.peek().is_some() {
             let in_it = heard.find(|(position, facts)| {
-                *position == writer || (facts.running && !facts.primary && (!telling || listed(*position)))
+                *position == writer
+                    || (facts.running && !facts.primary && (!list_applies || listed(*position)))
             });
             match in_it {
                 None => {
@@ -212,13 +217,13 @@ fn regions(
                 }
                 Some((position, facts)) => {
                     if past.cut_off.remove(&region).is_some() {
-                        past.rejoining.insert(region, CatchUp::To(told.position));
+                        past.rejoining.insert(region, CatchUp::To(reported.position));
                     }
                     let target = match past.rejoining.get(&region) {
                         Some(CatchUp::To(target)) => *target,
                         _ => 0,
                     };
-                    let behind = facts.timeline < told.timeline || facts.position < target;
+                    let behind = facts.timeline < reported.timeline || facts.position < target;
                     if position != writer && target > 0 && behind {
                         let words = format!("back, at {} of {target}", facts.position);
                         (Standing::Recovering, words)
@@ -229,7 +234,7 @@ fn regions(
                 }
             }
         } else {
-            out_of_sight(local.iter().map(|position| &case.round.views[*position]))
+            standing_without_reports(local.iter().map(|position| &case.round.views[*position]))
         };
         regions.insert(region, standing);
     }

@@ -164,7 +164,7 @@ fn a_writer_whose_commits_wait_is_lost_in_time() {
 fn a_pause_outlives_the_daemons() {
     let mut bench = well(true);
     assert_eq!(bench.settled("Prr"), Standing::Degraded);
-    // The Patroni daemons are gone; PostgreSQL goes on taking writes.
+    // The Patroni daemons are gone; PostgreSQL keeps accepting writes.
     assert_eq!(bench.settled("xxx"), Standing::Unknown);
     assert_eq!(bench.settled("xrr"), Standing::NoQuorum, "no longer paused");
     // Pointsman was restarted meanwhile.
@@ -174,7 +174,7 @@ fn a_pause_outlives_the_daemons() {
 }
 
 #[test]
-fn who_denies_us_may_be_the_writer() {
+fn a_member_that_denies_access_may_be_the_writer() {
     for states in ["?uu", "?xx", "?xu", "x??", "s?x"] {
         assert_eq!(well(true).settled(states), Standing::Unknown, "{states}");
         assert_eq!(well(false).settled(states), Standing::Unknown, "{states}");

@@ -2,14 +2,13 @@
 //! CockroachDB.
 //!
 //! 1. Members that answer and see one another are a side. The biggest side counts; if it is a
-//!    majority of the configured members, the group goes on.
-//! 2. What one member reports about the others proves nothing alone: a member that has just been cut off goes
-//!    on calling them running. Two members must see each other.
-//!    Where members prove that they are alive by something that takes a majority of the system's own parts,
-//!    those that did so are a side, and one of them is proof enough. Which parts are lost all the same is
-//!    judged by the parts themselves (`shards`).
+//!    majority of the configured members, the group has a quorum.
+//! 2. What one member reports about the others proves nothing alone: a member that has just been cut off keeps
+//!    calling them running. Two members must see each other. Where members prove that they are alive by something
+//!    that needs a majority of the system's own parts, those that did so are a side, and one of them is proof enough.
+//!    Which parts are lost all the same is judged by the parts themselves (`shards`).
 //! 3. A write that a quorum has confirmed proves one, whatever else is reported. If writes are refused or
-//!    hang for longer than the time to truth, at every member that answers local questions and claims to be
+//!    hang for longer than the time to truth, at every member that answers local queries and claims to be
 //!    in a quorum, there is none.
 //! 4. If a majority refuses connections, the quorum is lost, provided that the group was ever seen with one.
 //!    Half of an even number is not enough: a queue on three of four members may have kept two.
@@ -23,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::RegionId;
 
-use super::absent::{Absent, Turnout, is_intact, nobody_answers, out_of_sight};
+use super::absent::{Absent, Turnout, is_intact, standing_without_answers, standing_without_reports};
 use super::case::Case;
 use super::past::Past;
 use super::quorum_loss::without_quorum;
@@ -36,7 +35,7 @@ type Peer<'a> = (usize, &'a PeerFacts);
 /// What is remembered of such a group between rounds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct PeersHistory {
-    /// Members at which a write that takes a quorum hangs, or is refused.
+    /// Members at which a write that needs a quorum hangs, or is refused.
     proofs: QuorumProbes,
 }
 
@@ -51,12 +50,12 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
     let proven = answered.iter().any(|(_, facts)| facts.live.is_some_and(|live| live > 0));
     let agreed = side.len() >= majority || proven;
     // A member that is cut off from where a write passes cannot make up for the loss of another.
-    let margin = notes.proofs.sound(case, &side).len() as i64 - majority as i64;
+    let margin = notes.proofs.not_cut_off(case, &side).len() as i64 - majority as i64;
     let mut evidence = Evidence {
         voters: members,
         reached: answered.len(),
         agreeing: side.len(),
-        // The group may go on with fewer members than configured: how many more can be lost is not known from here.
+        // The group may continue with fewer members than configured: how many more can be lost is not known from here.
         margin: if agreed { margin.max(0) } else { margin },
         ..Evidence::default()
     };
@@ -70,7 +69,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
         evidence.margin = -1;
         let (n, how) = (answered.len(), if proven { "are live" } else { "see a majority" });
         let words = format!("{n} of {members} members answer, and a write has failed for {span}");
-        (Standing::NoQuorum, format!("{words} through all that {how}{}", absent.aside()))
+        (Standing::NoQuorum, format!("{words} through all that {how}{}", absent.bracketed()))
     } else if passed || agreed {
         past.leaderless_since = None;
         past.catching_up = None;
@@ -83,7 +82,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
             (true, false) => format!("{} of {members} members see each other", side.len()),
             (false, _) => "a write was confirmed by a quorum".to_owned(),
         };
-        let others = absent.words();
+        let others = absent.describe();
         let others = if others.is_empty() { others } else { format!("; {others}") };
         let standing = if is_intact(case, &evidence) { Standing::Quorum } else { Standing::Degraded };
         (standing, format!("{words}{others}"))
@@ -91,13 +90,13 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
         past.refused(format!("{} of {members} members refuse connections", absent.refused))
     } else if answered.is_empty() {
         past.leaderless_since = None;
-        nobody_answers("voter", &absent, &case.round.views)
+        standing_without_answers("voter", &absent, &case.round.views)
     } else if claiming().next().is_none() {
         let words = format!("{} of {members} members answer, and see no majority", answered.len());
         case.in_time(past.leaderless_for(case.now), words, Standing::NoQuorum)
     } else {
         let words = "the members that answer see a majority, but its other members do not answer us";
-        (Standing::Unknown, format!("{words}{}", absent.aside()))
+        (Standing::Unknown, format!("{words}{}", absent.bracketed()))
     };
 
     let (verdict, reason, lost) = match verdict {
@@ -149,7 +148,7 @@ fn side(answered: &[Peer<'_>], proven: Option<usize>, majority: usize) -> BTreeS
     }
 }
 
-/// How each region stands in a group that goes on.
+/// The standing of each region in a working group.
 fn regions(
     case: &Case<'_>,
     past: &mut Past,
@@ -168,7 +167,7 @@ fn regions(
         } else if case.views_of(&local).any(|view| matches!(view, NodeView::Answered(_))) {
             past.out_of_group(case, (region, &local), "its members are cut off from the majority")
         } else {
-            out_of_sight(case.views_of(&local))
+            standing_without_reports(case.views_of(&local))
         };
         regions.insert(region, standing);
     }

@@ -96,7 +96,7 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
         for _ in 0..5 {
             assert_eq!(bench.round("AAA").verdict, Standing::Quorum, "not at once");
         }
-        // Another member confirms a write: the time starts anew.
+        // Another member confirms a write: the timer restarts.
         bench.write = Some((&[1], LinearizableResult::Passed));
         bench.round("AAA");
         bench.write = Some((&[0, 1, 2], result.clone()));
@@ -107,7 +107,7 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
         assert_eq!((lost.verdict, lost.evidence.margin), (Standing::NoQuorum, -1));
         // A member that claims to see a majority, while writes fail there.
         assert_eq!(bench.settled("a--").verdict, Standing::NoQuorum);
-        // The write hangs at a member that does not even answer local questions: that proves nothing.
+        // The write hangs at a member that does not even answer local queries: that proves nothing.
         let mut bench = Bench::new(3, true);
         bench.write = Some((&[2], result));
         assert_eq!(bench.settled("AA-").verdict, Standing::Degraded);
@@ -157,7 +157,7 @@ fn only_the_region_that_is_cut_off_is_lost() {
 }
 
 #[test]
-fn what_was_never_seen_well_is_mistyped() {
+fn a_group_never_seen_working_is_unknown() {
     let mut bench = Bench::new(3, true);
     bench.memory = Memory::default();
     assert_eq!(bench.settled("xxx").verdict, Standing::Unknown);

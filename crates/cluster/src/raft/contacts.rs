@@ -1,7 +1,7 @@
-//! Followers that go on naming a leader from which nothing reaches them any more.
+//! Followers that keep naming a leader from which nothing reaches them any more.
 //!
 //! If two NATS servers are cut off from three, one may name the old leader for minutes (2.9): whenever the
-//! other asks for its vote, its election timeout starts anew. A live leader sends something every second. So
+//! other asks for its vote, its election timeout restarts. A live leader sends something every second. So
 //! if a follower reports how many messages have come from each other server, and the count for its leader
 //! stands still, it counts as following no leader.
 //!

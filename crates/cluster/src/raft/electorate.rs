@@ -28,11 +28,11 @@ impl Electorate {
     }
 
     /// Adopts the list that the leader reports, if a majority of it follows the leader.
-    pub(super) fn confirm(&mut self, told: &BTreeSet<String>, followers: &BTreeSet<usize>) {
+    pub(super) fn confirm(&mut self, reported: &BTreeSet<String>, followers: &BTreeSet<usize>) {
         let names = followers.iter().filter_map(|position| self.names.get(position));
-        let confirming = names.filter(|name| told.contains(*name)).count();
-        if confirming > told.len() / 2 {
-            self.voters.clone_from(told);
+        let confirming = names.filter(|name| reported.contains(*name)).count();
+        if confirming > reported.len() / 2 {
+            self.voters.clone_from(reported);
         }
     }
 

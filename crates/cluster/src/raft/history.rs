@@ -19,9 +19,9 @@ pub(crate) struct RaftHistory {
     /// When each follower last heard its leader.
     pub(super) hearing: ContactHistory,
     /// Term and name of a leader that a majority names but that does not answer itself, once it was believed.
-    pub(super) vouched: Option<(u64, String)>,
+    pub(super) accepted_leader: Option<(u64, String)>,
     /// Whether what the leader writes reaches a majority.
     pub(super) stall: Stall,
-    /// Voters at which operations that take a quorum hang.
+    /// Voters at which operations that need a quorum hang.
     pub(super) proofs: QuorumProbes,
 }

@@ -14,7 +14,7 @@ pub(super) struct Leader {
     pub(super) term: u64,
     pub(super) followers: BTreeSet<usize>,
     /// The end of the leader's log, if the leader itself confirms that it leads.
-    pub(super) own_word: Option<u64>,
+    pub(super) confirmed_index: Option<u64>,
     /// The leader's answer came through members that only pass it on.
     pub(super) relayed: bool,
     /// Names of the voters, as the leader itself reports them; empty if it does not.
@@ -34,14 +34,14 @@ impl Leader {
                 (named.0, naming().any(|(position, _)| Some(*position) == proven), naming().count())
             })?;
         let naming = || answered.iter().filter(|voter| names(voter, (term, name)));
-        let own_word = naming().find(|(_, facts)| facts.relayed || facts.leads());
+        let confirmed_index = naming().find(|(_, facts)| facts.relayed || facts.leads());
         Some(Self {
             name: name.to_owned(),
             term,
             followers: naming().map(|(position, _)| *position).collect(),
             relayed: naming().any(|(_, facts)| facts.relayed),
-            own_word: own_word.map(|(_, facts)| facts.index),
-            electorate: own_word.map(|(_, facts)| facts.electorate.clone()).unwrap_or_default(),
+            confirmed_index: confirmed_index.map(|(_, facts)| facts.index),
+            electorate: confirmed_index.map(|(_, facts)| facts.electorate.clone()).unwrap_or_default(),
         })
     }
 
@@ -58,8 +58,8 @@ impl Leader {
         nameless || names(&(0, learner), (self.term, &self.name))
     }
 
-    /// The leader's term after `words`; empty where the system reports none.
-    pub(super) fn term_words(&self, words: &str) -> String {
+    /// The leader's term with a prefix; empty if the system reports no terms.
+    pub(super) fn describe_term(&self, words: &str) -> String {
         match self.term {
             0 => String::new(),
             term => format!("{words} {term}"),
@@ -67,10 +67,10 @@ impl Leader {
     }
 
     /// The leader's endpoint if the leader answers, else its name.
-    pub(super) fn words(&self, case: &Case<'_>, answered: &[Voter<'_>]) -> String {
+    pub(super) fn describe(&self, case: &Case<'_>, answered: &[Voter<'_>]) -> String {
         match answered.iter().find(|(_, facts)| facts.member == self.name) {
             Some((position, _)) => case.place(*position).to_string(),
-            None if self.name.is_empty() => "a leader whom they do not name".to_owned(),
+            None if self.name.is_empty() => "an unnamed leader".to_owned(),
             None => self.name.clone(),
         }
     }

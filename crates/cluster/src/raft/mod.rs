@@ -1,7 +1,7 @@
 //! Judging a group that elects one leader per term (etcd, Consul, ZooKeeper, NATS, …).
 //!
 //! The rules, in order; each rests on answers of real clusters:
-//! 1. Only voters of one cluster count: a learner has no vote, and an answer from another cluster is rubbish.
+//! 1. Only voters of one cluster count: a learner has no vote, and an answer from another cluster is ignored.
 //!    Voters are the configured members, or those that the system lists itself, once a majority of that list
 //!    confirms it. If a leader has all members that it lists, and they are no majority of the configured ones, the
 //!    others were removed.
@@ -9,7 +9,7 @@
 //!    claim to lead in the same term are a split brain. Where the system reports no terms, the leader that
 //!    most voters name counts; another one is an old leader that has not noticed yet.
 //! 3. A quorum is a majority of the configured voters that names one leader in one term, and that leader's
-//!    own confirmation. Followers go on naming a dead leader for an election timeout. If they still name it
+//!    own confirmation. Followers keep naming a dead leader for an election timeout. If they still name it
 //!    after the time to truth, it is alive, and only we cannot reach it (or its system does not report which
 //!    of its members is which). A follower that reports that it hears nothing of the leader it names counts
 //!    as naming none.
@@ -20,7 +20,7 @@
 //!    Where members pass on the answer of a leader that confirms its majority itself (Kafka's brokers), one
 //!    of them is enough. If none of the members is a voter, the number of lost members proves nothing, as
 //!    long as one may be left.
-//! 5. If operations that take a quorum have hung for longer than the time to truth, at every answering voter
+//! 5. If operations that need a quorum have hung for longer than the time to truth, at every answering voter
 //!    that names a leader and can carry them out, these voters are in no quorum, whatever they report about themselves.
 //! 6. If a majority refuses connections, the quorum is lost, provided that the group was ever seen with one.
 //!    Half of an even number is enough if no voter answers. If some answer, it is not: where lost voters are
@@ -49,7 +49,7 @@ use pointsman_config::Voters;
 use self::commit::{margin, spare_copies};
 pub(super) use self::history::RaftHistory;
 use self::leader::{Leader, Voter, split};
-use super::absent::{Absent, Turnout, is_intact, nobody_answers};
+use super::absent::{Absent, Turnout, is_intact, standing_without_answers};
 use super::case::Case;
 use super::past::{CatchUp, Past};
 use super::quorum_loss::without_quorum_among;
@@ -68,7 +68,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     if let Some(leader) = &leader {
         note_removed(case, notes, leader, &answered);
     }
-    if let Some(leader) = leader.as_ref().filter(|leader| leader.own_word.is_some()) {
+    if let Some(leader) = leader.as_ref().filter(|leader| leader.confirmed_index.is_some()) {
         notes.electorate.confirm(&leader.electorate, &leader.followers);
     }
     let may_vote =
@@ -98,26 +98,26 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     let hanging = notes.proofs.fail_throughout(case, claiming.map(|(position, _)| *position));
 
     // A voter that is cut off from where the probe passes cannot make up for the loss of another.
-    let margin = margin(&answered, &notes.proofs.sound(case, &voting), voters, majority);
+    let margin = margin(&answered, &notes.proofs.not_cut_off(case, &voting), voters, majority);
     let mut evidence = Evidence {
         voters,
         reached,
         agreeing,
         margin: if agreed { margin.max(0) } else { margin },
-        leader: leader.as_ref().map(|leader| leader.words(case, &answered)),
+        leader: leader.as_ref().map(|leader| leader.describe(case, &answered)),
         term: leader.as_ref().map(|leader| leader.term).filter(|term| *term > 0),
         lag_max: lag_max(&answered),
         ..Evidence::default()
     };
 
     let read_passed = read_passed.is_some();
-    let own_word = leader.as_ref().is_some_and(|leader| leader.own_word.is_some());
+    let confirmed_index = leader.as_ref().is_some_and(|leader| leader.confirmed_index.is_some());
     let named = leader.as_ref().map(|leader| (leader.term, leader.name.clone()));
-    if !agreed || own_word || notes.vouched != named {
-        notes.vouched = None;
+    if !agreed || confirmed_index || notes.accepted_leader != named {
+        notes.accepted_leader = None;
     }
-    let settled = own_word
-        || notes.vouched.is_some()
+    let settled = confirmed_index
+        || notes.accepted_leader.is_some()
         || past.leaderless_since.is_some_and(|since| case.has_lasted(since));
 
     let (verdict, reason) = if let Some(words) = split(&answered) {
@@ -127,13 +127,13 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
         let words = format!(
             "{reached} of {voters} voters answer, and requests that need a quorum have hung for {span}"
         );
-        (Standing::NoQuorum, format!("{words} at all that name a leader{}", absent.aside()))
+        (Standing::NoQuorum, format!("{words} at all that name a leader{}", absent.bracketed()))
     } else if (agreed && settled) || read_passed {
         // From now on a loss has the whole time to truth before it counts.
         let lacks_copies = spare_copies(&answered, &voting, voters, majority) < 0;
         let began = past.leaderless_since.take().filter(|_| lacks_copies).unwrap_or(case.now);
-        if agreed && !own_word {
-            notes.vouched = named;
+        if agreed && !confirmed_index {
+            notes.accepted_leader = named;
         }
         if !agreed {
             // Proven by the read alone: how many more may be lost is not known from here.
@@ -158,7 +158,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     } else if !answered.is_empty() {
         leaderless(case, past, &evidence, &absent)
     } else {
-        nobody_answers("voter", &absent, &case.round.views)
+        standing_without_answers("voter", &absent, &case.round.views)
     };
     if !verdict.is_measured() && answered.is_empty() {
         // Silence proves nothing: the time without a leader starts when a voter reports it.
@@ -261,25 +261,26 @@ fn committing(
             evidence.voters,
             if leader.relayed { "members reach" } else { "voters follow" },
             evidence.leader.as_deref().unwrap_or("a leader"),
-            leader.term_words(" in term")
+            leader.describe_term(" in term")
         ),
         None => "a linearizable read succeeded".to_owned(),
     };
-    // A set with an arbiter may have no copy to spare by design. If it stayed degraded, it would never get clients back.
+    // A set with an arbiter may have no copy to spare by design. If it stayed degraded, it would never get clients
+    // back.
     let is_complete =
         evidence.agreeing == evidence.voters && answered.iter().all(|(_, facts)| !facts.syncing);
     // A system that has shrunk its list of voters on its own is not small by design.
     let has_shrunk = evidence.margin < 1 && answered.len() > evidence.voters;
     match is_complete && answered.iter().any(|(_, facts)| facts.arbiter) {
         true => (Standing::Quorum, who),
-        false => absent.beside(!has_shrunk && is_intact(case, evidence), who),
+        false => absent.standing_with_margin(!has_shrunk && is_intact(case, evidence), who),
     }
 }
 
 /// Standing of a group where voters answer, but no majority stands behind a leader.
 fn leaderless(case: &Case<'_>, past: &mut Past, evidence: &Evidence, absent: &Absent) -> (Standing, String) {
     let Evidence { voters, reached, agreeing, .. } = *evidence;
-    let others = absent.aside();
+    let others = absent.bracketed();
     let (words, then) = match agreeing {
         0 => {
             (format!("{reached} of {voters} voters answer and know of no leader{others}"), Standing::NoQuorum)

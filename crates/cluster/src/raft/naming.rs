@@ -46,7 +46,7 @@ pub(super) fn resolved(round: &Round) -> Option<Round> {
         if facts.term_of_log || termless(facts) {
             let claim = claims.iter().find(|(term, leader)| *term > 0 && leader == followed);
             let term = claim.map(|(term, _)| *term).or_else(|| seen.get(followed).copied()).unwrap_or(0);
-            if termless(facts) && !facts.tells_log() {
+            if termless(facts) && !facts.reports_log() {
                 (facts.index, facts.applied) = (end, end);
             }
             facts.term = facts.term.max(term);

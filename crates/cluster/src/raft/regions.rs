@@ -1,4 +1,4 @@
-//! How each region stands in a group that goes on.
+//! The standing of each region in a working group.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use pointsman_base::RegionId;
 
 use super::history::RaftHistory;
 use super::leader::{Leader, Voter};
-use crate::absent::{Absent, out_of_sight};
+use crate::absent::{Absent, standing_without_reports};
 use crate::case::Case;
 use crate::past::{CatchUp, Past};
 use crate::{Facts, NodeView, RaftFacts, Standing};
@@ -33,13 +33,16 @@ pub(super) fn stand(
         let standing = if let Some(span) = notes.proofs.fail_among(case, heard) {
             past.failing_alone(case, (region, &local), &span)
         } else if let Some(position) = within {
-            past.back_in_group(case, region, leader.own_word);
+            past.back_in_group(case, region, leader.confirmed_index);
             rejoined(past, region, &case.round.views[*position], whole)
         } else if answered.iter().any(|(position, _)| local.contains(position)) {
-            let words = format!("its voters are cut off from the leader{}", leader.term_words(" of term"));
+            let words = format!("its voters are cut off from the leader{}", leader.describe_term(" of term"));
             past.out_of_group(case, (region, &local), &words)
         } else if case.views_of(&local).any(|view| matches!(view, NodeView::Answered(_))) {
-            (Standing::Unknown, "its voters answer for another cluster; the group goes on".to_owned())
+            (
+                Standing::Unknown,
+                "its voters answer for another cluster; the group is still working".to_owned(),
+            )
         } else if leader.relayed
             && past.seen_well
             && Absent::count(case.views_of(&local)).refused == local.len()
@@ -47,7 +50,7 @@ pub(super) fn stand(
             // These members serve clients, and do not vote: without them nothing is served in their region.
             past.out_of_group(case, (region, &local), "all its members refuse connections")
         } else {
-            out_of_sight(case.views_of(&local))
+            standing_without_reports(case.views_of(&local))
         };
         regions.insert(region, standing);
     }
@@ -63,7 +66,7 @@ fn without_vote(
     leader: &Leader,
     whole: (Standing, &str),
 ) -> (Standing, String) {
-    let told = |position: &usize| match &case.round.views[*position] {
+    let reported = |position: &usize| match &case.round.views[*position] {
         NodeView::Answered(Facts::Raft(facts)) => Some((*position, facts)),
         _ => None,
     };
@@ -71,25 +74,29 @@ fn without_vote(
         let known = answered.iter().map(|(_, voter)| &voter.cluster).find(|cluster| !cluster.is_empty());
         !facts.cluster.is_empty() && known.is_some_and(|known| *known != facts.cluster)
     };
-    let heard: Vec<(usize, &RaftFacts)> = local.iter().filter_map(told).collect();
+    let heard: Vec<(usize, &RaftFacts)> = local.iter().filter_map(reported).collect();
     if heard.is_empty() {
-        return out_of_sight(case.views_of(local));
+        return standing_without_reports(case.views_of(local));
     }
     if heard.iter().all(|(_, facts)| foreign(facts)) {
-        return (Standing::Unknown, "its members answer for another cluster; the group goes on".to_owned());
+        return (
+            Standing::Unknown,
+            "its members answer for another cluster; the group is still working".to_owned(),
+        );
     }
     if heard.iter().all(|(_, facts)| facts.outside) {
         // They were removed, or have not joined yet: that does not tell whether the region reaches the others.
-        let words = "its members belong to no group: take them into it, or out of the configuration";
-        return (Standing::Unknown, format!("{words}; the group goes on"));
+        let words =
+            "its members belong to no group: add them to the group, or remove them from the configuration";
+        return (Standing::Unknown, format!("{words}; the group is still working"));
     }
     match heard.iter().find(|(_, facts)| !foreign(facts) && leader.leads(facts)) {
         Some((position, _)) => {
-            past.back_in_group(case, region, leader.own_word);
+            past.back_in_group(case, region, leader.confirmed_index);
             rejoined(past, region, &case.round.views[*position], whole)
         }
         None => {
-            let term = leader.term_words(" of term");
+            let term = leader.describe_term(" of term");
             let words = format!("its members, none with a vote, are cut off from the leader{term}");
             past.out_of_group(case, (region, local), &words)
         }

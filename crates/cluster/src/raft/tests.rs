@@ -93,7 +93,7 @@ fn well(n: usize) -> Bench {
 }
 
 #[test]
-fn who_tells_no_term_beside_others_is_in_that_of_its_leader() {
+fn a_member_without_a_term_gets_that_of_its_leader() {
     let mut bench = Bench::new(&[0, 0, 1], false);
     let east = |judged: &Judgement| judged.regions[&RegionId(1)].0;
     for _ in 0..20 {
@@ -285,7 +285,7 @@ fn a_leader_that_does_not_tell_its_name_is_believed_in_time() {
     for _ in 0..5 {
         assert_eq!(nameless(&mut bench, ["", "", ""]).verdict, Standing::Electing);
     }
-    // The next leader has to be confirmed anew, but the group is not called lost meanwhile.
+    // The next leader has to be confirmed again, but the group is not called lost meanwhile.
     for _ in 0..3 {
         assert_ne!(nameless(&mut bench, ["b", "b", "b"]).verdict, Standing::NoQuorum);
     }
@@ -340,8 +340,8 @@ fn followers_that_do_not_say_whom_they_follow() {
 
 /// Two NATS servers are cut off from three: one asks for votes, which restarts the other's election timeout.
 #[test]
-fn who_hears_nothing_of_its_leader_follows_nobody() {
-    // Messages received by sender, after so many seconds; three servers are silent to us from the fifth on.
+fn a_follower_without_messages_from_its_leader_has_none() {
+    // Messages received from each sender at a given second; three servers are silent to us from second 5 on.
     type Heard = fn(u64) -> Vec<(&'static str, u64)>;
     let cases: [(Heard, Standing); 4] = [
         // Only we are cut off: messages of the leader still arrive.
@@ -469,9 +469,9 @@ fn only_the_region_that_is_cut_off_is_lost() {
     assert_eq!(standings(&bench.round("nxx")), [Standing::NoQuorum; 3]);
 }
 
-/// A Vault node that was cut off was seen to go on as the active one for 90 s.
+/// A Vault node that was cut off was seen to continue as the active one for 90 s.
 #[test]
-fn who_lets_proofs_hang_is_cut_off_whatever_it_says() {
+fn a_member_where_quorum_probes_hang_is_cut_off() {
     let standings =
         |judgement: &Judgement| judgement.regions.values().map(|(standing, _)| *standing).collect::<Vec<_>>();
     let mut bench = well(3);
@@ -543,7 +543,7 @@ fn names_do_nothing_to_a_terminal() {
 }
 
 #[test]
-fn words_say_what_was_seen() {
+fn reasons_describe_the_evidence() {
     let mut bench = well(3);
     let reason = |judgement: Judgement| judgement.reason;
     assert_eq!(reason(bench.round("Lff")), "3 of 3 voters follow http://m0:2379 in term 5");
@@ -557,7 +557,7 @@ fn words_say_what_was_seen() {
 }
 
 #[test]
-fn who_denies_us_lives_and_may_be_the_majority() {
+fn members_that_deny_access_may_be_the_majority() {
     for states in ["n??", "n!!", "n?!", "n?-"] {
         assert_eq!(well(3).settled(states), Standing::Unknown, "{states}");
     }
@@ -565,7 +565,7 @@ fn who_denies_us_lives_and_may_be_the_majority() {
     for states in ["nn?", "nx?", "xx?"] {
         assert_eq!(well(3).settled(states), Standing::NoQuorum, "{states}");
     }
-    // The members that answer have looked for the silent ones as well, and nothing that we see contradicts them.
+    // The members that answer have tried to reach the silent ones as well, and nothing that we see contradicts them.
     assert_eq!(well(3).settled("n--"), Standing::NoQuorum);
     // The same goes for one region: its other members may be in the group.
     let mut bench = Bench::new(&[0, 0, 1, 1, 1], false);

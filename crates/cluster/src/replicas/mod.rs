@@ -1,7 +1,7 @@
 //! Judging a system without a leader, where every token range has replicas of its own: Cassandra.
 //!
 //! There is no quorum of the whole. Whether a read or write finds the replicas that its consistency level
-//! takes depends on the token range and on the node that is asked. So each region is judged by itself, from
+//! takes depends on the token range and on the node that is asked. So each region is judged separately, from
 //! the best of its own members that answers:
 //! 1. The ring and the replication are those that a majority of the configured members report alike; the
 //!    configuration may override the replication. They stay valid while fewer members answer.
@@ -10,15 +10,15 @@
 //!    makes them. What a node thinks of its peers (up, down) is not asked.
 //! 3. A replica that is silent to us while others still hear it is in doubt, and so is one of which no member
 //!    reports anything. In doubt the read at the consistency level decides: one that passes proves the ranges
-//!    that are in doubt, one that goes on failing at every member of the region disproves them. Otherwise the
+//!    that are in doubt, one that keeps failing at every member of the region disproves them. Otherwise the
 //!    region is unknown.
 //! 4. More ranges lost than is tolerated: electing, and lost after the time to truth. Fewer lost ranges, or
 //!    some that one more loss would end: degraded.
-//! 5. A read that goes on failing at every member of a region disproves even a ring that looks complete. A
+//! 5. A read that keeps failing at every member of a region disproves even a ring that looks complete. A
 //!    read that passes excuses no lost range, because it went through only one of them; but if all ranges are
 //!    reported as lost, it proves the reports wrong.
 //! 6. A login that fails for lack of replicas is no denial: the member is alive, and reports nothing.
-//! 7. Regions that do not hear each other, but each reach their consistency level, go on separately: none is
+//! 7. Regions that do not hear each other, but each reach their consistency level, continue separately: none is
 //!    lost, but their writes diverge. The group reports that (`sides`), and its regions keep their standing.
 //! 8. A region that was lost is back once no node keeps hints for its members any more.
 
@@ -34,7 +34,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) use self::notes::Notes;
 use self::tally::Tally;
 use self::view::ReplicaView;
-use super::absent::{Absent, Turnout, may_go_on, nobody_answers};
+use super::absent::{Absent, Turnout, may_have_hidden_quorum, standing_without_answers};
 use super::case::Case;
 use super::past::Past;
 use super::same_cluster::of_one_cluster;
@@ -50,12 +50,12 @@ pub(super) fn judge(
 ) -> Judgement {
     let answered = answered(case);
     notes.learn(options, case, &answered);
-    let sight = ReplicaView { options, case: *case, answered: &answered, notes };
+    let view_of_ring = ReplicaView { options, case: *case, answered: &answered, notes };
 
     let mut regions = BTreeMap::new();
     let mut worst: Option<Tally> = None;
     for (region, local) in case.group.by_region() {
-        let (standing, words, tally) = region::stands(&sight, past, region, &local);
+        let (standing, words, tally) = region::stands(&view_of_ring, past, region, &local);
         if let Some(tally) = tally
             && worst.as_ref().is_none_or(|worst| worst.badness() < tally.badness())
         {
@@ -65,7 +65,7 @@ pub(super) fn judge(
     }
     where_nobody_is_left(case, &answered, &mut regions);
 
-    let sides = sight.sides();
+    let sides = view_of_ring.sides();
     let mut evidence = Evidence {
         voters: case.group.members.len(),
         reached: answered.len(),
@@ -81,14 +81,14 @@ pub(super) fn judge(
     }
     let absent = Absent::count(&case.round.views);
     let (verdict, reason) = match answered.is_empty() && regions.values().all(|(it, _)| !it.is_measured()) {
-        true => nobody_answers("voter", &absent, &case.round.views),
+        true => standing_without_answers("voter", &absent, &case.round.views),
         false => whole(case, (&absent, answered.len()), &regions, &sides),
     };
     let regions = if case.group.inside.is_none() { regions } else { BTreeMap::new() };
     Judgement { verdict, reason, evidence, regions }
 }
 
-/// The group stands as the best of its regions does, and is degraded if another region is not well.
+/// The group has the standing of its best region, but is degraded if another region has a problem.
 fn whole(
     case: &Case<'_>,
     (absent, answered): (&Absent, usize),
@@ -108,7 +108,7 @@ fn whole(
             match sides.get(1).and_then(|other| Some((sides[0].first()?, other.first()?))) {
                 Some((one, other)) => {
                     let (one, other) = (case.place(*one), case.place(*other));
-                    let words = "do not hear each other: what one side writes the other misses";
+                    let words = "do not hear each other: each side misses the writes of the other";
                     (Standing::Degraded, format!("{one} and {other} {words}; {worst}"))
                 }
                 None if regions.values().all(|(standing, _)| *standing == Standing::Quorum) => {
@@ -117,11 +117,14 @@ fn whole(
                 None => (Standing::Degraded, worst),
             }
         }
-        // Where it was measured it fails. A region that could not be measured may go on, and the group with it.
-        (Some(best), Some(worst)) if may_go_on_unseen(case) && !worst.0.is_measured() => {
+        // Where it was measured it fails. A region that could not be measured may still be working, and the group
+        // with it.
+        (Some(best), Some(worst)) if may_work_unseen(case) && !worst.0.is_measured() => {
             (worst.0, format!("{}; elsewhere: {}", best.1, worst.1))
         }
-        (Some(best), _) if may_go_on(case, absent, Turnout::of(case.group.members.len(), answered)) => {
+        (Some(best), _)
+            if may_have_hidden_quorum(case, absent, Turnout::of(case.group.members.len(), answered)) =>
+        {
             (Standing::Unknown, format!("{}; the others may still have a quorum", best.1))
         }
         (Some(best), _) => best.clone(),
@@ -149,8 +152,8 @@ fn where_nobody_is_left(
     }
 }
 
-/// Whether a silent region may still go on.
-fn may_go_on_unseen(case: &Case<'_>) -> bool {
+/// Whether a silent region may still be working.
+fn may_work_unseen(case: &Case<'_>) -> bool {
     case.group.inside.is_none() && case.cluster.silent_means == SilentMeans::Unknown
 }
 

@@ -25,16 +25,16 @@ pub(crate) struct Notes {
     pub(super) beats: BTreeMap<(usize, HostId), ((i64, i64), Mono)>,
     /// When a read last passed through a member.
     pub(super) passed: BTreeMap<usize, Mono>,
-    /// Members that answer local questions while reads fail there.
+    /// Members that answer local queries while reads fail there.
     pub(super) proofs: QuorumProbes,
     /// Since when a member cannot authenticate us for lack of replicas.
     pub(super) locked_out: BTreeMap<usize, Mono>,
     /// Why the last read failed.
-    pub(super) complaint: String,
+    pub(super) error: String,
 }
 
 impl Notes {
-    /// Takes in the answers of one round.
+    /// Records the answers of one round.
     pub(super) fn learn(
         &mut self,
         options: &CassandraOptions,
@@ -71,12 +71,12 @@ impl Notes {
 
     /// Adopts the ring that a majority reports alike; it stays until a majority reports another.
     fn learn_ring(&mut self, majority: usize, answered: &BTreeMap<usize, &ReplicaFacts>) {
-        let mut told: BTreeMap<&Ring, (usize, usize)> = BTreeMap::new();
+        let mut reported: BTreeMap<&Ring, (usize, usize)> = BTreeMap::new();
         let rings = answered.iter().filter_map(|(member, facts)| Some((*member, facts.ring.as_ref()?)));
         for (member, ring) in rings {
-            told.entry(ring).or_insert((0, member)).0 += 1;
+            reported.entry(ring).or_insert((0, member)).0 += 1;
         }
-        if let Some((ring, (n, member))) = told.into_iter().max_by_key(|(_, (n, _))| *n)
+        if let Some((ring, (n, member))) = reported.into_iter().max_by_key(|(_, (n, _))| *n)
             && n >= majority
         {
             if self.ring.as_ref() != Some(ring) {
@@ -116,10 +116,10 @@ impl Notes {
             LinearizableResult::Hung => format!("a read through {} hangs", case.place(read.member)),
             LinearizableResult::Unmeasured(_) => return,
         };
-        // A failure at a member that does not answer local questions proves nothing.
+        // A failure at a member that does not answer local queries proves nothing.
         if answered.contains_key(&read.member) {
             self.passed.remove(&read.member);
-            self.complaint = failed;
+            self.error = failed;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How one region stands: as seen by the one of its members that reaches the most replicas.
+//! The standing of one region, as seen by its member that reaches the most replicas.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use pointsman_base::{Mono, RegionId};
 
 use super::tally::Tally;
 use super::view::ReplicaView;
-use crate::absent::{Absent, out_of_sight};
+use crate::absent::{Absent, standing_without_reports};
 use crate::past::{CatchUp, Past};
 use crate::shards::{Found, found};
 use crate::{HostId, NodeView, Replication, Standing};
@@ -15,37 +15,37 @@ use crate::{HostId, NodeView, Replication, Standing};
 pub(super) const ROLES: &str = "system_auth";
 
 pub(super) fn stands(
-    sight: &ReplicaView<'_>,
+    view_of_ring: &ReplicaView<'_>,
     past: &mut Past,
     region: RegionId,
     local: &[usize],
 ) -> (Standing, String, Option<Tally>) {
-    let case = &sight.case;
+    let case = &view_of_ring.case;
     let coordinators: Vec<usize> =
-        local.iter().copied().filter(|member| sight.answered.contains_key(member)).collect();
+        local.iter().copied().filter(|member| view_of_ring.answered.contains_key(member)).collect();
     let tally = match coordinators.is_empty() {
-        // No member there answers. Others may still hear them, and ranges that are not kept there may go on.
-        true => sight.tally(None, local),
+        // No member there answers. Others may still hear them, and ranges that are not kept there may continue.
+        true => view_of_ring.tally(None, local),
         false => coordinators
             .iter()
-            .filter_map(|member| sight.tally(Some(*member), local))
+            .filter_map(|member| view_of_ring.tally(Some(*member), local))
             .min_by_key(Tally::badness),
     };
-    let absent = Absent::count(case.views_of(local)).words();
+    let absent = Absent::count(case.views_of(local)).describe();
     let absent = if absent.is_empty() { absent } else { format!("; {absent}") };
-    let (noun, lost_max) = ("token ranges", sight.options.parts_lost_max);
+    let (noun, lost_max) = ("token ranges", view_of_ring.options.parts_lost_max);
     let lost = tally.as_ref().map(|tally| found(&tally.shards, noun, lost_max));
-    let feared = tally.as_ref().map(|tally| found(&tally.feared, noun, lost_max));
+    let worst_case = tally.as_ref().map(|tally| found(&tally.worst_case, noun, lost_max));
 
     if let (Some(Found::TooMany(words)), Some(tally)) = (&lost, &tally) {
         let began = *past.cut_off.entry(region).or_insert(case.now);
         let all = tally.shards.lost == tally.shards.total;
-        if let Some(member) = sight.proven(&coordinators, Some(began)).filter(|_| all) {
+        if let Some(member) = view_of_ring.proven(&coordinators, Some(began)).filter(|_| all) {
             let words = format!("a read passes through {}, though {words}", case.place(member));
             return (Standing::Degraded, words, Some(tally.clone()));
         }
-        let words = format!("{words} at {}{absent}", sight.levels());
-        let (standing, words) = lost_since(sight, past, region, began, words);
+        let words = format!("{words} at {}{absent}", view_of_ring.levels());
+        let (standing, words) = lost_since(view_of_ring, past, region, began, words);
         return (standing, words, Some(tally.clone()));
     }
     let refuses = |view: &NodeView| matches!(view, NodeView::Refused(_));
@@ -53,22 +53,22 @@ pub(super) fn stands(
         // The cluster is lost whichever ranges there are.
         let began = *past.cut_off.entry(region).or_insert(case.now);
         let words = format!("all {} members refuse connections", case.group.members.len());
-        let (standing, words) = lost_since(sight, past, region, began, words);
+        let (standing, words) = lost_since(view_of_ring, past, region, began, words);
         return (standing, words, None);
     }
-    if sight.disproved(&coordinators) {
+    if view_of_ring.disproved(&coordinators) {
         past.rejoining.insert(region, CatchUp::ToBeSeen);
         let words = format!(
             "{} of {} members answer, but {}",
             coordinators.len(),
             local.len(),
-            sight.notes.complaint
+            view_of_ring.notes.error
         );
         return (Standing::NoQuorum, words, tally);
     }
-    let doubt = match feared {
+    let doubt = match worst_case {
         Some(Found::TooMany(words)) => {
-            Some(format!("if the members in doubt are down, {words} at {}", sight.levels()))
+            Some(format!("if the members in doubt are down, {words} at {}", view_of_ring.levels()))
         }
         None => {
             Some("no majority of the members reports the same ring with the configured keyspaces".to_owned())
@@ -77,12 +77,12 @@ pub(super) fn stands(
     };
     if let Some(doubt) = doubt {
         past.cut_off.entry(region).or_insert(case.now);
-        if let Some(member) = sight.proven(&coordinators, None) {
+        if let Some(member) = view_of_ring.proven(&coordinators, None) {
             past.cut_off.remove(&region);
             let words = format!("a read passes through {}{absent}", case.place(member));
             return (Standing::Degraded, words, tally);
         }
-        if tally.is_some() && sight.all_locked_out(&coordinators) {
+        if tally.is_some() && view_of_ring.all_locked_out(&coordinators) {
             past.rejoining.insert(region, CatchUp::ToBeSeen);
             let words =
                 format!("its members accept no logins, because replicas of the roles are missing; {doubt}");
@@ -93,10 +93,11 @@ pub(super) fn stands(
 
     past.cut_off.remove(&region);
     if coordinators.is_empty() {
-        let (standing, words) = out_of_sight(local.iter().map(|member| &case.round.views[*member]));
+        let (standing, words) =
+            standing_without_reports(local.iter().map(|member| &case.round.views[*member]));
         return (standing, words, tally);
     }
-    let hints = sight.hints(local);
+    let hints = view_of_ring.hints(local);
     if past.rejoining.contains_key(&region) && hints > 0 {
         let words = format!(
             "its members are back; {hints} hint files with writes that they missed are still to be delivered"
@@ -107,22 +108,22 @@ pub(super) fn stands(
     let whole = format!("{} of {} members answer{absent}", coordinators.len(), local.len());
     match lost {
         Some(Found::Some(words)) => {
-            (Standing::Degraded, format!("{words} at {}; {whole}", sight.levels()), tally)
+            (Standing::Degraded, format!("{words} at {}; {whole}", view_of_ring.levels()), tally)
         }
-        _ => (Standing::Quorum, format!("every token range has {}; {whole}", sight.levels()), tally),
+        _ => (Standing::Quorum, format!("every token range has {}; {whole}", view_of_ring.levels()), tally),
     }
 }
 
 /// Standing of a region that has lost more ranges than is tolerated since `began`: electing for the time to
 /// truth, then lost, and to catch up before it counts as back.
 fn lost_since(
-    sight: &ReplicaView<'_>,
+    view_of_ring: &ReplicaView<'_>,
     past: &mut Past,
     region: RegionId,
     began: Mono,
     words: String,
 ) -> (Standing, String) {
-    let stands = sight.case.in_time(sight.case.now.since(began), words, Standing::NoQuorum);
+    let stands = view_of_ring.case.in_time(view_of_ring.case.now.since(began), words, Standing::NoQuorum);
     if stands.0 == Standing::NoQuorum {
         past.rejoining.insert(region, CatchUp::ToBeSeen);
     }

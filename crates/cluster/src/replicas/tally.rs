@@ -14,15 +14,15 @@ const NAMES_MAX: usize = 3;
 pub(super) struct Tally {
     pub(super) shards: Shards,
     /// The same, if all replicas that are in doubt are lost.
-    pub(super) feared: Shards,
+    pub(super) worst_case: Shards,
     /// Replicas that the worst range can spare, without those in doubt; negative if it has too few.
     pub(super) margin: i64,
 }
 
 impl Tally {
-    /// The greater, the worse.
+    /// A sort key: greater is worse.
     pub(super) fn badness(&self) -> (u64, u64, u64) {
-        (self.shards.lost, self.feared.lost, self.shards.critical)
+        (self.shards.lost, self.worst_case.lost, self.shards.critical)
     }
 }
 
@@ -33,7 +33,7 @@ impl ReplicaView<'_> {
         let seen = self.seen(from, ring);
         let own = local.iter().copied().filter(|member| from.is_none_or(|from| from == *member));
         let own = own.filter_map(|member| self.notes.hosts.get(&member)).map(|(_, own)| own).next();
-        let mut tally = Tally { shards: Shards::default(), feared: Shards::default(), margin: i64::MAX };
+        let mut tally = Tally { shards: Shards::default(), worst_case: Shards::default(), margin: i64::MAX };
         let mut critical = Vec::new();
         for (name, keyspace) in &self.options.keyspaces {
             let (replication, ranges) = self.notes.keyspaces.get(name)?;
@@ -56,8 +56,8 @@ impl ReplicaView<'_> {
                     tally.shards.names.push(part());
                 }
                 if up_margin < 0 {
-                    tally.feared.lost += range.count;
-                    tally.feared.names.push(part());
+                    tally.worst_case.lost += range.count;
+                    tally.worst_case.names.push(part());
                 }
                 if up_margin == 0 {
                     tally.shards.critical += range.count;
@@ -65,11 +65,11 @@ impl ReplicaView<'_> {
                 }
             }
         }
-        tally.feared.total = tally.shards.total;
+        tally.worst_case.total = tally.shards.total;
         if tally.shards.lost == 0 {
             tally.shards.names = critical;
         }
-        for names in [&mut tally.shards.names, &mut tally.feared.names] {
+        for names in [&mut tally.shards.names, &mut tally.worst_case.names] {
             names.truncate(NAMES_MAX);
         }
         (tally.shards.total > 0).then_some(tally)

@@ -210,7 +210,7 @@ fn which_nodes_are_lost_decides_which_ranges_are() {
     assert_eq!(judged.evidence.parts_lost, Some(2));
 }
 
-/// The example of the documentation: regions that are parted go on, and their writes diverge.
+/// The example of the documentation: regions that are parted continue, and their writes diverge.
 #[test]
 fn parted_datacenters() {
     for (level, both) in [
@@ -296,7 +296,7 @@ fn a_loss_counts_once_it_has_lasted() {
 
 /// Recorded from Cassandra 5.0.4: the only node left of three reports that our password is wrong.
 #[test]
-fn a_login_that_fails_for_want_of_replicas_is_no_denial() {
+fn a_login_that_fails_for_lack_of_replicas_is_no_denial() {
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     assert_eq!(bench.settled("lxx").verdict, NoQuorum);
     // If the roles have a single replica, its loss locks us out everywhere, and breaks nothing else.
@@ -373,7 +373,7 @@ fn before_there_were_beats_only_the_read_finds_a_partition() {
 }
 
 #[test]
-fn a_stale_member_does_not_tell_the_ring() {
+fn a_stale_member_does_not_define_the_ring() {
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     // A single node reports another replication: it has missed a change, or has one that the others lack.
     bench.ring.keyspaces.insert("orders".into(), Replication::Simple(1));

@@ -20,7 +20,7 @@ pub(super) enum ReplicaState {
     Down,
 }
 
-/// All that a judgement rests on.
+/// The inputs of a judgement.
 pub(super) struct ReplicaView<'a> {
     pub(super) options: &'a CassandraOptions,
     pub(super) case: Case<'a>,
@@ -33,7 +33,7 @@ impl ReplicaView<'_> {
         self.notes.hosts.get(&member).map(|(host, _)| *host)
     }
 
-    /// Whether a member has recently heard from a host. `None`: it does not tell.
+    /// Whether a member has recently heard from a host. `None`: it does not report it.
     fn hears(&self, member: usize, host: HostId) -> Option<bool> {
         self.answered.get(&member)?.beats.as_ref()?;
         let schedule = &self.case.cluster.schedule;

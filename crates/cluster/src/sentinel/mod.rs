@@ -10,7 +10,7 @@
 //!    master has recently heard from.
 //! 3. Another server that reports that it is a master, and takes writes, was left behind. Where the group
 //!    lies over several regions, only the region of that server is a split brain, and at once: what is
-//!    written there will be lost. Inside one region the group is a split brain, if that goes on for the time
+//!    written there will be lost. Inside one region the group is a split brain, if that lasts for the time
 //!    to truth.
 //! 4. No majority of Sentinels, but one master that most servers follow: degraded. No other server would
 //!    replace it, and nothing is lost yet.
@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 
 pub(super) use self::named::master_named;
 use self::named::{Named, Sentinel, Server, is_sentinel};
-use super::absent::{Absent, Turnout, is_intact, may_go_on, nobody_answers};
+use super::absent::{Absent, Turnout, is_intact, may_have_hidden_quorum, standing_without_answers};
 use super::case::Case;
 use super::past::Past;
 use super::quorum_loss::without_quorum;
@@ -87,12 +87,13 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
                     let words = format!("{place} is the master of epoch {epoch}");
                     (Standing::SplitBrain, format!("{words}, and {other} still takes writes as one"))
                 }
-                None => reigning(case, past, named, master, &evidence, &absent),
+                None => standing_with_master(case, past, named, master, &evidence, &absent),
             }
         }
         (Some(named), Some((position, _))) => {
             let place = case.place(position);
-            let words = format!("{place} was made the master of epoch {} and is not", named.epoch);
+            let words =
+                format!("{place} was made the master of epoch {} but does not act as one", named.epoch);
             case.in_time(past.leaderless_for(case.now), words, Standing::NoQuorum)
         }
         (Some(named), None) => {
@@ -110,10 +111,10 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
             }
             _ if sentinels.is_empty() && !absent.leaves_no(majority, voters) => {
                 past.leaderless_since = None;
-                nobody_answers("voter", &absent, &votes)
+                standing_without_answers("voter", &absent, &votes)
             }
             _ => {
-                let stands = headless(case, past, &sentinels, &masters, &evidence, &absent);
+                let stands = standing_without_master(case, past, &sentinels, &masters, &evidence, &absent);
                 match (stands, unseen_master(case, &sentinels, &servers)) {
                     ((Standing::NoQuorum, words), Some(unseen)) if masters.is_empty() => {
                         (Standing::Unknown, format!("{words}; {unseen}"))
@@ -124,7 +125,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
         },
     };
     let turnout = Turnout::of(voters, sentinels.len());
-    if verdict == Standing::NoQuorum && may_go_on(case, &absent, turnout) {
+    if verdict == Standing::NoQuorum && may_have_hidden_quorum(case, &absent, turnout) {
         let (verdict, reason, regions) = without_quorum(case, past, &absent, turnout, reason);
         return Judgement { verdict, reason, evidence, regions };
     }
@@ -169,7 +170,7 @@ fn left_behind<'a>(
 }
 
 /// Standing of a group whose named master reports that it is the master.
-fn reigning(
+fn standing_with_master(
     case: &Case<'_>,
     past: &mut Past,
     named: &Named<'_>,
@@ -190,7 +191,7 @@ fn reigning(
         evidence.agreeing, evidence.voters, named.epoch, facts.good_replicas
     );
     let has_replica = servers_of(case) == 1 || facts.good_replicas > 0;
-    absent.beside(has_replica && is_intact(case, evidence), words)
+    absent.standing_with_margin(has_replica && is_intact(case, evidence), words)
 }
 
 /// The only master, if most servers follow it, whatever becomes of the Sentinels.
@@ -202,7 +203,7 @@ fn followed<'a>(case: &Case<'a>, masters: &[Server<'_>]) -> Option<&'a Endpoint>
 }
 
 /// Standing of a group without an agreed master, and without a single master that is followed.
-fn headless(
+fn standing_without_master(
     case: &Case<'_>,
     past: &mut Past,
     sentinels: &[Sentinel<'_>],
@@ -212,7 +213,7 @@ fn headless(
 ) -> (Standing, String) {
     let Evidence { voters, agreeing, .. } = *evidence;
     let cut_off = || sentinels.iter().filter(|(_, facts)| !facts.reaches);
-    let (n, others) = (sentinels.len(), absent.aside());
+    let (n, others) = (sentinels.len(), absent.bracketed());
     let spared = voters - (voters / 2 + 1);
     if cut_off().count() + absent.refused <= spared && cut_off().count() < n {
         let missing = sentinels.iter().filter(|(_, facts)| facts.reaches && facts.down).count();

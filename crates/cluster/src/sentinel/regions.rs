@@ -1,11 +1,11 @@
-//! How each region stands.
+//! The standing of each region.
 
 use std::collections::BTreeMap;
 
 use pointsman_base::RegionId;
 
 use super::named::{Named, is_sentinel};
-use crate::absent::{Absent, out_of_sight};
+use crate::absent::{Absent, standing_without_reports};
 use crate::case::Case;
 use crate::past::{CatchUp, Past};
 use crate::{Facts, NodeView, Standing};
@@ -30,7 +30,7 @@ pub(super) fn stand(
             // The group is lost as a whole, or unknown: nothing is known of a region where no member answers.
             let absent = Absent::count(case.views_of(&local));
             if !heard && absent.refused < local.len() && verdict != Standing::Unreachable {
-                let words = format!("its members: {}", absent.words());
+                let words = format!("its members: {}", absent.describe());
                 regions.insert(region, (Standing::Unknown, words));
             }
             continue;
@@ -51,7 +51,7 @@ pub(super) fn stand(
         let standing = if let Some((position, _)) = left_behind {
             past.cut_off.entry(region).or_insert(case.now);
             let words = format!("{} still takes writes as a master", case.place(position));
-            (Standing::SplitBrain, format!("{words}, and {} is the one", named.address))
+            (Standing::SplitBrain, format!("{words}, but the master is {}", named.address))
         } else if apart && !inside {
             past.out_of_group(case, (region, &sentinels), "its Sentinels are cut off from the majority")
         } else if heard {
@@ -70,7 +70,7 @@ pub(super) fn stand(
                 }
             }
         } else {
-            out_of_sight(case.views_of(&local))
+            standing_without_reports(case.views_of(&local))
         };
         regions.insert(region, standing);
     }

@@ -177,7 +177,7 @@ fn votes_of_two_epochs_are_not_summed() {
 }
 
 #[test]
-fn words_say_what_was_seen() {
+fn reasons_describe_the_evidence() {
     let mut bench = well(true);
     let words = "3 of 3 Sentinels name h0:1 as the master of epoch 5, 2 replicas follow";
     assert_eq!(bench.round("000", "Mrr").reason, words);

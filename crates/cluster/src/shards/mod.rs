@@ -5,8 +5,8 @@
 //! the judgement of the whole:
 //! 1. Only while the whole can commit: what a minority reports about the parts is old.
 //! 2. Only members that take part in the quorum count, and of their reports the worst. All stale answers that
-//!    were recorded are too good, never too bad: an isolated leader goes on calling its queues running. A
-//!    report that is bad for a moment only, as while the leaders of many parts are elected anew, does not
+//!    were recorded are too good, never too bad: an isolated leader keeps calling its queues running. A
+//!    report that is bad for a moment only, as while the leaders of many parts are re-elected, does not
 //!    outlast the time to truth.
 //! 3. More parts lost than the configuration tolerates: electing, and lost after the time to
 //!    truth. Fewer, or some that one more loss would end: degraded.
@@ -121,7 +121,7 @@ fn worsen(known: &mut Standing, reason: &mut String, standing: Standing, words: 
     }
 }
 
-/// How the lost parts compare with what is tolerated, with the reason in words.
+/// How the lost parts compare with the tolerated number, with the reason.
 pub(super) enum Found {
     /// No part is lost, and none is critical.
     Well,

@@ -16,7 +16,7 @@ pub struct Shards {
     pub critical: u64,
     /// Names of some of the lost parts; if none is lost, of some critical ones.
     pub names: Vec<String>,
-    /// Why it is open whether any part takes a write; `None` if it is known.
+    /// Why it is unknown whether any part accepts writes; `None` if it is known.
     pub untold: Option<&'static str>,
 }
 
@@ -64,7 +64,7 @@ impl Shards {
         shards
     }
 
-    /// A report that leaves open whether any part takes a write.
+    /// A report that cannot say whether any part accepts writes.
     pub fn untold(why: &'static str) -> Self {
         Self { untold: Some(why), ..Self::default() }
     }
@@ -77,7 +77,7 @@ impl Shards {
         }
     }
 
-    /// The greater, the worse: the share of lost parts, then that of critical ones.
+    /// A sort key, greater is worse: the share of lost parts, then that of critical ones.
     pub(super) fn badness(&self) -> (u64, u64) {
         const PER: u64 = 1_000_000;
         let share = |n: u64| n.saturating_mul(PER) / self.total.max(1);

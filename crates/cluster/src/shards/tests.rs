@@ -127,7 +127,7 @@ fn a_moment_without_leaders_is_no_loss() {
         assert_eq!(bench.round(vec![follows(5, shards(9, 9, 0))]).verdict, Standing::Electing);
     }
     assert_eq!(bench.round(vec![follows(5, shards(9, 0, 0))]).verdict, Standing::Quorum);
-    // The time starts anew.
+    // The timer restarts.
     for _ in 0..6 {
         assert_eq!(bench.round(vec![follows(5, shards(9, 9, 0))]).verdict, Standing::Electing);
     }
@@ -157,7 +157,7 @@ fn a_system_without_terms_has_parts_too() {
     assert!(within(&Facts::Raft(facts(0)), &evidence(None)));
     assert!(within(&Facts::Raft(facts(5)), &evidence(Some(5))));
     assert!(!within(&Facts::Raft(facts(4)), &evidence(Some(5))));
-    // While it is upgraded, some members tell a term and others do not.
+    // While it is upgraded, some members report a term and others do not.
     assert!(within(&Facts::Raft(facts(0)), &evidence(Some(5))));
     assert!(within(&Facts::Raft(facts(5)), &evidence(None)));
 }

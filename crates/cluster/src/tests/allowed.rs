@@ -10,9 +10,9 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
     let (all, majority) = (world.voters.len(), world.majority());
     let (up, refused, silent) = (world.count(Voter::Up), world.count(Voter::Refused), world.unheard());
     let answering = (0..all).filter(|n| world.answers(*n)).count();
-    // Inside one region other voters have looked for the silent ones, too; one that denies us they have missed.
-    let may_go_on = (across || world.count(Voter::Denied) > 0) && silent >= majority;
-    let out_of_sight = matches!(world.voters[world.leader().0], Voter::Silent | Voter::Denied);
+    // Inside one region other voters have tried to reach the silent ones, too; one that denies us they have missed.
+    let may_have_hidden_quorum = (across || world.count(Voter::Denied) > 0) && silent >= majority;
+    let standing_without_reports = matches!(world.voters[world.leader().0], Voter::Silent | Voter::Denied);
     let commits_here = world.commits() && world.unheard != Unheard::Elsewhere;
     let writer = system.notion == Notion::Writer;
     match system.notion {
@@ -23,7 +23,7 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
                 .iter()
                 .all(|region| world.in_region(*region).any(|n| world.voters[n] == Voter::Up));
             match commits_here {
-                // A voter that answers and hears no other goes on at lower levels, and the others miss its writes.
+                // A voter that answers and hears no other continues at lower levels, and the others miss its writes.
                 true if up > majority && everywhere && answering == up => return &[Quorum],
                 true if up >= majority && silent == 0 => return &[Degraded],
                 // A voter that denies us is alive, and is heard by the others.
@@ -40,12 +40,12 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
     }
     match commits_here {
         // There is one writer, and if it is not seen it may be writing.
-        true if writer && out_of_sight => &[Unknown],
+        true if writer && standing_without_reports => &[Unknown],
         true if writer && up >= majority => &[Quorum, Degraded],
         // A writer needs no majority to be one.
         false if writer && answering == 0 && silent > 0 => &[NoQuorum, Unreachable, Unknown],
-        // The last writer is not seen, or members that are cut off go on naming one.
-        false if writer && silent > 0 && !may_go_on => &[NoQuorum, Unknown],
+        // The last writer is not seen, or members that are cut off keep naming one.
+        false if writer && silent > 0 && !may_have_hidden_quorum => &[NoQuorum, Unknown],
         // A complete group of two can spare no voter, and never could.
         true if up == all && world.learners.iter().all(|learner| *learner == Voter::Up) => &[Quorum],
         true if up == all && up == majority => &[Quorum, Degraded],
@@ -59,7 +59,7 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
         }
         false if all - refused < majority => &[NoQuorum],
         false if answering == 0 => &[Unreachable, Unknown],
-        false if may_go_on => &[Unknown],
+        false if may_have_hidden_quorum => &[Unknown],
         false => &[NoQuorum],
     }
 }
@@ -87,7 +87,7 @@ pub(super) fn of_region(system: &System, world: &World, region: u16, group: Stan
         (Notion::WayIn, _) if takes_part => return vec![Quorum],
         (Notion::WayIn, _) if silent => return vec![Unknown, Unreachable],
         (Notion::WayIn, _) => return vec![NoQuorum],
-        // Each region is judged by itself.
+        // Each region is judged separately.
         (Notion::Replicas, _) if takes_part && world.count(Voter::Up) > world.majority() => {
             return vec![Quorum];
         }
@@ -113,12 +113,12 @@ pub(super) fn of_region(system: &System, world: &World, region: u16, group: Stan
         Quorum | Degraded if all(&|n| world.voters[n] == Voter::Refused) => vec![Degraded],
         Quorum | Degraded => vec![Unknown],
         Unknown | Electing if takes_part => vec![group],
-        // Others go on out of sight; the members here may or may not have noticed.
+        // Others continue out of sight; the members here may or may not have noticed.
         Unknown | Electing if cut_off && world.commits() => vec![NoQuorum, group],
         Unknown if cut_off && writer => vec![NoQuorum, Unknown],
         Unknown if cut_off && denied => vec![Unknown],
         Unknown if cut_off => vec![NoQuorum],
-        // A silent region may have a master that goes on.
+        // A silent region may have a master that continues.
         NoQuorum if !cut_off && writer => vec![NoQuorum, Unknown],
         other => vec![other],
     }

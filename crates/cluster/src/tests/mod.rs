@@ -11,7 +11,7 @@
 //! the verdict is held against the truth of each such world.
 //!
 //! Databases with one writer have a table of their own (`database/tests.rs`): their servers have no votes, so
-//! that an old writer that is cut off goes on committing, whichever server a majority sees.
+//! that an old writer that is cut off keeps committing, whichever server a majority sees.
 
 mod allowed;
 mod systems;

@@ -17,13 +17,13 @@ use crate::{
 /// One family as the probes see it.
 pub struct System {
     pub kind: ClusterKind,
-    /// Endpoint of the member with this number, in a group with so many voters.
+    /// Endpoint of the member with this number, in a group with this many voters.
     pub endpoint: fn(usize, usize) -> Endpoint,
     /// Members for each voter: the first members of all voters come first, then the second ones.
     pub members: usize,
     /// What the member with this number reports if its voter answers.
     pub facts: fn(&World, usize) -> Facts,
-    /// Whether it has a probe that takes a quorum.
+    /// Whether it has a probe that needs a quorum.
     pub proofs: bool,
     /// The states that its voters may be in.
     pub states: &'static [Voter],
@@ -78,7 +78,7 @@ fn port(n: usize, _: usize) -> Endpoint {
 }
 
 /// What etcd reports: names and terms. A leader that is none of the members has a name, too.
-fn told(world: &World, n: usize) -> RaftFacts {
+fn reported(world: &World, n: usize) -> RaftFacts {
     let (leader, term) = match world.names(n) {
         Some((leader, term)) => (Some(leader.map_or("gone".to_owned(), |n| n.to_string())), term),
         None => (None, TERM),
@@ -92,7 +92,7 @@ pub fn etcd() -> System {
         kind: ClusterKind::Etcd(EtcdOptions::default()),
         endpoint: http,
         members: 1,
-        facts: |world, n| Facts::Raft(told(world, n)),
+        facts: |world, n| Facts::Raft(reported(world, n)),
         proofs: true,
         states: &STATES,
         notion: Notion::Voters,
@@ -103,7 +103,7 @@ pub fn etcd() -> System {
 
 /// NATS before 2.11, Vault: no terms.
 pub fn without_terms() -> System {
-    System { facts: |world, n| Facts::Raft(RaftFacts { term: 0, ..told(world, n) }), ..etcd() }
+    System { facts: |world, n| Facts::Raft(RaftFacts { term: 0, ..reported(world, n) }), ..etcd() }
 }
 
 /// Consul if some servers do not let us read everything, NATS while it is upgraded: every other voter reports
@@ -112,7 +112,7 @@ pub fn without_terms() -> System {
 pub fn some_terms() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let regions = world.regions.last().map_or(0, |last| usize::from(*last) + 1);
-        let facts = told(world, n);
+        let facts = reported(world, n);
         Facts::Raft(match (world.first_leader() - n + regions).is_multiple_of(2) {
             true => RaftFacts { term: 0, index: 0, applied: 0, ..facts },
             false => facts,
@@ -124,7 +124,7 @@ pub fn some_terms() -> System {
 /// ZooKeeper: followers do not name their leader.
 pub fn anonymous() -> System {
     fn facts(world: &World, n: usize) -> Facts {
-        let mut facts = told(world, n);
+        let mut facts = reported(world, n);
         if !facts.leads() {
             facts.leader = facts.leader.map(|_| String::new());
         }
@@ -137,7 +137,7 @@ pub fn anonymous() -> System {
 pub fn listed() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let electorate = (0..world.voters.len()).map(|n| n.to_string()).collect();
-        Facts::Raft(RaftFacts { electorate, ..told(world, n) })
+        Facts::Raft(RaftFacts { electorate, ..reported(world, n) })
     }
     System { facts, ..etcd() }
 }
@@ -145,7 +145,7 @@ pub fn listed() -> System {
 /// etcd, Consul, Elasticsearch: members without a vote report that they have none.
 pub fn learners() -> System {
     fn facts(world: &World, n: usize) -> Facts {
-        Facts::Raft(RaftFacts { learner: n >= world.voters.len(), ..told(world, n) })
+        Facts::Raft(RaftFacts { learner: n >= world.voters.len(), ..reported(world, n) })
     }
     System { facts, learners: true, states: &TERMLESS, ..etcd() }
 }
@@ -169,7 +169,7 @@ pub fn leased() -> System {
 /// MongoDB without a login: followers report the term of their last write.
 pub fn mongodb() -> System {
     fn facts(world: &World, n: usize) -> Facts {
-        let facts = told(world, n);
+        let facts = reported(world, n);
         let leads = facts.leads();
         let term = if leads { facts.term } else { TERM - 1 };
         Facts::Raft(RaftFacts { term, term_of_log: !leads, committed: leads.then_some(50), ..facts })
@@ -186,7 +186,7 @@ pub fn mongodb() -> System {
     System { kind, endpoint: port, facts, proofs: false, states: &LEASED, ..etcd() }
 }
 
-/// Galera, MySQL Group Replication: members that are cut off go on in the previous membership.
+/// Galera, MySQL Group Replication: members that are cut off continue in the previous membership.
 pub fn component() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let view = |number, size| Some(ComponentView { number, name: String::new(), size });
@@ -213,7 +213,7 @@ pub fn component() -> System {
     System { kind, endpoint: port, facts, states: &LEADERLESS, ..etcd() }
 }
 
-/// RabbitMQ: members that are cut off go on seeing all others.
+/// RabbitMQ: members that are cut off keep seeing all others.
 pub fn peers() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let sees = |other: &usize| match world.voters[n] {
@@ -229,7 +229,7 @@ pub fn peers() -> System {
     System { kind, endpoint: http, facts, states: &TERMLESS, notion: Notion::Parts, ..etcd() }
 }
 
-/// CockroachDB: members that are cut off go on calling themselves live for as long as a record is valid.
+/// CockroachDB: members that are cut off keep calling themselves live for as long as a record is valid.
 pub fn live() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let live = match world.voters[n] {
@@ -242,7 +242,7 @@ pub fn live() -> System {
     System { facts, ..peers() }
 }
 
-/// Patroni: replicas that are cut off go on following, and an old primary goes on stopping.
+/// Patroni: replicas that are cut off keep following, and an old primary stays in `stopping`.
 pub fn patroni() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let part: Vec<usize> = (0..world.voters.len()).filter(|n| world.takes_part(*n)).collect();
@@ -321,7 +321,7 @@ pub fn sentinel() -> System {
     }
 }
 
-/// Cassandra: every range on every node, at a level that takes a majority of them. Nodes that are cut off
+/// Cassandra: every range on every node, at a level that needs a majority of them. Nodes that are cut off
 /// hear no other.
 pub fn cassandra() -> System {
     const KEYSPACE: &str = "orders";

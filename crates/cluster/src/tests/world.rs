@@ -15,9 +15,9 @@ pub enum Voter {
     Refused,
     /// It does not answer.
     Silent,
-    /// It is alive, but denies us, answers rubbish, or cannot be asked. It may go on, or be cut off.
+    /// It is alive, but denies us, sends an invalid response, or cannot be asked. It may continue, or be cut off.
     Denied,
-    /// It is cut off and has not noticed: it repeats what was last true, and operations that take a quorum hang.
+    /// It is cut off and has not noticed: it repeats what was last true, and operations that need a quorum hang.
     Hung,
     /// Like `Hung`, but from an earlier term: it follows an old leader.
     Lagging,
@@ -52,11 +52,11 @@ pub const LEARNERS: [&[Voter]; 5] = [
 pub enum Unheard {
     /// They are stopped, or cut off.
     Down,
-    /// They go on with the voters that are up; one that is up leads, if there is any.
+    /// They continue with the voters that are up; one that is up leads, if there is any.
     Along,
-    /// They go on with the voters that are up, and one that is not heard leads.
+    /// They continue with the voters that are up, and one that is not heard leads.
     Ahead,
-    /// They go on without the voters that are up, which are cut off.
+    /// They continue without the voters that are up, which are cut off.
     Elsewhere,
 }
 
@@ -68,7 +68,7 @@ pub struct World {
     /// Members without a vote.
     pub learners: Vec<Voter>,
     pub unheard: Unheard,
-    /// How many rounds the watch has gone on for.
+    /// How many rounds the watch has run.
     pub round: u64,
 }
 
@@ -199,8 +199,8 @@ impl World {
                     Unheard::Down => true,
                     Unheard::Along => silent > 0 && up > 0 && up < world.majority() && world.commits(),
                     Unheard::Ahead => silent > 0 && up > 0 && world.commits(),
-                    // Inside one region a voter that reports that it is cut off has looked for the silent
-                    // ones, too, and found none; but it is wrong about one that is alive and denies us.
+                    // Inside one region a voter that reports that it is cut off has tried to reach the silent ones,
+                    // too, and found none; but it is wrong about one that is alive and denies us.
                     Unheard::Elsewhere => {
                         (sizes.len() > 1 || world.count(Voter::Denied) > 0) && world.commits()
                     }

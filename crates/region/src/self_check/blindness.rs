@@ -9,7 +9,7 @@ use super::{Blindness, SelfCheckState};
 use crate::probe_targets::TargetOwner;
 
 impl SelfCheckState {
-    /// Decides anew whether this site is blind; true if that has changed.
+    /// Re-evaluates whether this site is blind; returns whether that has changed.
     pub fn look(&mut self, now: Mono) -> bool {
         match self.blind.take() {
             None => {
@@ -32,13 +32,13 @@ impl SelfCheckState {
         }
     }
 
-    /// Why this site takes itself for blind; `None` if it does not.
+    /// Why this site assumes that its own network has failed; `None` if it does not.
     pub fn blind(&self) -> Option<&Blindness> {
         self.blind.as_ref()
     }
 
-    /// Why this site must take itself for blind, if it must, and whether failure domains of which there are only
-    /// indirect reports are dark, too.
+    /// The reason why this site is blind, and whether failure domains that have only indirect reports are dark too;
+    /// `None` if it is not blind.
     fn darkness(&self) -> Option<(String, bool)> {
         let dark = self.domains.iter().enumerate();
         let dark: Vec<(usize, Mono)> = dark.filter_map(|(id, domain)| Some((id, domain.dark?))).collect();
@@ -59,7 +59,7 @@ impl SelfCheckState {
         let dark: Vec<_> =
             dark.into_iter().filter(|(domain, _)| all || self.targets.asked.contains(domain)).collect();
         let newest = dark.iter().map(|(_, since)| *since).max()?;
-        if self.anchors_speak(newest) || !(all || dark.len() == self.targets.asked.len()) {
+        if self.anchors_decide(newest) || !(all || dark.len() == self.targets.asked.len()) {
             return None;
         }
         let with: Vec<&str> = dark
@@ -67,16 +67,17 @@ impl SelfCheckState {
             .filter(|(_, since)| apart(*since, newest) <= self.together)
             .map(|(domain, _)| self.domains[*domain].name.as_str())
             .collect();
-        (with.len() >= 2)
-            .then(|| (format!("{} fell silent together, and nobody else answers", with.join(", ")), all))
+        (with.len() >= 2).then(|| {
+            (format!("{} stopped responding together, and no other target responds", with.join(", ")), all)
+        })
     }
 
-    /// Failure domains with targets whose answered failures began between these moments and may come from somebody
-    /// on the way: no probe of the domain has passed since.
+    /// Failure domains whose answered failures began in this period and may come from a middlebox, because no probe
+    /// of the domain has passed since.
     fn failing_since(&self, from: Mono, to: Mono) -> impl Iterator<Item = usize> {
         let failing = self.failing.iter().skip_while(move |(since, _)| *since < from);
         failing.take_while(move |(since, _)| *since <= to).filter_map(|(since, source)| {
-            match self.whose(*source) {
+            match self.owner_of(*source) {
                 Some(TargetOwner::FailureDomain(domain) | TargetOwner::Indirect(domain)) => {
                     (self.domains[domain].passed <= Some(*since)).then_some(domain)
                 }
@@ -85,8 +86,8 @@ impl SelfCheckState {
         })
     }
 
-    /// Whether enough answers again for the blindness that began at `since` to be over. `all`: failure domains of
-    /// which there are only indirect reports were dark as well, so that they count.
+    /// Whether enough targets answer again to end the blindness that began at `since`. With `all`, failure domains
+    /// that have only indirect reports were dark too, and so they count.
     fn sees_enough(&self, since: Mono, all: bool) -> bool {
         let domains = self.domains.iter().enumerate();
         let counted = domains.filter(|(id, _)| all || self.targets.asked.contains(id));

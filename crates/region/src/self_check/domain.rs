@@ -7,8 +7,8 @@ use pointsman_base::Mono;
 
 use super::target::Source;
 
-/// Probes that started no further apart than this, and were all answered, show that the domain was in reach all the
-/// time, whichever of its targets were silent meanwhile.
+/// If answered probes started at most this far apart, the domain was reachable throughout, even if some of its
+/// targets were silent.
 const FLOW: Duration = Duration::from_secs(1);
 
 /// One failure domain and the newest results of its targets.
@@ -19,10 +19,11 @@ pub(super) struct FailureDomain {
     /// When one of its targets last answered.
     pub heard: Option<Mono>,
     /// The target that answered last.
-    pub speaker: Option<Source>,
-    /// The first and the newest start of answered probes of which none is further than [`FLOW`] from the next.
+    pub last_responder: Option<Source>,
+    /// The start times of the first and the newest probe in the current run of answered probes, which are at most
+    /// [`FLOW`] apart.
     pub flow: Option<(Mono, Mono)>,
-    /// When the newest probe started whose answer was no failure.
+    /// The start of the newest probe whose answer was not a failure.
     pub passed: Option<Mono>,
     /// Its targets that were silent since it last answered.
     pub silent: BTreeSet<Source>,
@@ -35,11 +36,11 @@ impl FailureDomain {
         Self { name, ..Self::default() }
     }
 
-    /// Takes in an answer of a target to a probe that started at `started`; returns the targets whose silences
-    /// before it no longer count.
+    /// Records a target's answer to a probe that started at `started`; returns the targets whose earlier silences no
+    /// longer count.
     pub fn answer(&mut self, source: Source, fails: bool, started: Mono, now: Mono) -> BTreeSet<Source> {
         self.heard = Some(now);
-        self.speaker = Some(source);
+        self.last_responder = Some(source);
         let (since, newest) = self.flow.unwrap_or((started, started));
         let since = if started.since(newest) <= FLOW { since } else { started };
         self.flow = Some((since, newest.max(started)));

@@ -1,4 +1,4 @@
-//! Results that may come from a loss of this site's own, from their arrival until it is known whether they count.
+//! Holds back failures that this site's own network may have caused, until it is known whether they count.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -15,46 +15,46 @@ use super::{PendingFailure, SelfCheckState};
 const PENDING_MAX: usize = 64;
 
 /// Why a silence counts as not measured.
-const NO_OTHERS: &str = "nobody else has answered since";
+const NO_OTHERS: &str = "no other target has responded since";
 /// Why an answered failure counts as not measured.
 const NO_ANCHORS: &str = "the anchors of `self_check` have not passed since";
 
-/// What follows from the result of a check's probe.
+/// The self-check's decision on one probe result.
 #[derive(Debug)]
 pub struct Intake<'s> {
-    /// Earlier results of the check that are decided by it, each with its time: they were not measured.
+    /// Earlier pending results of the check, with their times, which this result turns into "not measured".
     pub earlier: Vec<(Sample, Mono)>,
-    /// The result, if it counts; `None`: it waits.
+    /// The result, if it counts; `None` if it is pending.
     pub counted: Option<Cow<'s, Sample>>,
-    /// It may change what is decided, so it must not wait for the next tick.
+    /// The result may change a decision, so it must not wait for the next tick.
     pub news: bool,
-    /// Set if it waits and could change the check's verdict.
+    /// Set if the result is pending and could change the check's verdict.
     pub doubt: Option<Doubt>,
 }
 
-/// What would settle a pending failure soon.
+/// How to confirm a pending failure quickly.
 #[derive(Debug)]
 pub struct Doubt {
     /// How many failures of the check are pending, this one included.
     pub pending: u32,
-    /// Targets whose answer would show now whether they count.
+    /// The targets to probe early for confirmation.
     pub ask: Vec<Source>,
 }
 
-/// What of a round of voters may come from a loss of this site's own.
+/// Which results of a round this site's own network may have caused.
 #[derive(Debug, Default)]
 pub struct RoundDoubt {
     /// The silence of its voters is not confirmed yet and counts as not measured.
     pub silence: bool,
-    /// Why the round proves no loss; `None`: it may prove one.
+    /// Why the round cannot prove a loss of quorum; `None` if it can.
     pub why: Option<&'static str>,
-    /// Targets whose answer would settle it now.
+    /// The targets to probe early for confirmation.
     pub ask: Vec<Source>,
 }
 
 impl SelfCheckState {
-    /// Takes in the result of a check's probe, and tells whether it counts. `passes`: an anchor with this result
-    /// passes. `settled`: another pending failure changes nothing about the check's verdict.
+    /// Records the result of a check's probe, and returns whether it counts. `passes`: an anchor with this result
+    /// passes. `settled`: another pending failure would not change the check's verdict.
     pub fn sample<'s>(
         &mut self,
         mut sample: Cow<'s, Sample>,
@@ -65,12 +65,12 @@ impl SelfCheckState {
         let source = Source::Check(sample.check);
         let started = Mono(now.0.saturating_sub(sample.took));
         let fails = matches!(sample.finding, Finding::Fail(_));
-        // A Prometheus server that reports a failure may have lost the region along with us.
+        // A Prometheus server that reports a failure may have lost contact with the region together with us.
         let is_indirect = self.is_indirect(source);
         if fails && sample.heard && is_indirect {
             sample.to_mut().heard = false;
         }
-        // Whoever intercepts the way out may answer in an anchor's place: it must pass.
+        // A middlebox may answer in an anchor's place, so only a pass counts as the anchor's answer.
         let answered = if self.is_anchor(source) || is_indirect { passes } else { sample.heard };
         let echo = match answered {
             false => ProbeEcho::Silence,
@@ -78,14 +78,14 @@ impl SelfCheckState {
             true => ProbeEcho::Answer,
         };
         let was_dark = self.is_dark(source);
-        // A reporter that never knew anything, as an Alertmanager in its first hours, is not silent.
+        // A reporter that has never had a result, such as an Alertmanager in its first hours, is not silent.
         let is_new = is_indirect && sample.heard && !answered && !self.was_heard(source);
         if !is_new {
-            self.hear(source, echo, started, now);
+            self.record(source, echo, started, now);
         }
         let is_doubtful = fails && (!sample.heard || !self.confirms(source, started));
         let is_news = is_doubtful && !settled;
-        let settles = || self.pending.awaited.iter().any(|who| self.has_say(source, *who));
+        let settles = || self.pending.awaited.iter().any(|who| self.can_confirm(source, *who));
         let news = is_news || self.is_dark(source) != was_dark || (answered && settles());
         if !is_doubtful {
             let earlier = self.pending.by_check.remove(&sample.check).unwrap_or_default();
@@ -101,9 +101,9 @@ impl SelfCheckState {
         }
         waiting.push_back(PendingFailure { sample: sample.into_owned(), started, ended: now });
         let pending = waiting.len() as u32;
-        let doubt = is_news.then(|| Doubt { pending, ask: self.to_ask(source, started) });
+        let doubt = is_news.then(|| Doubt { pending, ask: self.targets_to_probe(source, started) });
         if is_news {
-            self.pending.awaited.extend(self.whose(source));
+            self.pending.awaited.extend(self.owner_of(source));
         }
         Intake { earlier: Vec::new(), counted: None, news, doubt }
     }
@@ -115,7 +115,7 @@ impl SelfCheckState {
         let mut by_check = std::mem::take(&mut self.pending.by_check);
         for (check, waiting) in &mut by_check {
             let source = Source::Check(*check);
-            let is_late = |failure: &PendingFailure| now.since(failure.ended) >= self.patience(source);
+            let is_late = |failure: &PendingFailure| now.since(failure.ended) >= self.confirm_within(source);
             let counts = |failure: &PendingFailure| {
                 if failure.sample.heard {
                     let late = || is_late(failure) && !self.fails_with_anchors(source);
@@ -123,7 +123,7 @@ impl SelfCheckState {
                 }
                 self.counts(source, failure.started, failure.ended, now)
             };
-            // One that cannot be decided waits, unless a later one can: then nothing will ever decide it.
+            // An undecided failure keeps waiting, unless a later one is decided: then it can never be confirmed.
             let count = match self.blind {
                 Some(_) => waiting.len(),
                 None => waiting.iter().rposition(counts).map_or(0, |last| last + 1),
@@ -140,11 +140,11 @@ impl SelfCheckState {
         decided
     }
 
-    /// Notes whose pending failures could still change a verdict, once the decided ones are in the verdicts.
-    /// `settled`: as for [`Self::sample`].
+    /// Records which owners have pending failures that could still change a verdict. Call it after the decided
+    /// failures have been applied. `settled`: as for [`Self::sample`].
     pub fn await_answers(&mut self, settled: impl Fn(CheckId) -> bool) {
         let open = self.pending.by_check.keys().filter(|check| !settled(**check));
-        self.pending.awaited = open.filter_map(|check| self.whose(Source::Check(*check))).collect();
+        self.pending.awaited = open.filter_map(|check| self.owner_of(Source::Check(*check))).collect();
     }
 
     /// The checks with pending failures, and how many each has.
@@ -152,7 +152,7 @@ impl SelfCheckState {
         self.pending.by_check.iter().map(|(check, waiting)| (*check, waiting.len()))
     }
 
-    /// Takes in a round of a group's voters, and tells what of it may come from a loss of our own.
+    /// Records a round of a group's voters, and returns which of its results this site's own network may have caused.
     pub fn round(&mut self, group: &Group, round: &Round, now: Mono) -> RoundDoubt {
         let started = Mono(now.0.saturating_sub(round.took));
         let mut doubt = RoundDoubt::default();
@@ -166,15 +166,15 @@ impl SelfCheckState {
                 true => ProbeEcho::Silence,
                 false => echo_of(views),
             };
-            self.hear(source, echo, started, now);
+            self.record(source, echo, started, now);
             match echo {
                 ProbeEcho::Failure if !self.confirms(source, started) => {
-                    doubt.ask.extend(self.to_ask(source, started));
+                    doubt.ask.extend(self.targets_to_probe(source, started));
                     doubt.why = Some(NO_ANCHORS);
                 }
                 ProbeEcho::Silence if !self.counts_round(source, started, now) => {
                     doubt.silence = true;
-                    doubt.ask.extend(self.to_ask(source, started));
+                    doubt.ask.extend(self.targets_to_probe(source, started));
                     doubt.why = doubt.why.or(is_indirect.then_some(NO_OTHERS));
                 }
                 _ => {}
@@ -184,14 +184,14 @@ impl SelfCheckState {
     }
 }
 
-/// A failure that was not measured: nothing shows whether it is the target's own.
+/// Turns a failure that could not be confirmed into an unknown result.
 fn unconfirmed(sample: Sample) -> Sample {
     let why = if sample.heard { NO_ANCHORS } else { NO_OTHERS };
     let words = format!("{}; {why}", sample.finding.words());
     Sample { finding: Finding::Unknown(words), ..sample }
 }
 
-/// What came back from the voters of one region.
+/// The combined outcome of the voters in one region.
 fn echo_of<'v>(views: impl Iterator<Item = &'v NodeView>) -> ProbeEcho {
     views.fold(ProbeEcho::Silence, |echo, view| match view {
         NodeView::Silent(_) | NodeView::Unmeasured(_) => echo,

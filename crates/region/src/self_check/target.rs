@@ -6,10 +6,10 @@ use pointsman_base::{CheckId, GroupId, Mono, RegionId};
 
 use crate::probe_targets::Target;
 
-/// A target that was silent for so long while others of its failure domain answered is broken itself.
+/// A target that was silent for this long while others of its failure domain answered is broken itself.
 const CHRONIC: Duration = Duration::from_secs(600);
 
-/// A target, by what probes it.
+/// A target, identified by what probes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Source {
     /// A check.
@@ -18,7 +18,7 @@ pub enum Source {
     Voters(GroupId, RegionId),
 }
 
-/// What a probe of a target brought back.
+/// The outcome of a probe, as far as the self-check is concerned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProbeEcho {
     /// No answer.
@@ -35,8 +35,8 @@ pub(super) struct Failing {
     /// When the probe started that brought the first of them.
     pub since: Mono,
     pub count: u32,
-    /// The anchors' quorum has passed from before the first failure until after it, so that nobody on the way
-    /// answers in the target's place.
+    /// A quorum of the anchors passed from before the first failure until after it, so the failures do not come from
+    /// a middlebox.
     pub own: bool,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Failing {
 pub(super) struct SilentVoters {
     /// When the first round started whose silence another failure domain can still confirm.
     pub since: Mono,
-    /// Another failure domain has confirmed the silence: the voters are silent, and our way out works.
+    /// Another failure domain has confirmed the silence: our uplink works.
     pub own: bool,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct TargetState {
     pub silences: u32,
     /// When the first of these silent probes started.
     pub since: Option<Mono>,
-    /// Set for voters alone.
+    /// Set only for voters.
     pub silent_voters: Option<SilentVoters>,
 }
 
@@ -93,7 +93,7 @@ impl TargetState {
         self.since.filter(|_| is_credible && self.silences >= self.target.fall)
     }
 
-    /// Failures that are enough for a verdict, and may come from somebody on the way.
+    /// Failures that are enough for a verdict, but may come from a middlebox.
     pub fn disputed_failure(&self) -> Option<Failing> {
         self.failing.filter(|failing| failing.count >= self.target.fall && !failing.own)
     }

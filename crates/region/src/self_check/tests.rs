@@ -39,7 +39,7 @@ fn regions_that_share_an_address_are_one_failure_domain() {
 }
 
 /// A region on which a program reports.
-fn told(name: &str) -> String {
+fn reported_region(name: &str) -> String {
     format!("  {name}: {{layers: {{service: [{{exec: {{argv: [/usr/lib/x, {name}]}}}}]}}}}\n")
 }
 
@@ -60,35 +60,39 @@ fn self_check(regions: &[String]) -> SelfCheckState {
 fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_probed() {
     let (asked, other, indirect) =
         (Source::Check(CheckId(0)), Source::Check(CheckId(1)), Source::Check(CheckId(2)));
-    for told in [told("z"), push("z")] {
-        let mut self_check = self_check(&[region("a", "192.0.2.1:80"), region("b", "192.0.2.2:80"), told]);
-        assert!(!self_check.is_alone(indirect) && !self_check.believes(indirect, at(10)));
-        self_check.hear(asked, ProbeEcho::Answer, at(5), at(5));
-        self_check.hear(asked, ProbeEcho::Answer, at(25), at(25));
-        assert!(self_check.believes(indirect, at(10)), "we were in touch with somebody all the time");
-        assert!(!self_check.believes(indirect, at(3)), "and not before");
+    for reported_region in [reported_region("z"), push("z")] {
+        let mut self_check =
+            self_check(&[region("a", "192.0.2.1:80"), region("b", "192.0.2.2:80"), reported_region]);
+        assert!(!self_check.is_alone(indirect) && !self_check.is_confirmed_silence(indirect, at(10)));
+        self_check.record(asked, ProbeEcho::Answer, at(5), at(5));
+        self_check.record(asked, ProbeEcho::Answer, at(25), at(25));
+        assert!(
+            self_check.is_confirmed_silence(indirect, at(10)),
+            "we were in touch with somebody all the time"
+        );
+        assert!(!self_check.is_confirmed_silence(indirect, at(3)), "and not before");
         // A good indirect report confirms no silence while another region is probed directly.
-        self_check.hear(indirect, ProbeEcho::Answer, at(4), at(4));
-        self_check.hear(indirect, ProbeEcho::Answer, at(30), at(30));
-        assert!(!self_check.answers_since(asked, at(30)) && !self_check.believes(asked, at(10)));
-        assert!(self_check.believes(other, at(10)));
+        self_check.record(indirect, ProbeEcho::Answer, at(4), at(4));
+        self_check.record(indirect, ProbeEcho::Answer, at(30), at(30));
+        assert!(!self_check.answers_since(asked, at(30)) && !self_check.is_confirmed_silence(asked, at(10)));
+        assert!(self_check.is_confirmed_silence(other, at(10)));
     }
     // No other region is probed directly, so the program's report is all there is to compare with.
-    let mut two = self_check(&[region("a", "192.0.2.1:80"), told("b")]);
+    let mut two = self_check(&[region("a", "192.0.2.1:80"), reported_region("b")]);
     let indirect = Source::Check(CheckId(1));
-    assert!(!two.is_alone(asked) && !two.believes(asked, at(10)));
-    two.hear(indirect, ProbeEcho::Answer, at(5), at(5));
-    two.hear(indirect, ProbeEcho::Answer, at(25), at(25));
-    assert!(two.believes(asked, at(10)));
-    assert!(self_check(&[told("a")]).is_alone(asked), "there is nobody to ask");
+    assert!(!two.is_alone(asked) && !two.is_confirmed_silence(asked, at(10)));
+    two.record(indirect, ProbeEcho::Answer, at(5), at(5));
+    two.record(indirect, ProbeEcho::Answer, at(25), at(25));
+    assert!(two.is_confirmed_silence(asked, at(10)));
+    assert!(self_check(&[reported_region("a")]).is_alone(asked), "there is nobody to ask");
     // The other checks of the same region cannot confirm its silence.
     let own = "  a: {layers: {reach: [{tcp: {address: \"192.0.2.1:80\"}}], service: [{push: {name: b, token: {env: T}, ttl: 9s}}]}}\n".to_owned();
     assert!(self_check(std::slice::from_ref(&own)).is_alone(indirect));
     let mut beside = self_check(&[own, region("c", "192.0.2.3:80")]);
     for second in [5, 25] {
-        beside.hear(asked, ProbeEcho::Answer, at(second), at(second));
+        beside.record(asked, ProbeEcho::Answer, at(second), at(second));
     }
-    assert!(!beside.is_alone(indirect) && !beside.believes(indirect, at(10)));
+    assert!(!beside.is_alone(indirect) && !beside.is_confirmed_silence(indirect, at(10)));
 }
 
 #[test]
@@ -96,7 +100,7 @@ fn blind_by_indirect_reports_too() {
     let silent = |self_check: &mut SelfCheckState, checks: &[u32]| {
         for second in [10, 15, 20] {
             for check in checks {
-                self_check.hear(Source::Check(CheckId(*check)), ProbeEcho::Silence, at(second), at(second));
+                self_check.record(Source::Check(CheckId(*check)), ProbeEcho::Silence, at(second), at(second));
             }
             self_check.look(at(second));
         }
@@ -104,20 +108,25 @@ fn blind_by_indirect_reports_too() {
     };
     let [a, b] = [region("a", "192.0.2.1:80"), region("b", "192.0.2.2:80")];
     assert!(
-        silent(&mut self_check(&[a.clone(), told("z")]), &[0, 1]).unwrap().starts_with("a, z fell silent")
+        silent(&mut self_check(&[a.clone(), reported_region("z")]), &[0, 1])
+            .unwrap()
+            .starts_with("a, z stopped responding")
     );
-    assert!(silent(&mut self_check(&[told("a"), told("b")]), &[0, 1]).is_some(), "no one is asked at all");
-    assert_eq!(silent(&mut self_check(&[told("a"), told("b")]), &[0]), None);
-    assert_eq!(silent(&mut self_check(&[a.clone(), told("z")]), &[0]), None);
+    assert!(
+        silent(&mut self_check(&[reported_region("a"), reported_region("b")]), &[0, 1]).is_some(),
+        "no one is asked at all"
+    );
+    assert_eq!(silent(&mut self_check(&[reported_region("a"), reported_region("b")]), &[0]), None);
+    assert_eq!(silent(&mut self_check(&[a.clone(), reported_region("z")]), &[0]), None);
     // Good indirect reports neither keep a site from being blind nor end its blindness while other regions are probed
     // directly.
-    let mut three = self_check(&[a.clone(), b, told("z")]);
+    let mut three = self_check(&[a.clone(), b, reported_region("z")]);
     for second in [5, 12, 17] {
-        three.hear(Source::Check(CheckId(2)), ProbeEcho::Answer, at(second), at(second));
+        three.record(Source::Check(CheckId(2)), ProbeEcho::Answer, at(second), at(second));
     }
-    assert!(silent(&mut three, &[0, 1]).unwrap().starts_with("a, b fell silent"));
+    assert!(silent(&mut three, &[0, 1]).unwrap().starts_with("a, b stopped responding"));
     for second in 21..60 {
-        three.hear(Source::Check(CheckId(2)), ProbeEcho::Answer, at(second), at(second));
+        three.record(Source::Check(CheckId(2)), ProbeEcho::Answer, at(second), at(second));
         three.look(at(second));
     }
     assert!(three.blind().is_some());
@@ -136,7 +145,7 @@ fn run(seconds: &[&str]) -> (SelfCheckState, String) {
         for (check, letter) in letters.chars().enumerate().filter(|(_, letter)| *letter != '.') {
             let source = Source::Check(CheckId(check as u32));
             let echo = if letter == 'a' { ProbeEcho::Answer } else { ProbeEcho::Silence };
-            self_check.hear(source, echo, Mono(now.0 - Duration::from_millis(500)), now);
+            self_check.record(source, echo, Mono(now.0 - Duration::from_millis(500)), now);
         }
         self_check.look(now);
         seen.push(if self_check.blind().is_some() { 'B' } else { '.' });
@@ -154,7 +163,7 @@ fn blind_once_all_are_silent_as_often_as_it_takes_to_fail() {
 }
 
 #[test]
-fn who_is_dark_is_kept_up_to_date() {
+fn incremental_dark_state_matches_a_rebuild() {
     let mut rng = fastrand::Rng::with_seed(9);
     let two = |name: &str, net: &str| {
         let tcp = |host: u8| format!("{{tcp: {{address: \"{net}.{host}:80\"}}}}");
@@ -171,16 +180,19 @@ fn who_is_dark_is_kept_up_to_date() {
             now = now + Duration::from_millis(rng.u64(1..5000));
             let source = Source::Check(CheckId(rng.u32(0..4)));
             let echo = if rng.u32(0..4) == 0 { ProbeEcho::Answer } else { ProbeEcho::Silence };
-            self_check.hear(source, echo, started, now);
+            self_check.record(source, echo, started, now);
             // The state that is kept up to date result by result equals the one computed from all results.
-            let anew = SelfCheckState::new(self_check.targets.clone(), |_| "").resumed(&self_check, Some);
+            let rebuilt = SelfCheckState::new(self_check.targets.clone(), |_| "").resumed(&self_check, Some);
             let known = |state: &SelfCheckState| -> Vec<_> {
                 state.domains.iter().map(|domain| (domain.dark, domain.passed)).collect()
             };
-            assert_eq!(known(&self_check), known(&anew));
-            assert!(self_check.clear.keys().eq(anew.clear.keys()));
+            assert_eq!(known(&self_check), known(&rebuilt));
+            assert!(self_check.clear.keys().eq(rebuilt.clear.keys()));
             let is_earlier = |(old, new): (&Mono, &Mono)| old > new;
-            assert!(!self_check.clear.values().zip(anew.clear.values()).any(is_earlier), "it claims no more");
+            assert!(
+                !self_check.clear.values().zip(rebuilt.clear.values()).any(is_earlier),
+                "it claims no more"
+            );
             dark += self_check.domains.iter().filter(|domain| domain.dark.is_some()).count();
         }
     }
@@ -207,23 +219,25 @@ fn sees_again_once_somebody_has_answered_for_a_round() {
     assert_eq!(run(&seconds).1, "..BBBBBBBBB............");
     let mut seconds = vec!["aa", "ss", "ss", "aa", "aa", "ss", "ss"];
     seconds.extend(vec!["aa"; 9]);
-    assert_eq!(run(&seconds).1, "..BBBBBBBBBBBBB.", "it begins anew when all are silent again");
+    assert_eq!(run(&seconds).1, "..BBBBBBBBBBBBB.", "the timer restarts when all are silent again");
 }
 
 #[test]
-fn who_was_silent_too_vouches_for_nobody() {
+fn a_domain_that_was_silent_too_confirms_nothing() {
     let at = |second: u64| Mono(Duration::from_millis(second * 1000 - 500));
     let source = Source::Check(CheckId(0));
     let (self_check, _) = run(&["aa", "sa", "s.", "sa"]);
-    assert!(self_check.believes(source, at(101)) && self_check.believes(source, at(103)));
+    assert!(
+        self_check.is_confirmed_silence(source, at(101)) && self_check.is_confirmed_silence(source, at(103))
+    );
     let (self_check, _) = run(&["aa", "ss", "sa"]);
-    assert!(!self_check.believes(source, at(101)), "the way out is open again, and was not then");
+    assert!(!self_check.is_confirmed_silence(source, at(101)), "the way out is open again, and was not then");
     assert!(self_check.answers_since(source, at(102)));
     let (self_check, _) = run(&["aa", "s."]);
-    assert!(!self_check.believes(source, at(101)), "nobody has answered since");
+    assert!(!self_check.is_confirmed_silence(source, at(101)), "nobody has answered since");
 }
 
-/// Of thousands of targets some are silent at any time: as long as others beside them answer, our way out works.
+/// Among thousands of targets, some are silent at any time. As long as others in the domain answer, our uplink works.
 #[test]
 fn one_silent_target_does_not_silence_its_failure_domain() {
     let two =
@@ -232,15 +246,15 @@ fn one_silent_target_does_not_silence_its_failure_domain() {
         let mut self_check = self_check(&[region("a", "192.0.2.1:80"), two.to_owned()]);
         let [a, one, other] = [0, 1, 2].map(|check| Source::Check(CheckId(check)));
         for source in [a, one, other] {
-            self_check.hear(source, ProbeEcho::Answer, at(5), at(5));
+            self_check.record(source, ProbeEcho::Answer, at(5), at(5));
         }
         for second in answers {
-            self_check.hear(other, ProbeEcho::Answer, at(*second), at(*second));
+            self_check.record(other, ProbeEcho::Answer, at(*second), at(*second));
         }
-        self_check.hear(one, ProbeEcho::Silence, at(10), at(12));
-        self_check.hear(a, ProbeEcho::Silence, at(10), at(12));
-        self_check.hear(other, ProbeEcho::Answer, at(15), at(15));
-        self_check.believes(a, at(10))
+        self_check.record(one, ProbeEcho::Silence, at(10), at(12));
+        self_check.record(a, ProbeEcho::Silence, at(10), at(12));
+        self_check.record(other, ProbeEcho::Answer, at(15), at(15));
+        self_check.is_confirmed_silence(a, at(10))
     };
     assert!(run(&[9, 10, 11]));
     assert!(!run(&[9, 12]), "the way out was gone for a moment");
@@ -267,10 +281,10 @@ fn without_anchors(
     for second in (5..seconds).step_by(5) {
         for (n, anchor) in anchors.iter().enumerate() {
             let echo = if second > 60 && n < 2 { ProbeEcho::Silence } else { ProbeEcho::Answer };
-            self_check.hear(*anchor, echo, at(second), at(second));
+            self_check.record(*anchor, echo, at(second), at(second));
         }
         for (n, target) in targets.iter().enumerate() {
-            self_check.hear(*target, heard(second, n), at(second), at(second));
+            self_check.record(*target, heard(second, n), at(second), at(second));
         }
         self_check.look(at(second));
     }
@@ -289,7 +303,7 @@ fn what_is_left_of_anchors_that_are_long_gone_has_no_veto() {
 /// Voters are asked more often than the anchors, all of which must pass: some anchors have answered since the
 /// silence, others not yet.
 #[test]
-fn silent_voters_count_however_slow_those_are_who_vouch() {
+fn silent_voters_count_even_with_slow_anchors() {
     let anchors = ANCHORS.replace("at_least: 2", "at_least: 3");
     let config = config(&format!(
         "  a: {{layers: {{quorum: [kv]}}}}\n{anchors}\
@@ -303,9 +317,9 @@ fn silent_voters_count_however_slow_those_are_who_vouch() {
         let anchor = Source::Check(anchors[second as usize / 5 % 3]);
         // One packet of an anchor is lost long after the voters fell silent.
         let echo = if second == 120 { ProbeEcho::Silence } else { ProbeEcho::Answer };
-        self_check.hear(anchor, echo, at(second), at(second));
+        self_check.record(anchor, echo, at(second), at(second));
         let echo = if second > 60 { ProbeEcho::Silence } else { ProbeEcho::Answer };
-        self_check.hear(voters, echo, at(second + 1), at(second + 3));
+        self_check.record(voters, echo, at(second + 1), at(second + 3));
         if second > 60 {
             counts.push(if self_check.counts_round(voters, at(second + 1), at(second + 3)) {
                 '!'
@@ -333,19 +347,19 @@ fn one_failure_among_others_that_pass_does_not_blind_a_site_without_its_anchors(
 
 #[test]
 fn sees_again_after_a_reload_that_left_only_indirect_reports() {
-    let indirect = [told("y"), told("z")];
+    let indirect = [reported_region("y"), reported_region("z")];
     let mut old = self_check(&[region("a", "192.0.2.1:80"), region("b", "192.0.2.2:80"), indirect.concat()]);
     for second in [5, 10, 15, 20] {
         for check in 0..4 {
             let echo = if second > 5 && check < 2 { ProbeEcho::Silence } else { ProbeEcho::Answer };
-            old.hear(Source::Check(CheckId(check)), echo, at(second), at(second));
+            old.record(Source::Check(CheckId(check)), echo, at(second), at(second));
         }
         old.look(at(second));
     }
     assert!(old.blind().is_some());
     let mut self_check = self_check(&indirect).resumed(&old, |_| None);
     for second in (25..45).step_by(5) {
-        self_check.hear(Source::Check(CheckId(0)), ProbeEcho::Answer, at(second), at(second));
+        self_check.record(Source::Check(CheckId(0)), ProbeEcho::Answer, at(second), at(second));
         self_check.look(at(second));
     }
     assert_eq!(self_check.blind(), None);
@@ -358,7 +372,7 @@ fn not_blind_after_a_reload_that_left_nobody_to_compare_with() {
     assert_eq!(self_check(&[region("r0", "192.0.2.0:80")]).resumed(&old, Some).blind(), None);
 }
 
-/// A region that reports by itself is missed late, and the silence of the only other region waits until then.
+/// A `push` region is missed late, and the silence of the only other region waits until then.
 #[test]
 fn a_site_that_is_cut_off_waits_for_the_reports_of_others() {
     let slow = push("z").replace("9s", "30s");
@@ -366,15 +380,15 @@ fn a_site_that_is_cut_off_waits_for_the_reports_of_others() {
     let [a, z] = [0, 1].map(|check| Source::Check(CheckId(check)));
     for second in (5..200).step_by(5) {
         let (is_cut_off, ttl) = (second > 62, Duration::from_secs(30));
-        self_check.hear(
+        self_check.record(
             a,
             if is_cut_off { ProbeEcho::Silence } else { ProbeEcho::Answer },
             at(second),
             at(second + 2),
         );
         match second {
-            ..=62 if second % 10 == 0 => self_check.hear(z, ProbeEcho::Answer, at(second), at(second)),
-            91.. => self_check.hear(z, ProbeEcho::Silence, at(second) - ttl, at(second)),
+            ..=62 if second % 10 == 0 => self_check.record(z, ProbeEcho::Answer, at(second), at(second)),
+            91.. => self_check.record(z, ProbeEcho::Silence, at(second) - ttl, at(second)),
             _ => {}
         }
         self_check.look(at(second + 2));

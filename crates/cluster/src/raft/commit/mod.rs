@@ -50,7 +50,7 @@ pub(super) struct Stall {
 }
 
 impl Stall {
-    /// Since when a leader that goes on writing has brought none of it to a majority. `began`: the moment that counts
+    /// Since when a leader that keeps writing has brought none of it to a majority. `began`: the moment that counts
     /// if this is the first report of it.
     pub(super) fn since(&mut self, leader: Option<&RaftFacts>, began: Mono) -> Option<Mono> {
         let behind =

@@ -18,7 +18,7 @@ struct Bench {
     /// Followers report their current term, as they do with a login.
     terms: bool,
     read: Option<LinearizableResult>,
-    /// How many members the primary's own configuration has; 0 if it does not tell.
+    /// How many members the primary's own configuration has; 0 if it does not report it.
     listed: usize,
 }
 
@@ -148,7 +148,7 @@ fn every_combination_of_three_and_five() {
                 // Half of four refuse, and no member names a leader.
                 0 if count(&['x']) > n - majority => Standing::NoQuorum,
                 0 if count(&['n']) > 0 && count(&['-', '?']) < majority => Standing::NoQuorum,
-                // The others may go on out of sight.
+                // The others may still be working unseen.
                 0 if count(&['n']) > 0 => Standing::Unknown,
                 0 if count(&['?']) > 0 => Standing::Unknown,
                 0 => Standing::Unreachable,
@@ -164,7 +164,7 @@ fn a_primary_without_a_majority_of_copies_leads_on_and_is_lost() {
     let mut bench = Bench::new(3, &[]);
     let judged = bench.settled("Psa");
     assert_eq!((judged.verdict, judged.evidence.margin), (Standing::Quorum, 0));
-    // The secondary is gone; two votes of three go on. Nothing has been written yet.
+    // The secondary is gone; two votes of three continue. Nothing has been written yet.
     assert_eq!(bench.settled("Pxa").verdict, Standing::Degraded);
     // An idle primary writes a no-op entry now and then.
     bench.log = (60, 50);
