@@ -83,7 +83,7 @@ impl Scram {
     pub(super) fn new(hash: Hash, user: &str) -> Option<Self> {
         let mut random = [0; 24];
         SystemRandom::new().fill(&mut random).ok()?;
-        Some(Self::with_nonce(hash, user, base64(&random)))
+        Some(Self::with_nonce(hash, user, base64(random)))
     }
 
     fn with_nonce(hash: Hash, user: &str, nonce: String) -> Self {

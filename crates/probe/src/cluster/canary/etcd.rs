@@ -48,7 +48,7 @@ async fn write_and_read(
     let api = api(net, &canary.options, url);
     let now = Clock.now().wall.as_millisecond();
     let key = base64(&canary.key);
-    let put = json!({ "key": key, "value": base64(&now.to_string()) }).to_string();
+    let put = json!({ "key": key, "value": base64(now.to_string()) }).to_string();
     let range = json!({ "key": key, "limit": 1 }).to_string();
     let mut read = None;
     for (path, body, what) in [("/v3/kv/put", put, "the write"), ("/v3/kv/range", range, "the read")] {

@@ -14,7 +14,6 @@ use std::time::Duration;
 use hyper::StatusCode;
 use pointsman_cluster::{Facts, LinearizableResult, RaftFacts};
 use pointsman_config::EtcdOptions;
-use pointsman_io::http::Answer;
 use pointsman_io::{Contact, Failure, Net};
 use reqwest::Url;
 
@@ -95,6 +94,7 @@ pub(super) async fn linearizable(net: &Net, options: &EtcdOptions, url: &Url) ->
 #[cfg(test)]
 mod tests {
     use pointsman_io::Class;
+    use pointsman_io::http::Answer;
 
     use super::super::api;
     use super::gateway::GatewayError;
