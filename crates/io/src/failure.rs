@@ -1,9 +1,9 @@
-//! Why a target could not be asked, classified in one place for the whole program.
+//! Classifies connection and protocol errors, in one place for the whole program.
 //!
-//! The class decides what may be concluded. A refusal or silence is evidence against the target. A rejected
-//! credential, a busy target or an unexpected answer says nothing about its health. A failure on this machine
-//! says nothing about the target at all: a health checker that blames the target for its own broken uplink
-//! takes a whole service down.
+//! The class decides what may be concluded. A refusal or a timeout is evidence against the target. A rejected
+//! credential, a busy target or an unexpected response says nothing about its health. A local failure says nothing
+//! about the target at all: a health checker that blames the target for its own broken uplink takes a whole service
+//! down.
 
 use std::borrow::Cow;
 use std::error::Error;
@@ -13,7 +13,8 @@ use std::io;
 use pointsman_base::legible;
 use rustls::{AlertDescription, CertificateError};
 
-use super::tls_words::{self, spelled};
+use super::causes::{find, innermost};
+use super::tls_errors::{self, split_identifier};
 
 /// Kind of a failure, which decides what it says about the target.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -22,7 +23,7 @@ pub enum Class {
     Unmeasured,
     /// The target rejected our credentials, or is too busy to serve us.
     Denied,
-    /// The target's answer makes no sense for the protocol.
+    /// The target's response violates the protocol.
     Rubbish,
     /// No answer in time.
     Silent,
@@ -43,7 +44,7 @@ impl Class {
     }
 }
 
-/// Why a target could not be asked.
+/// Why a request to a target failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{words}")]
 pub struct Failure {
@@ -54,7 +55,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Escapes what is not legible: the words may quote the target.
+    /// Escapes unprintable characters, because the description may quote the target.
     fn new(class: Class, words: impl Into<String>) -> Self {
         let words = words.into();
         match legible(&words) {
@@ -73,7 +74,7 @@ impl Failure {
         Self::new(Class::Denied, words)
     }
 
-    /// The target's answer makes no sense for the protocol.
+    /// The target's response violates the protocol.
     pub fn rubbish(words: impl Into<String>) -> Self {
         Self::new(Class::Rubbish, words)
     }
@@ -89,17 +90,17 @@ impl Failure {
     }
 
     /// A failure to bind to the configured source address: always on this machine's side.
-    pub fn of_source(error: &io::Error, source: impl fmt::Display) -> Self {
+    pub(crate) fn of_source(error: &io::Error, source: impl fmt::Display) -> Self {
         match error.kind() {
             io::ErrorKind::AddrNotAvailable => Self::unmeasured(format!(
-                "cannot come from {source}: it is not an address of this machine (`source`)"
+                "cannot connect from {source}: it is not an address of this machine (`source`)"
             )),
-            _ => Self::unmeasured(format!("cannot come from {source}: {error}")),
+            _ => Self::unmeasured(format!("cannot connect from {source}: {error}")),
         }
     }
 
     /// A failure to open a connection to `peer`.
-    pub fn of_connect(error: &io::Error, peer: impl fmt::Display) -> Self {
+    pub(crate) fn of_connect(error: &io::Error, peer: impl fmt::Display) -> Self {
         use io::ErrorKind::{
             ConnectionAborted, ConnectionRefused, ConnectionReset, HostUnreachable, TimedOut,
         };
@@ -121,7 +122,7 @@ impl Failure {
             return Self::of_tls(tls, peer);
         }
         let Some(io) = find::<io::Error>(error) else {
-            return Self::rubbish(format!("{peer} answers what makes no sense: {}", innermost(error)));
+            return Self::rubbish(format!("{peer} sends an invalid response: {}", innermost(error)));
         };
         match io.kind() {
             // This error's own text says only that more bytes were expected.
@@ -140,14 +141,14 @@ impl Failure {
             io::ErrorKind::HostUnreachable => Self::silent(format!("{peer} can no longer be reached")),
             // An error without an OS error number comes from the code that parsed the answer.
             _ if io.raw_os_error().is_none() => {
-                Self::rubbish(format!("{peer} answers what makes no sense: {io}"))
+                Self::rubbish(format!("{peer} sends an invalid response: {io}"))
             }
             _ => Self::unmeasured(format!("cannot talk to {peer}: {io}")),
         }
     }
 
     /// A failure of TLS with `peer`.
-    pub fn of_tls(error: &rustls::Error, peer: impl fmt::Display) -> Self {
+    pub(crate) fn of_tls(error: &rustls::Error, peer: impl fmt::Display) -> Self {
         use AlertDescription as Alert;
         match error {
             // The peer rejects our client certificate, or requires one (RFC 8446 §6.2). OpenSSL sends
@@ -163,30 +164,32 @@ impl Failure {
                 | Alert::UnknownCA
                 | Alert::DecryptError
                 | Alert::AccessDenied),
-            ) => Self::denied(format!("{peer} does not accept our certificate ({})", spelled(alert))),
+            ) => {
+                Self::denied(format!("{peer} does not accept our certificate ({})", split_identifier(alert)))
+            }
             rustls::Error::FailedToGetCurrentTime | rustls::Error::FailedToGetRandomBytes => {
                 Self::unmeasured(format!("cannot talk TLS to {peer}: {error}"))
             }
             rustls::Error::InvalidCertificate(_) => Self::rubbish(format!(
                 "the certificate of {peer} is not accepted: {}",
-                tls_words::words(error)
+                tls_errors::describe(error)
             )),
-            _ if tls_words::is_of_version(error) => {
+            _ if tls_errors::is_version_error(error) => {
                 Self::rubbish(format!("{peer} speaks no TLS 1.2 or later"))
             }
             rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => {
-                Self::rubbish(format!("{peer} speaks none of what we offer over TLS (ALPN)"))
+                Self::rubbish(format!("{peer} supports none of the protocols that we offer (ALPN)"))
             }
             rustls::Error::InvalidMessage(_) | rustls::Error::PeerSentOversizedRecord => {
-                Self::rubbish(format!("{peer} answers what is not TLS: is clear text spoken there?"))
+                Self::rubbish(format!("{peer} does not speak TLS: is this a clear-text port?"))
             }
-            _ => Self::rubbish(format!("TLS with {peer} fails: {}", tls_words::words(error))),
+            _ => Self::rubbish(format!("TLS with {peer} fails: {}", tls_errors::describe(error))),
         }
     }
 }
 
 /// Whether TLS failed because a certificate is expired or not yet valid.
-pub(super) fn is_of_dates(error: &rustls::Error) -> bool {
+pub(super) fn is_date_error(error: &rustls::Error) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     matches!(
         error,
@@ -202,34 +205,6 @@ pub(super) fn is_tls(answer: &[u8]) -> bool {
     matches!(answer, [0x15, 3, 0..=4, ..])
 }
 
-/// The first error of type `E` in a chain of causes.
-pub(super) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(found) = error.downcast_ref::<E>() {
-            return Some(found);
-        }
-        // An `io::Error` that wraps another error returns that error's cause as its source, and skips the
-        // error itself.
-        if let Some(wrapped) = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref)
-            && let Some(found) = find::<E>(wrapped)
-        {
-            return Some(found);
-        }
-        next = error.source();
-    }
-    None
-}
-
-/// Text of the last error in a chain of causes, which is the specific one.
-pub(super) fn innermost(error: &(dyn Error + 'static)) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    innermost.to_string()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -239,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_targets_own_signs_speak_of_the_target() {
+    fn only_refusals_and_timeouts_count_against_the_target() {
         assert_eq!(os(libc::ECONNREFUSED), Class::Refused);
         assert_eq!(os(libc::ECONNRESET), Class::Refused);
         assert_eq!(os(libc::ETIMEDOUT), Class::Silent);

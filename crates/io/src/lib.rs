@@ -1,13 +1,14 @@
-//! Access to the outside, shared by probes, agents and the other modules of the rim: clocks, secrets, name
-//! resolution, connections, TLS, and clients for AMQP, CQL, DNS, etcd, gRPC, HTTP, Kafka, MongoDB, MySQL,
-//! PostgreSQL and Redis.
+//! Network and system access for probes, agents and stores: clocks, secrets, name resolution, connections, TLS, child
+//! processes, and clients for AMQP, CQL, DNS, etcd, gRPC, HTTP, Kafka, Kubernetes, MongoDB, MySQL, PostgreSQL and
+//! Redis.
 //!
-//! Everything here is bounded in time by a [`Deadline`] and in memory by a named limit. Errors are a
-//! [`Failure`], classified in one place for all callers. Proxies from the environment are never used: a check
-//! that goes through a proxy checks the proxy.
+//! Every operation is bounded in time by a [`Deadline`] and in memory by a named limit. Errors are classified in one
+//! place, as a [`Failure`]. Proxies from the environment are never used, because a check through a proxy would test
+//! the proxy.
 
 pub mod amqp;
 pub mod bson;
+mod causes;
 mod certificate;
 mod clock;
 mod contact;
@@ -35,7 +36,7 @@ mod secret;
 pub mod sigv4;
 mod stream;
 mod tls;
-mod tls_words;
+mod tls_errors;
 mod tokens;
 mod verifier;
 pub mod web;
@@ -46,10 +47,10 @@ pub use cleanups::Cleanups;
 pub use clock::{Clock, Deadline, Late};
 pub use contact::{Addresses, Close, Contact, Note, Phases, show};
 pub use failure::{Class, Failure};
-pub use meter::{Meter, Metered};
+pub(crate) use meter::{Meter, Metered};
 pub use net::Net;
 pub use resolve::Resolver;
 pub use secret::{read_secret, read_secret_now};
 pub use tls::{Trust, TrustFiles, not_after};
 pub use tokens::{TokenPlace, Tokens};
-pub use verifier::Scrutiny;
+pub(crate) use verifier::Verification;

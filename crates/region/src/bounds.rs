@@ -10,10 +10,7 @@ use pointsman_config::{
 };
 use pointsman_health::Verdict;
 
-use super::{ProbeTargets, breaks_in};
-
-/// Intervals are stretched by up to this share, so that probes of many sites drift apart.
-pub const JITTER: f64 = 0.05;
+use super::{JITTER, ProbeTargets, breaks_in};
 
 /// A target that answers or refuses a connection is assumed to do so within this.
 const ANSWER: Duration = Duration::from_millis(100);
@@ -198,7 +195,7 @@ pub fn guarantee(
         })
         .collect();
     let detection_max = detection.iter().map(|(_, detection)| detection.within).max().unwrap_or_default();
-    // While every check passes, the answer cannot change before the fastest has failed `fall` times.
+    // While every check passes, the answer cannot change before the fastest check has failed `fall` times.
     let ttl = regions
         .iter()
         .filter_map(|region| {

@@ -1,5 +1,10 @@
-//! Turns verdicts, standings and operators' orders into each region's health, duty and flips, and into what each
-//! service answers.
+//! Turns the verdicts of checks, the standings in clusters and operators' overrides into each region's health, duty
+//! and flips, and chooses the regions that each service answers with.
+//!
+//! The crate does no I/O and reads no clock; callers pass the time in. A region that cannot be measured keeps its
+//! last known health. A timeout counts against a region only after the self-check has ruled out a failure of this
+//! site's own network, where there is anything to compare with. Only a service's `all_down` setting can make its
+//! answer empty.
 
 mod assess;
 mod audience;
@@ -20,9 +25,9 @@ mod tree;
 
 pub use assess::{Assessment, CheckState, Why, assess};
 pub use audience::{Audience, UNKNOWN};
-pub use bounds::{Detection, Guarantee, JITTER, Waits, detection, guarantee, place_detection, together_max};
-pub use choice::{Choice, Outcome, Pick, Sticky};
-pub use choose::{Among, Dial, Rule, Scene, Serving, choose, initial, last_resort};
+pub use bounds::{Detection, Guarantee, Waits, detection, guarantee, place_detection, together_max};
+pub use choice::{Among, Choice, Outcome, Pick, Rule, Sticky};
+pub use choose::{Dial, Scene, Serving, choose, initial, last_resort};
 pub use duty::{Duty, Override, OverrideKind};
 pub use explain::{Reason, branch, reasons, rule_words, share};
 pub use flip::{Flip, Known, RegionState};
@@ -30,6 +35,6 @@ pub use idle::idle_rules;
 pub use layers::{Tally, breaks_in, mends_in};
 pub use membership::{Eligibility, Membership};
 pub use note::Note;
-pub use probe_targets::{ProbeTargets, TargetOwner, late_domains};
+pub use probe_targets::{JITTER, ProbeTargets, TargetOwner, late_domains};
 pub use self_check::{Blindness, Doubt, Intake, ProbeEcho, RoundDoubt, SelfCheckState, Source};
 pub use tree::Tree;

@@ -3,7 +3,7 @@ use pointsman_config::{Cluster, ClusterKind, Group, HostPort, Member, RedisSenti
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{Memory, Round, judge};
+use crate::{Memory, RedisFacts, Round, SentinelFacts, judge};
 
 /// Hosts with a Sentinel and a server each; all Sentinels are listed first.
 struct Bench {
@@ -177,7 +177,7 @@ fn votes_of_two_epochs_are_not_summed() {
 }
 
 #[test]
-fn words_say_what_was_seen() {
+fn reasons_describe_the_evidence() {
     let mut bench = well(true);
     let words = "3 of 3 Sentinels name h0:1 as the master of epoch 5, 2 replicas follow";
     assert_eq!(bench.round("000", "Mrr").reason, words);

@@ -1,8 +1,8 @@
-//! Counts refused messages, so that an operator who looks into a silence finds the reason.
+//! Counts refused messages, so that a check's status can show why reports are missing.
 
-use pointsman_base::Mono;
+use std::time::Duration;
 
-use super::show;
+use pointsman_base::{Mono, show_span};
 
 /// Refusals since a message was last accepted.
 #[derive(Clone, Default, Debug)]
@@ -33,12 +33,17 @@ impl Refusals {
     }
 
     /// Formats them as "; 3 refused since, the last 2s ago: …"; empty if there were none.
-    pub(super) fn words(&self, now: Mono) -> String {
+    pub(super) fn describe(&self, now: Mono) -> String {
         match &self.0 {
             Some(Refused { times, at, words }) => {
-                format!("; {times} refused since, the last {} ago: {words}", show(now.since(*at)))
+                format!("; {times} refused since, the last {} ago: {words}", show_age(now.since(*at)))
             }
             None => String::new(),
         }
     }
+}
+
+/// Formats a duration in whole seconds, which is enough for ages.
+pub(super) fn show_age(span: Duration) -> String {
+    show_span(Duration::from_secs(span.as_secs()))
 }
