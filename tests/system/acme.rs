@@ -1,4 +1,5 @@
-//! Certificates by DNS-01: two real ACME clients change a zone by dynamic updates, and a real ACME server looks there.
+//! Certificates by DNS-01: two real ACME clients change a zone by dynamic updates, and a real ACME server validates the
+//! records.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::net::SocketAddr;
@@ -22,7 +23,7 @@ struct Pebble {
 }
 
 impl Pebble {
-    /// `dns`: the server that it asks for the records of challenges.
+    /// `dns`: the DNS server that Pebble queries for challenge records.
     fn start(dns: SocketAddr) -> Option<Self> {
         let mut command = tool("pebble", "pebble")?;
         let scratch = Scratch::new("pebble");
@@ -52,7 +53,7 @@ impl Pebble {
         Some(Self { url, authority, _program: program, scratch })
     }
 
-    /// Has a client fetch a certificate, which must then be in this file.
+    /// Runs a client to fetch a certificate, and checks that this file contains the certificate.
     fn issues(&self, client: &mut Command, daemon: &Daemon, certificate: &str) {
         let output = client.output().unwrap();
         let said =
@@ -64,7 +65,7 @@ impl Pebble {
     }
 }
 
-/// A daemon whose zone takes challenges for its names, and nothing else.
+/// A daemon whose zone accepts only updates of ACME challenge records.
 fn prepare(name: &str) -> Daemon {
     let mut daemon = Daemon::prepare(name);
     write_key(&daemon);
@@ -96,7 +97,7 @@ fn lego_gets_a_certificate() {
         .env("RFC2136_SEQUENCE_INTERVAL", "0")
         .args(["--server", &pebble.url, "--accept-tos", "--email", "admin@a.test"])
         .args(["--dns", "rfc2136", "--dns.resolvers", &dns, "--dns.disable-cp"])
-        // Both have their challenges at the same name.
+        // Both names of the certificate have their challenge records at the same DNS name.
         .args(["--domains", "a.test", "--domains", "*.a.test", "--path"])
         .arg(pebble.scratch.path().join("lego"))
         .arg("run");

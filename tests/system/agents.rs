@@ -118,7 +118,7 @@ fn http(url: &str) -> HttpOp {
 // ── http ──
 
 #[tokio::test]
-async fn http_sends_what_makes_it_happen_once() {
+async fn http_sends_an_idempotency_key_and_a_fencing_token() {
     let (server, seen) = server(|_, _| StatusCode::CREATED.into_response()).await;
     let scratch = Scratch::new("secret");
     let token = scratch.path().join("token");
@@ -240,7 +240,7 @@ async fn http_sent_and_not_answered_is_unknown() {
 }
 
 #[tokio::test]
-async fn http_answers_mean_what_they_say() {
+async fn http_status_codes_determine_the_outcome() {
     let (server, _) = server(|path, _| {
         let problem = [(header::CONTENT_TYPE, "application/problem+json")];
         match path {
@@ -323,7 +323,7 @@ async fn http_observes_without_changing() {
 // ── notify ──
 
 #[tokio::test]
-async fn notify_tells_with_a_key_against_doubles() {
+async fn notify_sends_a_deduplication_key() {
     let (server, seen) = server(|path, _| match path {
         "/hook" => StatusCode::OK.into_response(),
         _ => StatusCode::NOT_FOUND.into_response(),
@@ -359,7 +359,7 @@ async fn notify_tells_with_a_key_against_doubles() {
 }
 
 #[tokio::test]
-async fn chats_and_pagers_get_their_own_form() {
+async fn chats_and_pagers_get_their_own_format() {
     let (server, seen) = server(|_, _| StatusCode::ACCEPTED.into_response()).await;
     let op = |to: Receiver, settled: bool| {
         let message = "<!channel> eu & us\nwhat to do".to_owned();
@@ -379,7 +379,7 @@ async fn chats_and_pagers_get_their_own_form() {
         let to = Receiver::Pagerduty { pagerduty: service.clone() };
         is_applied(&apply(op(to, settled)).await, "`ops` was told");
     }
-    // A question, and then the execution's failure.
+    // An approval request, then the execution's failure, which resolves the request's incident.
     for (incident, resolves) in [("question", vec![]), ("over", vec!["question".to_owned()])] {
         let Op::Notify(message) = op(Receiver::Pagerduty { pagerduty: service.clone() }, false) else {
             panic!()
@@ -457,7 +457,7 @@ class Handler(Debugging):
     let both = op(MailTls::Never, "left@example.com on-call@example.com");
     is_applied(&apply(both).await, "took the mail, but not for left@example.com");
     is_not_applied(&apply(op(MailTls::Never, "left@example.com")).await, Retry::Never, "no such user");
-    // A server without TLS gets no message from whoever wants it.
+    // If STARTTLS is required, no message is sent to a server without TLS.
     is_not_applied(&apply(op(MailTls::Starttls, "on-call@example.com")).await, Retry::Backoff, "STARTTLS");
     is_not_applied(&apply(op(MailTls::Never, "nobody")).await, Retry::Never, "is not a mail address");
     drop(server);
@@ -480,11 +480,11 @@ fn capacity(url: &str) -> Op {
 }
 
 #[tokio::test]
-async fn capacity_asks_until_there_is_room() {
+async fn capacity_polls_until_the_capacity_is_available() {
     let (server, seen) = server(|path, n| match path {
         "/now" => StatusCode::NO_CONTENT.into_response(),
-        // 202 Accepted: the agent asks the status URL, gets some errors, and sees the work done after two
-        // more requests.
+        // 202 Accepted: the agent polls the status URL, gets some errors, and sees the work done after two more
+        // requests.
         "/later" => (StatusCode::ACCEPTED, [(header::LOCATION, "/status/1"), (header::RETRY_AFTER, "0")])
             .into_response(),
         "/status/1" if n < 4 => {
@@ -561,7 +561,7 @@ async fn wait_waits() {
     is_not_applied(&long, Retry::Never, "raise attempt_timeout");
     assert!(now() - started < Duration::from_secs(2), "it does not wait for what cannot be");
 
-    // A restart does not begin the wait again.
+    // A restart does not reset the wait.
     let minute = wait(Until::Elapsed(Duration::from_secs(60)), 1);
     let began = |seconds| Some(pointsman_io::Clock.now().wall - Duration::from_secs(seconds));
     let observed = |seconds| Call { act: Act::Observe, began: began(seconds), ..call(minute.clone()) };
@@ -579,7 +579,7 @@ async fn wait_waits() {
     // The answers were 503 503 200 503 200 200 200: the last three are in a row.
     assert_eq!(seen.lock().unwrap().len(), 7);
 
-    // What must stay so may fail once or twice, but not three times in a row, nor may the time end on a failure.
+    // A `holds` condition may fail once or twice, but not three times in a row, and not at the end of the wait.
     let stays = |until: Until| {
         let (holds, interval) = (Some(Box::new(until)), Duration::from_millis(50));
         let time = Until::Elapsed(Duration::from_millis(300));
@@ -634,7 +634,7 @@ async fn exec_exit_codes_have_their_meaning() {
 }
 
 #[tokio::test]
-async fn exec_needs_no_shell_and_passes_words_as_they_are() {
+async fn exec_needs_no_shell_and_passes_arguments_unchanged() {
     let words = ["$(id)", "; rm -rf /", "two words", "*"];
     let mut argv = vec!["/usr/bin/printf".to_owned(), "<%s>".to_owned()];
     argv.extend(words.map(str::to_owned));
@@ -692,7 +692,7 @@ async fn exec_dies_as_a_group_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn exec_dies_when_the_caller_gives_up() {
+async fn exec_is_killed_when_the_call_is_cancelled() {
     let scratch = Scratch::new("dropped");
     let file = scratch.path().join("pids");
     let script = format!("sh -c 'echo $$ >> {0}; sleep 60' & echo $$ >> {0}; wait", file.display());
@@ -706,7 +706,7 @@ async fn exec_dies_when_the_caller_gives_up() {
 }
 
 #[tokio::test]
-async fn exec_output_is_bounded_and_never_holds_it_up() {
+async fn exec_output_is_bounded_and_never_blocks_the_program() {
     let outcome = apply(Op::Exec(exec("head -c 3000000 /dev/zero | tr '\\0' a; echo; echo the end"))).await;
     let Outcome::Applied { detail, outputs, .. } = &outcome else { panic!("{outcome:?}") };
     assert!(
@@ -736,7 +736,7 @@ async fn exec_observes() {
 // ── other agents ──
 
 #[tokio::test]
-async fn dial_is_not_an_agents_business() {
+async fn dial_stages_are_not_run_by_agents() {
     let op = Op::Dial(DialOp::of("shop", BTreeMap::new()));
     is_not_applied(&apply(op).await, Retry::Never, "the daemon itself");
 }

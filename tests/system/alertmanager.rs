@@ -134,7 +134,7 @@ fn alerts_of_a_real_alertmanager_fail_and_pass() {
     let Some(mut scene) = Scene::start("alertmanager") else { return };
     scene.until("unknown", "has sent nothing yet");
     scene.start_alertmanager("hunter2", "");
-    // No watched alert fires, but without the watchdog alert it is not known whether that is true.
+    // No watched alert fires, but without the watchdog alert it is not known whether alerts are being delivered.
     scene.alert("Watchdog", "none", true);
     scene.until("unknown", "Alertmanager `prod` has reported no such alert");
     scene.until("healthy", "");
@@ -151,7 +151,7 @@ fn alerts_of_a_real_alertmanager_fail_and_pass() {
     let probed = scene.daemon.cli(&["probe", "west"]);
     assert!(probed.succeeded() && probed.out.contains("POST /v1/alertmanager/prod"), "{probed}");
 
-    // An alert that is silenced in Alertmanager no longer tells the region's health.
+    // An alert that is silenced in Alertmanager no longer affects the region's health.
     scene.alert("Down", "west", true);
     scene.until("unreachable", "`Down` fires");
     let silence = json!({
@@ -167,7 +167,7 @@ fn alerts_of_a_real_alertmanager_fail_and_pass() {
 }
 
 #[test]
-fn what_a_real_alertmanager_cuts_off_or_may_not_say_is_unknown() {
+fn truncated_alerts_or_refused_webhooks_make_health_unknown() {
     let Some(mut scene) = Scene::start("alertmanager-cut") else { return };
     scene.start_alertmanager("wrong", "");
     scene.alert("Watchdog", "none", true);
@@ -183,7 +183,7 @@ fn what_a_real_alertmanager_cuts_off_or_may_not_say_is_unknown() {
     }
     scene.until("unknown", "1 alerts of a group `Down` were cut off");
     assert!(scene.why().contains("max_alerts"), "{}", scene.why());
-    // Alerts that were cut off from a group with another name cannot be the watched ones.
+    // Alerts that were truncated from a group with another name cannot be the watched alerts.
     for region in ["south", "north"] {
         scene.alert("Down", region, false);
         scene.alert("Other", region, true);

@@ -1,4 +1,4 @@
-//! Answers with the addresses of names elsewhere: BIND has the names of load balancers, and Unbound resolves them.
+//! Alias targets (CNAME flattening): BIND serves the names of load balancers, and Unbound resolves them.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::common::daemon::{Daemon, ZONE, complete};
 use crate::common::unbound::Unbound;
 use crate::common::{ports, until};
 
-/// Time from a change at the provider until clients get it, on a busy machine: the name is asked for every 5 s.
+/// Time from a change at the provider until clients get it, on a busy machine: the name is resolved every 5 s.
 const PATIENCE: Duration = Duration::from_secs(40);
 
 /// A daemon with two alias targets: of a service, and of the zone's apex.
@@ -31,7 +31,7 @@ services:
     answers: {{eu: {{alias: shop.cloud.example}}, us: {{a: [198.51.100.10]}}}}
     ttl: {{min: 1s, max: 60s}}
 ",
-        // Nobody listens there: the next resolver is asked.
+        // Nothing listens at this address, so the daemon queries the next resolver.
         ports::free_for_both()
     );
     daemon.write("pointsman.yaml", &complete(&config));
@@ -39,19 +39,19 @@ services:
 }
 
 #[test]
-fn answers_follow_a_name_and_outlive_its_resolver() {
+fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     let first =
         "shop CNAME lb-1\nlb-1 A 192.0.2.2\nlb-1 A 192.0.2.1\nlb-1 AAAA 2001:db8::1\nsite A 192.0.2.80\n";
     let Some(cloud) = Cloud::start(first) else { return };
     let Some(unbound) = Unbound::start("cloud.example", cloud.address) else { return };
     let mut daemon = prepare("alias", &unbound.address.to_string());
     daemon.start();
-    // The first client already gets them.
+    // The first client already gets the target's addresses.
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["192.0.2.1", "192.0.2.2"]);
     assert_eq!(daemon.addresses("gtm.example.com"), ["192.0.2.80"]);
     assert_eq!(daemon.addresses("old.gtm.example.com"), ["192.0.2.53"]);
     let said = daemon.cli(&["check", "--resolve"]).to_string();
-    // In whatever order BIND gives them.
+    // The order in which BIND returns the addresses does not matter.
     let line = said.lines().find(|line| line.starts_with("alias target shop.cloud.example.: ")).unwrap();
     assert!(["192.0.2.1", "192.0.2.2", "2001:db8::1"].iter().all(|one| line.contains(one)), "{said}");
     let said = daemon.cli(&["query", "gtm.example.com"]).to_string();
@@ -63,7 +63,7 @@ fn answers_follow_a_name_and_outlive_its_resolver() {
             && daemon.addresses("gtm.example.com") == ["192.0.2.81"]
     });
 
-    // Nobody can be asked, and even a process that starts now answers as before.
+    // No resolver is reachable. Even a newly started daemon serves the last known addresses.
     unbound.signal(Signal::STOP);
     let state =
         |state: &str| format!("pointsman_alias_state{{target=\"shop.cloud.example.\",state=\"{state}\"}}");
@@ -103,7 +103,7 @@ fn a_reload_waits_for_the_addresses_of_new_targets() {
     daemon.write("pointsman.yaml", &config.replace("shop.cloud.example", "gone.cloud.example"));
     let said = daemon.cli(&["reload"]);
     assert!(said.succeeded() && said.to_string().contains("gone.cloud.example. does not exist"), "{said}");
-    // A region without an address gives way to another one.
+    // If a region has no address, another region is served instead.
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["198.51.100.10"]);
     daemon.stop();
 }

@@ -1,4 +1,4 @@
-//! Stages that agents carry out by way of a real Kafka broker and a real etcd.
+//! Stages that remote agents run through a real Kafka broker and a real etcd.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::path::{Path, PathBuf};
@@ -149,7 +149,7 @@ stages:
         self.daemon.directory().join(format!("agent{n}.log"))
     }
 
-    /// How often each agent has logged this.
+    /// How often each agent has logged this text.
     fn told(&self, what: &str) -> [usize; 2] {
         [0, 1].map(|n| std::fs::read_to_string(self.log_file(n)).unwrap_or_default().matches(what).count())
     }
@@ -208,7 +208,7 @@ stages:
 async fn stages_go_over_kafka_and_happen_once() {
     let Some(mut world) = World::start().await else { return };
 
-    // A lease that etcd has kept for too long, because it restarts the time of leases with every election.
+    // A lease that etcd has kept for too long, because every election resets the TTL of leases.
     let granted = world.etcd.ctl(0, &["lease", "grant", "3600"]).1;
     let old_lease = granted.split(' ').nth(1).unwrap().to_owned();
     let id = i64::from_str_radix(&old_lease, 16).unwrap();
@@ -220,14 +220,14 @@ async fn stages_go_over_kafka_and_happen_once() {
             .0
     );
 
-    // Each agent says what it lacks.
+    // Each agent reports its missing prerequisites.
     until("the agents to miss a program", PATIENCE, || {
         world.daemon.cli(&["workflow", "ready"]).out.matches("thaw` is no program").count() == 2
     });
     let place = world.daemon.directory();
     script(&place.join("thaw"), &format!("echo thawed >> {}/done", place.display()));
 
-    // The article's workflow knows nothing of agents elsewhere.
+    // The article's workflow does not mention remote agents.
     world.begin("article");
     world.succeeds("article");
     assert_eq!(world.database[1].times_promoted(), 1);
@@ -240,7 +240,7 @@ async fn stages_go_over_kafka_and_happen_once() {
     assert_eq!(leases.split_whitespace().count(), 1, "all calls share one lease: {leases}");
     assert!(!world.etcd.ctl(0, &["lease", "list"]).1.contains(&old_lease));
 
-    // Every message comes again, on both partitions, with others that nobody can read.
+    // Every message is delivered again on both partitions, together with malformed messages.
     let mut again: Vec<Record> =
         world.messages().await.into_iter().flatten().map(|found| found.record).collect();
     assert_eq!(again.len(), 3);
@@ -262,7 +262,7 @@ async fn stages_go_over_kafka_and_happen_once() {
     let skipped = world.told("\"agent.skipped\"")[1 - one];
     assert_eq!(skipped, 5, "{}", world.logs());
 
-    // Etcd is down when the program ends: the result is told later.
+    // etcd is down when the program ends: the result is reported later.
     std::fs::remove_file(&done).unwrap();
     world.begin("freeze");
     until("the program to run", PATIENCE, || done.exists());
@@ -282,7 +282,7 @@ async fn stages_go_over_kafka_and_happen_once() {
     world.succeeds("thaw");
     assert_eq!((std::fs::read_to_string(&done).unwrap().as_str(), calls()), ("began\nended\nthawed\n", 1));
 
-    // The agents keep the rules that those of other makes must keep as well.
+    // The agents pass the conformance test that third-party agents must pass.
     let bus = world.daemon.directory().join("bus.yaml");
     world.agents[1] = None;
     let (config, kill) =

@@ -256,7 +256,7 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
     let order = format!("SELECT '{fence_lsn}'::pg_lsn <= '{}'::pg_lsn", done.outputs["promote_lsn"]);
     assert_eq!(pair.west.sql(&order), "t", "the fence was replayed before the promotion");
 
-    // The same again, as after a crash: it is reported as done, and not done twice.
+    // Repeat the call, as after a crash: it is reported as done, and not done twice.
     let again = applied(observe(PROMOTE, pair.writer("west")).await, "west was promoted, on timeline 2");
     assert_eq!(again.owed, None);
     applied(
@@ -288,14 +288,14 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_fence_is_proven_as_well_as_it_can_be() {
+async fn the_fence_is_verified_by_a_login_or_by_the_catalog() {
     let Some(pair) = Pair::start() else { return };
     let with = |proof| {
         let mut op = pair.reader("east");
         op.application.proof = proof;
         op
     };
-    // No credentials configured: the agent tries `web`, which needs no password, and is told that it may not log in.
+    // No credentials configured: the agent tries `web`, which needs no password, and the server refuses the login.
     applied(apply(DEMOTE, with(None)).await, "a login as `web` is refused");
     applied(observe(DEMOTE, with(None)).await, "no application can write");
     // If every role needs a password, only the catalog can show the fence, and the detail says so.
@@ -312,7 +312,7 @@ async fn the_fence_is_proven_as_well_as_it_can_be() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unreachable_writer_is_asked_about_and_owed_a_fence() {
+async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
     let Some(mut pair) = Pair::start() else { return };
     let before = pair.east.writer("app");
     before.until_acknowledged(WRITES).await;
@@ -320,7 +320,7 @@ async fn an_unreachable_writer_is_asked_about_and_owed_a_fence() {
     pair.east.wait_for(&pair.west);
     pair.east.kill();
 
-    // Nobody listens at the old writer's port, but it could be started again at any moment.
+    // Nothing listens at the old writer's port, but it could be started again at any moment.
     let question = asks(
         apply(PROMOTE, pair.writer("west")).await,
         "east cannot be reached to be fenced: connection refused",
@@ -395,7 +395,7 @@ async fn an_unreachable_writer_is_asked_about_and_owed_a_fence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_writer_is_promoted_past_if_the_file_says_so() {
+async fn a_stopped_writer_is_replaced_without_approval_if_the_policy_allows_it() {
     let Some(pair) = Pair::start() else { return };
     gives_up_after(&pair.west, "3s");
     let op = unasked(pair.writer("west"), &pair.east);
@@ -449,7 +449,7 @@ async fn one_lost_connection_does_not_make_a_writer_unreachable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crash_between_fence_and_promotion_is_seen_and_mended() {
+async fn a_crash_between_fence_and_promotion_is_detected_and_recovered() {
     let Some(pair) = Pair::start() else { return };
     // The standby replays with a delay of five seconds, in which the attempt can be interrupted.
     pair.west.sql("ALTER SYSTEM SET recovery_min_apply_delay = '5s'");
@@ -494,7 +494,7 @@ async fn a_crash_between_fence_and_promotion_is_seen_and_mended() {
 /// A primary writes its log in whole pages, ahead of any commit. If it dies in the middle of a long
 /// transaction, its standby has the beginning of a record without the rest.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_ends_within_a_record_holds_nothing_up() {
+async fn a_log_that_ends_within_a_record_does_not_block_a_promotion() {
     let Some(mut pair) = Pair::start() else { return };
     pair.east.sql("INSERT INTO orders (note) VALUES ('the last one')");
     let before = pair.east.sql("SELECT pg_current_wal_lsn()");
@@ -524,7 +524,7 @@ async fn a_log_that_ends_within_a_record_holds_nothing_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_writer_lost_after_its_fence_is_asked_about_with_what_is_known() {
+async fn a_writer_lost_after_its_fence_needs_approval_with_the_known_facts() {
     let Some(mut pair) = Pair::start() else { return };
     applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
     pair.east.wait_for(&pair.west);
@@ -540,7 +540,7 @@ async fn the_writer_lost_after_its_fence_is_asked_about_with_what_is_known() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_end_well_is_refused_before_anything_is_changed() {
+async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
     let Some(mut pair) = Pair::start() else { return };
     let ask = async |op: DatabaseOp| apply(PROMOTE, op).await;
 
@@ -551,7 +551,7 @@ async fn what_cannot_end_well_is_refused_before_anything_is_changed() {
     pair.west.sql("SELECT pg_wal_replay_resume()");
     nothing_changed(&pair);
 
-    // Missing rights are named before they are needed.
+    // Missing privileges are named before they are needed.
     pair.east.sql("REVOKE EXECUTE ON FUNCTION pg_promote(boolean, integer) FROM pointsman");
     pair.east.wait_for(&pair.west);
     not_applied(ask(pair.writer("west")).await, Retry::Backoff, "GRANT EXECUTE ON FUNCTION pg_promote");
@@ -613,7 +613,7 @@ async fn what_cannot_end_well_is_refused_before_anything_is_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_is_never_promoted_nor_an_orphaned_timeline() {
+async fn a_server_of_another_cluster_or_an_orphaned_timeline_is_never_promoted() {
     let (Some(pair), Some(stranger)) = (Pair::start(), Postgres::stranger("stranger")) else { return };
     let standby = stranger.standby("follows-a-stranger");
     stranger.wait_for(&standby);
@@ -621,7 +621,7 @@ async fn a_stranger_is_never_promoted_nor_an_orphaned_timeline() {
     not_applied(apply(PROMOTE, mixed).await, Retry::Never, "west is no standby of east");
     nothing_changed(&pair);
 
-    // Two servers were promoted from the same timeline, and nothing tells which is right.
+    // Two servers were promoted from the same timeline, and nothing shows which of them is the writer.
     let third = pair.east.standby("third");
     pair.east.wait_for(&third);
     pair.west.sql("SELECT pg_promote()");
@@ -632,9 +632,9 @@ async fn a_stranger_is_never_promoted_nor_an_orphaned_timeline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_writer_that_keeps_us_out_is_never_promoted_past() {
+async fn a_writer_that_refuses_the_agents_login_is_never_replaced() {
     let Some(pair) = Pair::start() else { return };
-    // The standby accepts the agent's login, but the old writer refuses it: so that one is alive.
+    // The standby accepts the agent's login, but the old writer refuses it: so the old writer is alive.
     let hba = pair.east.data().join("pg_hba.conf");
     let text = std::fs::read_to_string(&hba).unwrap();
     std::fs::write(&hba, format!("host all pointsman 127.0.0.1/32 reject\n{text}")).unwrap();
@@ -652,7 +652,7 @@ async fn a_writer_that_keeps_us_out_is_never_promoted_past() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fence_that_somebody_opens_stops_the_promotion() {
+async fn a_fence_that_is_removed_stops_the_promotion() {
     let Some(pair) = Pair::start() else { return };
     pair.west.sql("ALTER SYSTEM SET recovery_min_apply_delay = '4s'");
     pair.west.sql("SELECT pg_reload_conf()");
@@ -736,7 +736,7 @@ async fn two_processes_at_once_end_in_one_promotion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_not_covered_by_the_fence_is_told() {
+async fn roles_that_the_fence_does_not_cover_are_reported() {
     let Some(pair) = Pair::start() else { return };
     let session = |user: &str| {
         let string = format!("host=127.0.0.1 port={} user={user} dbname=postgres", pair.east.port);
@@ -755,7 +755,7 @@ async fn who_is_not_covered_by_the_fence_is_told() {
     }
     let mut op = pair.writer("west");
     op.application.roles = vec!["app".to_owned(), "o'dd\"; --".to_owned(), "archive".to_owned()];
-    // Those who could write after the fence prevent a planned move.
+    // Roles that could write despite the fence prevent a planned move.
     let why =
         not_applied(apply(PROMOTE, op.clone()).await, Retry::Backoff, "role `postgres` has client sessions");
     assert!(why.contains("role `web` has client sessions"), "{why}");
@@ -791,7 +791,7 @@ async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
     let done = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
     assert!(done.detail.contains("no other server that answers is a writer"), "{}", done.detail);
     assert_eq!(logins(&pair.east), "pointsman");
-    // An older attempt is told that it is outdated, even if there is nothing left for it to do.
+    // An older attempt is rejected as outdated, even if there is nothing left for it to do.
     pair.east.wait_for(&pair.west);
     let mut old = call(DEMOTE, pair.reader("west"));
     old.token = Token { epoch: 2, index: 99_999 };
@@ -806,7 +806,7 @@ async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_that_another_standby_has_is_not_given_up_unasked() {
+async fn data_that_another_standby_has_is_not_discarded_without_approval() {
     let Some(mut pair) = Pair::start() else { return };
     let third = pair.east.standby("third");
     pair.east.wait_for(&third);
@@ -846,7 +846,7 @@ async fn a_dead_standby_elsewhere_does_not_hold_up_a_switch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_regions_away_is_asked_about_and_both_are_owed() {
+async fn two_unreachable_regions_need_approval_and_each_gets_an_obligation() {
     let Some(mut pair) = Pair::start() else { return };
     let mut third = pair.east.standby("third");
     pair.east.wait_for(&third);
@@ -880,7 +880,7 @@ async fn two_regions_away_is_asked_about_and_both_are_owed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_debt_does_not_fence_who_has_become_the_writer_again() {
+async fn an_obligation_does_not_fence_a_server_that_is_the_writer_again() {
     let Some(mut pair) = Pair::start() else { return };
     pair.east.kill();
     let approved = Call { approved: true, ..call(PROMOTE, pair.writer("west")) };
@@ -902,8 +902,8 @@ async fn a_debt_does_not_fence_who_has_become_the_writer_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
     let Some(pair) = Pair::start() else { return };
-    // From PostgreSQL 18 on a login in progress is listed like a session, and only this right lets the agent
-    // tell them apart at once.
+    // From PostgreSQL 18 on a login in progress is listed like a session, and only this privilege lets the agent
+    // distinguish them at once.
     pair.east.sql("REVOKE pg_monitor FROM pointsman");
     // This login has passed the check of the role when the fence is set, and takes three more seconds to
     // become a session.
@@ -934,7 +934,7 @@ async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
 /// A client that delays its password has no role yet, and only a superuser may end its connection. The agent
 /// does not wait for it: once it sends the password, it is refused.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_that_dawdles_over_its_password_holds_nothing_up_and_is_refused() {
+async fn a_login_that_delays_its_password_blocks_nothing_and_is_refused() {
     let Some(pair) = Pair::start() else { return };
     let (shown, show) = tokio::sync::watch::channel(false);
     let port = pair.east.port;
@@ -1003,7 +1003,7 @@ fn later(stage: &str, op: DatabaseOp) -> Call {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_was_left_behind_is_not_taken_for_the_writer_again_unasked() {
+async fn a_former_writer_does_not_become_the_writer_again_without_approval() {
     let Some(mut pair) = Pair::start() else { return };
     applied(apply(PROMOTE, pair.writer("west")).await, "west was promoted");
     // The writer does not answer. The old one answers, but is fenced and outdated.
@@ -1025,7 +1025,7 @@ async fn who_was_left_behind_is_not_taken_for_the_writer_again_unasked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_was_fenced_before_vouches_for_nobody() {
+async fn a_previously_fenced_primary_does_not_count_as_the_writer() {
     let Some(mut pair) = Pair::start() else { return };
     let mut third = pair.east.standby("third");
     pair.east.wait_for(&third);
@@ -1050,7 +1050,7 @@ async fn a_primary_that_was_fenced_before_vouches_for_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schema_of_somebody_else_is_not_written_to() {
+async fn a_schema_owned_by_another_role_is_not_written_to() {
     let Some(pair) = Pair::start() else { return };
     pair.east.sql(
         "GRANT CREATE ON DATABASE postgres TO app; SET ROLE app; CREATE SCHEMA pointsman;

@@ -1,5 +1,5 @@
 //! The database agent against real MariaDB and MySQL: there is never more than one writer, whatever happens, and no
-//! acknowledged write is lost that anybody could have saved.
+//! recoverable acknowledged write is lost.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::time::Duration;
@@ -58,7 +58,7 @@ fn reader(servers: &[Server], region: &str) -> DatabaseOp {
     op(servers, DatabaseRole::Reader, region)
 }
 
-/// No acknowledged write is missing there.
+/// No acknowledged write is missing on this server.
 #[track_caller]
 fn has_all(server: &Server, writes: &[Write]) {
     let there = server.notes();
@@ -100,11 +100,11 @@ async fn moves_there_and_back(kind: &Kind) {
     assert!(matches!(&late, Outcome::Stale { reason } if reason.contains("has seen")), "{late:?}");
     applied(observe(DEMOTE, reader(&servers, "east")).await, "no application can write in east");
     applied(apply(DEMOTE, reader(&servers, "east")).await, "east is already a reader");
-    // An attempt that broke off may have told it whom to follow, and no more.
+    // An interrupted attempt may have configured the replication source without starting replication.
     east.sql(if matches!(kind, Kind::Mariadb) { "STOP SLAVE" } else { "STOP REPLICA" });
     applied(apply(DEMOTE, reader(&servers, "east")).await, "east follows west");
 
-    // And back, while an application goes on writing.
+    // Move the writer back, while an application keeps writing.
     let (at_east, at_west) = (east.writer(), west.writer());
     at_west.until_acknowledged(WRITES).await;
     applied(apply("back", writer(&servers, "east")).await, "east was promoted, by move 2");
@@ -185,7 +185,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
         "{}",
         paid.detail
     );
-    // It cannot take the role back with what it alone has.
+    // The old writer has transactions that the new writer lacks, and cannot be promoted again.
     not_applied(
         apply("back", writer(&servers, "east")).await,
         Retry::Never,
@@ -194,7 +194,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     assert!(servers[1].accepts_writes(), "refused before anything was fenced");
 }
 
-/// Position of a writer's log, as checks note it.
+/// Position of a writer's log, as checks record it.
 fn log_of(server: &Server) -> WriterLog {
     let (sql, read): (_, fn(&str) -> Option<GtidSet>) = match server.kind {
         Kind::Mariadb => ("SELECT @@global.gtid_binlog_state", GtidSet::mariadb),
@@ -205,24 +205,24 @@ fn log_of(server: &Server) -> WriterLog {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_writer_is_asked_about_and_comes_back_read_only() {
+async fn a_dead_writer_needs_approval_and_comes_back_read_only() {
     let Some(kind) = Kind::mariadb() else { return };
     a_dead_writer_is_asked_about(&kind).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: MySQL is not in Debian 12"]
-async fn a_dead_writer_of_mysql_is_asked_about_as_well() {
+async fn a_dead_mysql_writer_needs_approval_as_well() {
     let Some(kind) = Kind::mysql() else { return };
     a_dead_writer_is_asked_about(&kind).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_writer_that_lost_nothing_follows_by_itself() {
+async fn an_old_writer_that_lost_nothing_follows_automatically() {
     let Some(kind) = Kind::mariadb() else { return };
     let mut servers = Server::cluster(&kind, 3);
     let log = Some(Box::new(log_of(&servers[0])));
-    // Somebody has forgotten to have it start read-only.
+    // The server is misconfigured: it does not start read-only.
     servers[0].start_writable();
     servers[0].kill();
     let unasked = DatabaseOp {
@@ -245,7 +245,7 @@ async fn an_old_writer_that_lost_nothing_follows_by_itself() {
     }
 }
 
-/// The rights come through a role, and the third server has replication settings of its own.
+/// The privileges are granted through a role, and the third server has replication settings of its own.
 async fn roles_and_settings(kind: &Kind) {
     let servers = Server::cluster(kind, 3);
     let (default, own, shown) = match kind {
@@ -272,7 +272,7 @@ async fn roles_and_settings(kind: &Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rights_through_a_role_count_and_a_replica_keeps_its_settings() {
+async fn privileges_granted_through_a_role_count_and_a_replica_keeps_its_settings() {
     let Some(kind) = Kind::mariadb() else { return };
     roles_and_settings(&kind).await;
 }
@@ -284,7 +284,7 @@ async fn roles_and_settings_of_mysql() {
     roles_and_settings(&kind).await;
 }
 
-/// Breaks attempts off, sooner and later, until one ends by itself.
+/// Interrupts attempts after varying delays, until an attempt completes.
 async fn break_off_until_done(op: &DatabaseOp) -> usize {
     let (mut attempt, started) = (0, now());
     loop {
@@ -306,7 +306,7 @@ async fn break_off_until_done(op: &DatabaseOp) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_that_breaks_off_anywhere_is_finished_by_the_next_attempt() {
+async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() {
     let Some(kind) = Kind::mariadb() else { return };
     let mut servers = Server::pair(&kind);
     let (at_east, at_west) = (servers[0].writer(), servers[1].writer());
@@ -365,11 +365,11 @@ async fn the_role_is_given_back_if_the_promotion_cannot_happen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_writer_that_only_we_cannot_reach_is_not_promoted_past() {
+async fn a_writer_that_only_the_agent_cannot_reach_is_not_replaced() {
     let Some(kind) = Kind::mariadb() else { return };
     let servers = Server::pair(&kind);
     let [east, west] = &servers;
-    // The standby gives up on a silent writer after four seconds.
+    // The standby disconnects from an unresponsive writer after four seconds.
     west.sql("STOP SLAVE; SET GLOBAL slave_net_timeout = 4; START SLAVE");
     east.wait_for(west);
     let unasked = DatabaseOp {
@@ -387,7 +387,7 @@ async fn a_writer_that_only_we_cannot_reach_is_not_promoted_past() {
     application.stop().await;
     east.wait_for(west);
 
-    // Now it is silent for the standby, too, which first has to give up on it.
+    // The standby gets no response from the writer either, and must first time out.
     let unasked = DatabaseOp { writer_log: Some(Box::new(log_of(east))), ..unasked };
     east.pause();
     let started = now();
@@ -401,7 +401,7 @@ async fn a_writer_that_only_we_cannot_reach_is_not_promoted_past() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_could_not_end_well_is_refused_before_anything_is_changed() {
+async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
     let Some(kind) = Kind::mariadb() else { return };
     let servers = Server::pair(&kind);
     let [east, west] = &servers;
@@ -493,12 +493,12 @@ async fn one_of_several_is_promoted(kind: &Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spare_that_follows_nobody_is_not_taken_for_the_lost_writer() {
+async fn a_spare_without_replication_is_not_treated_as_the_lost_writer() {
     promotes_past_a_spare(Server::kill).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nor_is_it_taken_for_a_writer_that_has_become_read_only() {
+async fn a_spare_is_not_treated_as_a_writer_that_has_become_read_only() {
     promotes_past_a_spare(|writer| drop(writer.sql("SET GLOBAL read_only = ON"))).await;
 }
 

@@ -1,4 +1,4 @@
-//! The database agent and regions that Patroni runs: neither gets in the other's way.
+//! The database agent with regions that Patroni manages: the agent and Patroni do not interfere with each other.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::time::Duration;
@@ -93,7 +93,7 @@ fn command(text: &str) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_writer_moves_there_and_back_and_each_region_fails_over_by_itself() {
+async fn the_writer_moves_there_and_back_and_each_region_fails_over_automatically() {
     let Some(mut regions) = Regions::start() else { return };
     regions.east.sql("INSERT INTO orders (note) SELECT 'before' FROM generate_series(1, 100)");
 
@@ -123,12 +123,12 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_by_itself() 
     });
     applied(apply(PROMOTE, regions.writer("west")).await, "west was");
 
-    // The region that was left is made a follower by the command that the stage prints.
+    // The source region is made a follower by the command that the stage prints.
     let left = applied(apply(DEMOTE, regions.op(DatabaseRole::Reader, "east")).await, "patronictl");
     regions.east.patronictl(command(&left.detail));
     until("east to follow", Duration::from_secs(60), || follows(&regions.east));
 
-    // West loses its store: Patroni takes the writer away there, and could choose one at any time.
+    // West loses Patroni's store: Patroni demotes the writer there, and could elect a leader at any time.
     let log = log_of(&regions.west);
     regions.west.kill_store();
     until("west to be without a leader", Duration::from_secs(60), || regions.west.leader().is_none());
@@ -154,7 +154,7 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_by_itself() 
 
 /// Two servers of one Patroni cluster, each in a region of its own, and the whole daemon.
 #[test]
-fn one_cluster_over_the_regions_is_switched_over_and_fails_over_by_itself() {
+fn a_cross_region_cluster_is_switched_over_and_fails_over_automatically() {
     const PATIENCE: Duration = Duration::from_secs(90);
     let Some(mut cluster) = Region::start("all", None) else { return };
     cluster.sql(ROLES);

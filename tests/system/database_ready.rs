@@ -29,7 +29,7 @@ async fn found(op: &DatabaseOp) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_missing_rights_come_as_one_script_that_mends_them() {
+async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
     let Some(pair) = Pair::start() else { return };
     gives_up_after(&pair.west, "10s");
     until_async("nothing to be left to say", Duration::from_secs(20), async || {
@@ -55,7 +55,7 @@ async fn all_missing_rights_come_as_one_script_that_mends_them() {
     ];
     assert_eq!(script.lines().collect::<Vec<_>>(), expected, "each once, on the writer");
     nothing_changed(&pair);
-    // A member role with NOINHERIT has none of these rights.
+    // A member role with NOINHERIT has none of these privileges.
     pair.east.sql(&script);
     pair.east.sql("ALTER ROLE pointsman NOINHERIT");
     pair.east.wait_for(&pair.west);
@@ -66,7 +66,7 @@ async fn all_missing_rights_come_as_one_script_that_mends_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_would_stop_or_slow_a_promotion_is_found() {
+async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
     let Some(mut pair) = Pair::start() else { return };
     let set = |server: &Postgres, setting: &str| {
         server.sql(&format!("ALTER SYSTEM SET {setting}"));
@@ -115,7 +115,7 @@ async fn what_would_stop_or_slow_a_promotion_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pooler_in_the_way_is_found_and_nothing_is_done_through_it() {
+async fn a_pooler_is_detected_and_nothing_is_changed_through_it() {
     let Some(pair) = Pair::start() else { return };
     let Some(pooler) = Pooler::before(&pair.east) else { return };
     let mut op = pair.writer("west");
@@ -128,7 +128,7 @@ async fn a_pooler_in_the_way_is_found_and_nothing_is_done_through_it() {
 
 /// The findings reach the command line, the status, the metric and the log.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_daemon_tells_today_what_would_stop_a_workflow_tonight() {
+async fn the_daemon_reports_obstacles_before_a_workflow_runs() {
     let Some(pair) = Pair::start() else { return };
     gives_up_after(&pair.west, "10s");
     let heard = Arc::new(AtomicUsize::new(0));

@@ -25,9 +25,9 @@ fn out_of_our_sight(mut op: DatabaseOp) -> DatabaseOp {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_writer_that_its_standby_hears_is_not_promoted_past_unasked() {
+async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approval() {
     let Some(pair) = Pair::start() else { return };
-    // An idle writer sends nothing by itself, and is asked for a sign of life every second.
+    // An idle writer sends nothing unprompted, so the standby requests a keepalive every second.
     gives_up_after(&pair.west, "2s");
     let first = call(PROMOTE, out_of_our_sight(unasked(pair.writer("west"), &pair.east)));
     let question = asks(perform(first.clone()).await, "west is still connected to the old writer");
@@ -44,7 +44,7 @@ async fn a_writer_that_its_standby_hears_is_not_promoted_past_unasked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_promoted_before_its_standbys_have_given_up_on_a_silent_writer() {
+async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer() {
     let Some(pair) = Pair::start() else { return };
     gives_up_after(&pair.west, "12s");
     let op = unasked(pair.writer("west"), &pair.east);
@@ -75,7 +75,7 @@ async fn nobody_is_promoted_before_its_standbys_have_given_up_on_a_silent_writer
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_never_gives_up_is_asked_about() {
+async fn a_standby_that_never_times_out_needs_approval() {
     let Some(pair) = Pair::start() else { return };
     gives_up_after(&pair.west, "0");
     let op = unasked(pair.writer("west"), &pair.east);
@@ -86,7 +86,7 @@ async fn a_standby_that_never_gives_up_is_asked_about() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_follows_another_one_hears_nothing_of_the_writer() {
+async fn a_cascading_standby_does_not_prove_that_the_writer_is_alive() {
     let Some(mut pair) = Pair::start() else { return };
     // `third` receives its log from `west`, and continues to.
     let third = pair.west.standby("third");
@@ -98,7 +98,7 @@ async fn a_standby_that_follows_another_one_hears_nothing_of_the_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_may_be_lost_is_bounded_and_told() {
+async fn the_possible_data_loss_is_bounded_and_reported() {
     let Some(mut pair) = Pair::start() else { return };
     let log = log_of(&pair.east);
     pair.west.sql("ALTER SYSTEM SET primary_conninfo = ''");
@@ -156,7 +156,7 @@ async fn what_may_be_lost_is_bounded_and_told() {
 /// The whole path of the writer's log position: measured by checks, kept over a restart, frozen into the
 /// plan, shown in the question.
 #[tokio::test(flavor = "multi_thread")]
-async fn how_far_the_writer_was_survives_a_restart_of_the_daemon() {
+async fn the_writers_log_position_survives_a_restart_of_the_daemon() {
     let Some(mut pair) = Pair::start() else { return };
     let mut daemon = Daemon::prepare("far-behind");
     let SecretRef::File(password) = pair.east.password("points", "points") else { panic!() };
@@ -221,7 +221,7 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
         "{said}"
     );
     assert!(in_recovery(&pair.west));
-    // After an approval the workflow goes on, and its report names the loss.
+    // After an approval the workflow continues, and its report names the loss.
     let approved = daemon.cli(&["workflow", "approve", "move", "promote", "--reason", "it is gone"]);
     assert!(approved.succeeded(), "{approved}");
     until("the promotion", Duration::from_secs(60), || !in_recovery(&pair.west));
@@ -231,7 +231,7 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
 }
 
 #[test]
-fn checks_that_are_too_rare_to_bound_the_loss_are_warned_of() {
+fn checks_too_infrequent_to_bound_the_loss_cause_a_warning() {
     let daemon = Daemon::prepare("rare-checks");
     for (interval, warns) in [("5s", false), ("30s", true)] {
         let configuration = format!(

@@ -96,13 +96,13 @@ async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
     assert_eq!(w1.sql("SELECT application_name, sync_state FROM pg_stat_replication"), "w2|sync");
     applied(observe(PROMOTE, promote).await, "west was promoted");
 
-    // A plan that names the other server of the region takes nothing from the writer.
+    // A plan that names the other server of the region is refused and leaves the writer unchanged.
     let other = op(&[("east", &e1), ("west", &w2), ("west", &w1)], Writer, "west");
     not_applied(apply(PROMOTE, other).await, Retry::Never, "was planned with another server");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_server_beside_the_new_writer_is_owed_a_fence_that_spares_its_region() {
+async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine() {
     let Some(mut east) = Postgres::primary("east") else { return };
     let (w1, mut w2) = (east.standby("w1"), east.standby("w2"));
     east.wait_for(&w1);
@@ -183,7 +183,7 @@ async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_server_takes_over_once_the_candidate_is_lost_behind_the_fence() {
+async fn another_server_is_promoted_if_the_candidate_is_lost_after_the_fence() {
     let Some(east) = Postgres::primary("east") else { return };
     let (mut w1, w2) = (east.standby("w1"), east.standby("w2"));
     let nodes = [("east", &east), ("west", &w2), ("west", &w1)];
@@ -192,7 +192,8 @@ async fn another_server_takes_over_once_the_candidate_is_lost_behind_the_fence()
     let execution = ExecutionId("petstore-failover-0".to_owned());
     applied(perform(Call { execution, ..call(DEMOTE, demote) }).await, "east is fenced");
     w1.kill();
-    // Had it been seen to write, on a newer timeline, there would be nothing to ask.
+    // If the unreachable server had been seen writing on a newer timeline, the promotion would be refused without
+    // asking for approval.
     let log = log_of(&east);
     let writer_log = Some(Box::new(WriterLog::new(log.system, log.timeline + 1, log.last())));
     let refused = apply(PROMOTE, DatabaseOp { writer_log, ..promote.clone() }).await;
@@ -203,7 +204,7 @@ async fn another_server_takes_over_once_the_candidate_is_lost_behind_the_fence()
     assert_eq!([&east, &w2].map(logins), ["pointsman", "app pointsman web"]);
 }
 
-/// Patroni does the same when a server of the region that was left fails.
+/// Patroni also begins a new timeline when a server in the source region fails.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
     let Some(mut east) = Postgres::primary("east") else { return };
@@ -235,7 +236,7 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
     let later = |stage, op: &DatabaseOp| Call { execution: execution.clone(), ..call(stage, op.clone()) };
     not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "which east has not followed");
 
-    // An operator who has let applications in at east by hand decides by fencing the other one.
+    // An operator has manually restored the logins in east, and resolves the conflict by fencing west.
     east.sql("ALTER ROLE app LOGIN; ALTER ROLE web LOGIN");
     not_applied(perform(later(PROMOTE, &back)).await, Retry::Never, "which east has not followed");
     let fence_west = DatabaseOp { region: "west".to_owned(), ..demote };
@@ -249,7 +250,7 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_is_down_does_not_excuse_a_restored_writer() {
+async fn a_restored_writer_blocks_a_promotion_even_if_another_server_is_down() {
     let Some(mut east) = Postgres::primary("east") else { return };
     let (west, mut spare) = (east.standby("west"), east.standby("spare"));
     let nodes = [("east", &east), ("east", &spare), ("west", &west)];
@@ -266,7 +267,7 @@ async fn a_server_that_is_down_does_not_excuse_a_restored_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_role_is_not_taken_from_a_writer_that_nobody_follows() {
+async fn a_writer_that_no_standby_follows_is_not_replaced() {
     let Some(pair) = Pair::start() else { return };
     let Pair { east, west } = &pair;
     cut_off(west);
@@ -283,7 +284,7 @@ async fn the_role_is_not_taken_from_a_writer_that_nobody_follows() {
 }
 
 #[test]
-fn what_the_writer_wrote_during_an_execution_counts_as_lost() {
+fn writes_made_during_an_execution_count_as_lost() {
     let Some(mut east) = Postgres::primary("east") else { return };
     let w1 = east.standby("w1");
     let w2 = w1.standby("w2");

@@ -62,7 +62,7 @@ async fn pair_that_parts() -> Option<(Pair, Server)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_was_shut_out_in_vain_is_let_in_again() {
+async fn logins_are_restored_if_the_promotion_fails_after_the_fence() {
     let Some((pair, _link)) = pair_that_parts().await else { return };
     let writer = pair.east.writer("app");
     writer.until_acknowledged(WRITES).await;
@@ -83,7 +83,7 @@ async fn whoever_was_shut_out_in_vain_is_let_in_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_stays_shut_out_is_named_with_the_way_back() {
+async fn roles_that_stay_locked_out_are_reported_with_a_fix() {
     let Some((pair, _link)) = pair_that_parts().await else { return };
     // A member that does not answer could be the writer.
     let mut third = pair.west.target();
@@ -133,7 +133,7 @@ fn set(server: &Postgres, setting: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_is_not_done_before_a_commit_has_come_back() {
+async fn a_promotion_is_not_done_before_a_test_commit_succeeds() {
     let Some(mut pair) = Pair::start() else { return };
     set(&pair.west, "synchronous_standby_names = 'nobody'");
     // While the old writer lives, it is not fenced for a promotion that would leave nobody able to write.
@@ -201,7 +201,7 @@ async fn a_promotion_is_not_done_before_a_commit_has_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_that_dawdles_holds_up_no_fence() {
+async fn a_slow_login_does_not_delay_the_fence() {
     let Some(pair) = Pair::start() else { return };
     // A client delays its password: PostgreSQL waits for a minute, and only a superuser may end the connection.
     let mut slow = TcpStream::connect(("127.0.0.1", pair.east.port)).await.unwrap();
@@ -215,7 +215,7 @@ async fn a_login_that_dawdles_holds_up_no_fence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_shut_out_is_named_also_while_the_new_one_is_away() {
+async fn locked_out_roles_are_reported_while_the_new_writer_is_unreachable() {
     let Some(mut pair) = Pair::start() else { return };
     applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
     pair.west.kill();
@@ -229,7 +229,7 @@ async fn who_is_shut_out_is_named_also_while_the_new_one_is_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_a_third_member_that_answers_they_are_let_in_again_too() {
+async fn logins_are_also_restored_if_a_third_member_responds() {
     let Some(pair) = Pair::start() else { return };
     let third = pair.east.standby("third");
     pair.east.wait_for(&third);

@@ -1,9 +1,9 @@
-//! Runs delegation checkers on a zone that is served here: zonemaster, which registries run before they
-//! delegate, and dnsviz, which operators use when a zone does not validate.
+//! Runs delegation checkers on a zone that is served here: zonemaster, which registries run before they delegate, and
+//! dnsviz, which operators use when a zone does not validate.
 //!
-//! Two network namespaces hold a small internet: BIND serves a root and a parent, signed with its own tools,
-//! and the daemon serves the delegated zone, with two names and four addresses. Neither checker may find a
-//! fault, and both must find a wrong DS, which shows that they do look.
+//! Two network namespaces hold a small internet: BIND serves a root and a parent, signed with its own tools, and the
+//! daemon serves the delegated zone, with two names and four addresses. Neither checker may find a fault, and both must
+//! find a wrong DS, which shows that the checks are effective.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
 use std::path::{Path, PathBuf};
@@ -165,7 +165,7 @@ services:
 store: {embedded: {path: state}}
 ";
 
-/// Types that dnsviz queries at every name, beside DS and DNSKEY.
+/// Types that dnsviz queries at every name, in addition to DS and DNSKEY.
 const TYPES: &str = "A,AAAA,NS,SOA,MX,TXT,SRV,HTTPS";
 
 /// How the delegated zone is signed.
@@ -327,14 +327,14 @@ fn count(value: &Value, status: &str) -> usize {
 }
 
 #[test]
-fn checkers_of_delegations_find_nothing() {
+fn delegation_checkers_find_no_fault() {
     let Some(internet) = Internet::start("delegated", &ONE_KEY, str::to_owned) else { return };
     find_nothing(&internet);
 }
 
 /// The same for a zone with separate key-signing and zone-signing keys, and with the other algorithm.
 #[test]
-fn checkers_of_delegations_find_nothing_in_a_pair_of_keys() {
+fn delegation_checkers_find_no_fault_with_split_keys() {
     let Some(internet) = Internet::start("paired", &PAIR, str::to_owned) else { return };
     find_nothing(&internet);
     let dnskeys = internet.daemon.cli(&["keys", "status", ZONE]).out;
@@ -369,7 +369,7 @@ fn find_nothing(internet: &Internet) {
 
 /// The same setup with one wrong digit in the DS.
 #[test]
-fn checkers_of_delegations_find_a_wrong_ds() {
+fn delegation_checkers_find_a_wrong_ds() {
     let wrong = |ds: &str| {
         let mut ds = ds.trim_end().to_owned();
         let last = if ds.pop() == Some('0') { '1' } else { '0' };

@@ -145,7 +145,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
     assert!(generations.is_sorted(), "{generations:?}");
     generations.dedup();
     assert!(generations.len() >= 5, "{generations:?}");
-    // What the demo says about itself is true.
+    // The demo's claims match the actual state.
     assert_eq!(text.contains("simulated  in each region a web server, and the client"), real, "{text}");
     assert_eq!(text.contains("writes that were taken, eu-west has"), real, "{text}");
     let raw = std::fs::read_to_string(&demo.log).unwrap();
@@ -154,7 +154,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
 }
 
 #[test]
-fn two_demos_at_once_tell_their_stories() {
+fn two_concurrent_demos_show_the_whole_failover() {
     let _alone = alone();
     let scratch = Scratch::new("demo");
     let mut demos = ["one", "two"].map(|name| Demo::start(&scratch, name, &[]));
@@ -165,7 +165,7 @@ fn two_demos_at_once_tell_their_stories() {
 }
 
 #[test]
-fn two_demos_at_once_tell_their_stories_with_real_programs() {
+fn two_concurrent_demos_show_the_whole_failover_with_real_programs() {
     if !tools() {
         return;
     }
@@ -192,12 +192,12 @@ fn interrupted(arguments: &[&str], after: &str) {
 }
 
 #[test]
-fn interrupted_it_leaves_nothing() {
+fn an_interrupted_demo_cleans_up() {
     interrupted(&[], KILLED);
 }
 
 #[test]
-fn interrupted_with_real_programs_it_leaves_nothing() {
+fn an_interrupted_demo_with_real_programs_cleans_up() {
     if tools() {
         // During the start, and in the middle of the failover.
         interrupted(&["--real"], "(removed at the end");
@@ -206,7 +206,7 @@ fn interrupted_with_real_programs_it_leaves_nothing() {
 }
 
 #[test]
-fn killed_with_real_programs_it_leaves_nothing() {
+fn a_killed_demo_with_real_programs_leaves_nothing_behind() {
     if !tools() {
         return;
     }
@@ -223,7 +223,7 @@ fn killed_with_real_programs_it_leaves_nothing() {
 }
 
 #[test]
-fn its_files_stay_if_they_are_wanted() {
+fn files_are_kept_on_request() {
     let _alone = alone();
     let scratch = Scratch::new("demo-kept");
     let mut demo = Demo::start(&scratch, "demo", &["--keep"]);
@@ -235,7 +235,7 @@ fn its_files_stay_if_they_are_wanted() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn missing_programs_are_named() {
     let output = Command::new(env!("CARGO_BIN_EXE_pointsman"))
         .args(["demo", "--real"])
         .env("PATH", "/nonexistent")

@@ -10,7 +10,7 @@ use crate::common::{Program, find, until};
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[test]
-fn one_answer_in_so_many_is_copied_and_a_receiver_may_come_and_go() {
+fn answers_are_sampled_and_the_receiver_may_reconnect() {
     let Some(capture) = find("fstrm_capture", "fstrm-bin", &[]) else { return };
     let Some(read) = find("dnstap-read", "bind9-dnsutils", &[]) else { return };
     let mut daemon = Daemon::prepare("dnstap");

@@ -199,7 +199,7 @@ fn probes() -> Vec<Probe> {
 }
 
 #[test]
-fn takes_every_probe_of_rfc_8906() {
+fn passes_every_probe_of_rfc_8906() {
     let daemon = serve("rfc8906", "{}");
     for probe in probes() {
         let query = probe.octets();
@@ -221,7 +221,7 @@ fn takes_every_probe_of_rfc_8906() {
 
 /// The RFC's own tests, made with dig as the RFC shows them.
 #[test]
-fn dig_finds_nothing_to_complain_of() {
+fn passes_the_dig_tests_of_rfc_8906() {
     if !has_dig() {
         return;
     }
@@ -275,7 +275,7 @@ fn dig_finds_nothing_to_complain_of() {
 // ── options and their answers ──
 
 #[test]
-fn a_subnet_goes_back_with_the_scope_of_everybody_unless_it_is_malformed() {
+fn a_client_subnet_is_echoed_with_scope_zero_unless_malformed() {
     let daemon = serve("subnet", "{}");
     for network in [&[0, 1, 24, 0, 192, 0, 2][..], &[0, 2, 56, 0, 0x20, 1, 0xd, 0xb8, 0, 0, 1], &[0, 1, 0, 0]]
     {
@@ -311,7 +311,7 @@ fn a_subnet_goes_back_with_the_scope_of_everybody_unless_it_is_malformed() {
 }
 
 #[test]
-fn who_answers_is_told_as_configured_and_no_more() {
+fn server_identity_is_revealed_only_as_configured() {
     let quiet = serve("quiet", "{}");
     let chaos = |name: &str, rtype: RecordType| {
         let mut query = ask(7, &Name::parse(name).unwrap(), rtype, Some(1232));
@@ -356,7 +356,7 @@ fn who_answers_is_told_as_configured_and_no_more() {
 }
 
 #[test]
-fn how_long_a_connection_may_be_idle_is_told_where_there_is_one() {
+fn the_idle_timeout_is_reported_only_over_tcp() {
     let daemon = serve("keepalive", "{tcp_idle: 25s}");
     let query = apex_query(&[(KEEPALIVE, b"")]);
     assert_eq!(option(&over_tcp(daemon.dns(), &query), KEEPALIVE).unwrap(), 250u16.to_be_bytes());
@@ -367,7 +367,7 @@ fn how_long_a_connection_may_be_idle_is_told_where_there_is_one() {
 }
 
 #[test]
-fn a_refusal_says_why_to_those_who_understand() {
+fn a_refusal_has_an_extended_error_for_edns_clients() {
     let daemon = serve("explain", "{}");
     let code = |message: &Message| option(message, EXPLANATION).map(|data| data[1]);
     let elsewhere = Name::parse("elsewhere").unwrap();
@@ -379,7 +379,7 @@ fn a_refusal_says_why_to_those_who_understand() {
 }
 
 #[test]
-fn an_answer_that_is_not_as_usual_says_so() {
+fn an_exceptional_answer_has_an_extended_error() {
     let mut daemon = Daemon::prepare("note");
     let service = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, code) = (service.local_addr().unwrap(), daemon.directory().join("code"));
@@ -410,7 +410,7 @@ fn an_answer_that_is_not_as_usual_says_so() {
         common::until(words, PATIENCE, || told() == expected);
     };
     common::until("the region to be healthy", PATIENCE, || told().is_none());
-    // This exit code means neither that the target is well nor that it has failed.
+    // This exit code means neither that the target is healthy nor that it has failed.
     daemon.write("code", "3");
     expect(3, "a region cannot be measured");
     daemon.write("code", "0");
@@ -484,7 +484,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
 }
 
 #[test]
-fn who_must_show_a_cookie_gets_an_answer_all_the_same() {
+fn clients_are_still_answered_when_cookies_are_required() {
     let daemon = serve("require", "{cookies: {handling: require}}");
     // A client without cookies is sent to TCP.
     let query = apex_query(&[]);
@@ -516,7 +516,7 @@ fn who_must_show_a_cookie_gets_an_answer_all_the_same() {
 }
 
 #[test]
-fn a_random_secret_stays_over_a_reload() {
+fn a_random_secret_survives_a_reload() {
     let daemon = serve("random", "{cookies: {handling: require}}");
     let given = option(&over_udp(daemon.dns(), &apex_query(&[(COOKIE, OWN)])), COOKIE).unwrap();
     reconfigure(&daemon, "{nsid: other, cookies: {handling: require}}");
@@ -548,7 +548,7 @@ fn flood(server: SocketAddr, query: &[u8], count: usize) -> (usize, usize) {
 }
 
 #[test]
-fn a_flood_is_limited_and_whoever_is_there_is_answered() {
+fn a_flood_is_rate_limited_and_verified_clients_are_answered() {
     let daemon = serve(
         "flood",
         // One client's queries all reach the same thread, and still get the whole rate.
@@ -602,7 +602,7 @@ fn metric_like(daemon: &Daemon, word: &str) -> Option<f64> {
 }
 
 #[test]
-fn mistakes_are_shown_with_their_places() {
+fn errors_are_shown_with_their_locations() {
     let daemon = Daemon::prepare("mistakes");
     configure(
         &daemon,
@@ -744,7 +744,7 @@ fn no_answer_over_udp_is_longer_than_its_bound() {
 
 /// Answers for existing names, for missing names and errors all count towards the network's total rate.
 #[test]
-fn who_asks_for_everything_gets_no_more_than_the_rate_for_all() {
+fn varied_queries_share_the_total_rate_limit() {
     for (all, expected) in [("", 100), (", all_per_second: 25", 25)] {
         let limit = format!("rate_limit: {{responses_per_second: 10, slip: 0{all}}}");
         let mut engine = Engine::new("offer", &limit);
@@ -765,7 +765,7 @@ fn who_asks_for_everything_gets_no_more_than_the_rate_for_all() {
 /// Over stream transports the server reports how long a connection may be idle, but not over others (RFC 7828
 /// §3.2, RFC 9250 §5.5.2).
 #[test]
-fn every_stream_is_told_how_long_it_may_be_idle() {
+fn the_idle_timeout_is_reported_on_every_stream_transport() {
     let mut engine = Engine::new("offer", "");
     let host = ask(1, &Name::parse("host.example.com").unwrap(), RecordType::A, Some(1232));
     let query = zoo::with_options(host, &[(KEEPALIVE, b"")]);
@@ -811,7 +811,7 @@ fn errors_of_all_kinds_count_together() {
 
 /// A query with every option, truncated at every byte and with every bit flipped.
 #[test]
-fn whatever_is_malformed_costs_a_short_answer_at_most() {
+fn malformed_queries_get_at_most_a_short_reply() {
     let known = zoo::cookie([192, 0, 2, 200].into(), NOW);
     let subnet = [0, 1, 24, 0, 192, 0, 2];
     let options =

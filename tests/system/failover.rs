@@ -462,7 +462,7 @@ async fn quorum_is_lost(how: How) {
     until("storefront to be back in eu-west", PATIENCE, || {
         client.newest(STOREFRONT).is_some_and(|answer| region(STOREFRONT, &answer) == Some(EuWest))
     });
-    // Time for anything else that might wrongly move back by itself.
+    // Time for anything else that might wrongly move back automatically.
     sleep(storefront.ttl + SLACK).await;
     let seen = client.stop();
     database.moved_once(writers).await;
@@ -479,7 +479,7 @@ async fn quorum_is_lost(how: How) {
     assert_eq!(outline(&show(&world.daemon)), outline(&view));
 }
 
-/// The report begins with the first failure, and says what it cost.
+/// The report begins with the first failure, and states its impact.
 fn the_report_tells_it_all(daemon: &Daemon) {
     let said = daemon.cli(&["workflow", "report"]);
     for words in [
@@ -577,7 +577,7 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
 // ── 2: the daemon is killed in the middle ──
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_daemon_goes_on_where_it_was() {
+async fn a_killed_daemon_resumes_its_execution() {
     let Some(mut etcd) = Etcd::start(3) else { return };
     let Some(database) = Database::start() else { return };
     let mut world = World::new("killed").await;
@@ -725,7 +725,7 @@ async fn a_broken_configuration_changes_nothing() {
     let reloaded = || world.daemon.metric("pointsman_config_reload_success");
     assert_eq!(reloaded(), Some(1.0));
 
-    // One of the mistakes is in a line that would also have changed the answers.
+    // One of the errors is in a line that would also have changed the answers.
     let broken = good.replace("{a: [192.0.2.10]}", &format!("{{a: [{other}], b: [192.0.2.1]}}"));
     let line = broken.lines().position(|line| line.contains(other)).unwrap();
     let column = broken.lines().nth(line).unwrap().find("b: [").unwrap();
@@ -757,7 +757,7 @@ async fn a_broken_configuration_changes_nothing() {
     let wrong: Vec<_> = seen.iter().filter(|seen| region(seen.name, &seen.answer) != Some(EuWest)).collect();
     assert!(seen.len() > 10 && wrong.is_empty(), "{} of {}: {:?}", wrong.len(), seen.len(), wrong.first());
 
-    // A valid configuration is taken over, by signal and by command, and no query is lost.
+    // A valid configuration is applied, by signal and by command, and no query is lost.
     let client = Client::start(world.dns, &[STOREFRONT, PETSTORE]);
     world.daemon.write("pointsman.yaml", &good.replace("192.0.2.10", other));
     world.daemon.hang_up();

@@ -16,7 +16,7 @@ use pointsman_decide::view::GeoView;
 use pointsman_wire::{Message, Name, RecordType, ask};
 use serde_json::{Value, json};
 
-/// The daemon looks at the files every 100 ms; the rest is for slow machines.
+/// The daemon checks the files every 100 ms; the rest is for slow machines.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Most queries that the querier sends, which takes about a minute.
 const QUESTIONS_MAX: u32 = 30_000;
@@ -123,7 +123,7 @@ fn databases_are_replaced_while_the_daemon_serves() {
     let checked = daemon.cli(&["check"]);
     assert!(checked.code == Some(1) && checked.err.contains("or truncated"), "{checked}");
 
-    // The same for a list with a mistake in it.
+    // A list with an error is rejected in the same way.
     replace(&daemon, &asn);
     until("the ASN database to be taken over", PATIENCE, || kinds(&daemon)[0] == "GeoLite2-ASN");
     assert_eq!(geo(&daemon).trouble, None);
@@ -153,7 +153,7 @@ fn databases_are_replaced_while_the_daemon_serves() {
 }
 
 #[test]
-fn an_operator_asks_what_is_known_of_an_address() {
+fn the_geo_data_of_an_address_can_be_looked_up() {
     let daemon = prepare("geo-ask", "GeoLite2-City-Test");
     let said: Value = daemon.cli_json(&["geo", "81.2.69.142", "192.0.2.200", "2002:5102:458e::1"]);
     let [gb, lab, inside] = &said["addresses"].as_array().unwrap()[..] else { panic!("{said}") };
@@ -167,7 +167,7 @@ fn an_operator_asks_what_is_known_of_an_address() {
     assert!(said.succeeded() && said.out.contains("nothing"), "{said}");
     assert!(said.out.contains("GeoLite2-City"), "{said}");
 
-    // Every broken file is reported with its place.
+    // Every broken file is reported with the error's location.
     replace(&daemon, b"hello\n");
     daemon.write("networks.txt", "192.0.2.0/24\n");
     let said = daemon.cli(&["geo", "203.0.113.1"]);
@@ -194,7 +194,7 @@ fn dig(program: &Path, server: SocketAddr, client: &str) -> String {
 
 /// `check` reports rules that can never match, with a suggestion of what was meant.
 #[test]
-fn rules_for_nobody_are_told() {
+fn rules_that_never_match_are_reported() {
     let daemon = prepare("geo-words", "GeoLite2-City-Test");
     let layers =
         "{layers: {reach: [{tcp: {address: \"127.0.0.1:9\"}}]}, location: {latitude: 1, longitude: 2}}";
@@ -239,7 +239,7 @@ services:
 }
 
 #[test]
-fn clients_are_led_elsewhere_once_a_database_says_so() {
+fn answers_change_when_the_database_changes() {
     let Some(program) = find("dig", "bind9-dnsutils", &[]) else { return };
     let well = TcpListener::bind("127.0.0.1:0").unwrap();
     let check = format!(

@@ -1,5 +1,5 @@
-//! A writer with a guard, under a real systemd, while machines are cut off and processes die: it is stopped before another
-//! server takes over, and nobody is asked.
+//! A writer with a guard, under a real systemd, while machines are cut off and processes die: it is stopped before
+//! another server takes over, and no approval is needed.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
 use std::path::Path;
@@ -35,7 +35,7 @@ const EU: usize = 0;
 const US: usize = 1;
 const SITE: usize = 2;
 
-/// An application that writes whenever it can, and notes the time of each commit.
+/// An application that writes whenever it can, and records the time of each commit.
 fn application(net: &Net, server: &Postgres, notes: &Path) -> Program {
     let host = if server.host.address == net.address(EU) { EU } else { US };
     let script = "while :; do /usr/lib/postgresql/15/bin/psql -X -q \"$1\" -c \"INSERT INTO orders (note) VALUES ('x')\" 2>/dev/null \
@@ -50,7 +50,7 @@ fn commits(notes: &Path) -> Vec<u64> {
     std::fs::read_to_string(notes).unwrap_or_default().lines().filter_map(|line| line.parse().ok()).collect()
 }
 
-/// `server`: its command line; `arguments`: further ones of the guard.
+/// `server`: the server's command line; `arguments`: additional arguments of the guard.
 fn units(daemon: &Daemon, net: &Net, server: &str, arguments: &str) -> [(&'static str, String); 2] {
     let config = daemon.config().display().to_string();
     let site = format!("http://{}:8053", net.address(SITE));
@@ -98,8 +98,8 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         ["eu", "us"].iter().all(|at| daemon.health(at) == "healthy")
     });
 
-    // A guard that dies takes the server with it, and both come back; so does one that hangs. That takes longer
-    // than the trigger's hold-down.
+    // If the guard dies or hangs, the server is stopped too, and both restart. That takes longer than the trigger's
+    // hold-down.
     assert!(daemon.cli(&["automation", "off", "--expires", "10m", "--reason", "restarts"]).succeeded());
     for signal in ["KILL", "STOP"] {
         let server = systemd.ctl(&["show", "--property=MainPID", "--value", SERVER]).1;
@@ -112,7 +112,8 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     until("the writer to be healthy again", PATIENCE, || daemon.health("eu") == "healthy");
     assert!(daemon.cli(&["automation", "on", "--reason", "restarted"]).succeeded());
 
-    // etcd is lost as a whole: the writer goes on while the site confirms that it promotes nobody, far beyond the lease.
+    // All of etcd is down: the writer keeps running far beyond the lease, as long as the site confirms that it promotes
+    // no server.
     let server = systemd.ctl(&["show", "--property=MainPID", "--value", SERVER]).1;
     etcd.kill(0);
     std::thread::sleep(LEASE + LEASE / 4);
@@ -127,7 +128,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     });
     eu.wait_for(&us);
 
-    // The region is cut off, with an application that goes on writing there.
+    // The region is cut off, with an application that keeps writing there.
     let notes = Scratch::new("guard-notes");
     let [old, new] = ["eu", "us"].map(|region| notes.path().join(region));
     let applications = [application(&net, &eu, &old), application(&net, &us, &new)];
@@ -144,11 +145,11 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     let (last, first) = (commits(&old).into_iter().max().unwrap(), commits(&new).into_iter().min().unwrap());
     assert!(last < first, "two writers at once, for {} ms", (last - first) / 1_000_000);
     eprintln!("without a writer for {} ms", (first - last) / 1_000_000);
-    // Nobody is promoted before the lease has ended, however soon the old writer has been stopped.
+    // No server is promoted before the lease has ended, however soon the old writer has been stopped.
     let waited = Duration::from_nanos(first).saturating_sub(Duration::from_nanos(cut.as_nanosecond() as u64));
     assert!(waited > LEASE - LEASE / 4, "promoted {waited:?} after the cut");
 
-    // The region is back: its server does not start as a writer, and does as a standby.
+    // The region is back: its server may start as a standby, but not as a writer.
     net.heal_all();
     until("the guard to know", PATIENCE, || {
         systemd
@@ -167,7 +168,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         systemd.ctl(&["start", "--no-block", SERVER]);
         eu.try_sql("SELECT pg_is_in_recovery()").is_ok_and(|standby| standby == "t")
     });
-    // It needs no lease, and nothing complains of that.
+    // A standby needs no lease, and `workflow ready` does not report a missing one.
     let ready = daemon.cli(&["workflow", "ready"]);
     assert!(!ready.out.contains("has no lease"), "{ready}");
 }
@@ -203,7 +204,7 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     daemon.write("pointsman.yaml", &(std::fs::read_to_string(daemon.config()).unwrap() + agent));
     eu.shut_down();
     let units = units(&daemon, &net, &format!("{:?}", eu.command()), "");
-    // No site runs yet that could vouch for the store.
+    // No site is running yet that could confirm that the store is current.
     let allowed = net.host(SITE).run(|| daemon.cli(&["guard", "shop-db", "eu", "--forget"]));
     assert!(allowed.succeeded(), "{allowed}");
     let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
@@ -228,13 +229,13 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     until("the execution to end", PATIENCE, || daemon.executions()[0].state == State::Succeeded);
     assert!(daemon.executions()[0].stages[0].why.contains("its guard has stopped it"));
 
-    // Without a lease it runs for as long as it is read-only.
+    // Without a lease the server keeps running as long as it is read-only.
     eu.until_up();
     eu.sql("SET GLOBAL read_only = OFF");
     until("the guard to stop it again", Duration::from_secs(10), || !writes(eu));
 }
 
-/// The keys of a guard whose lease lasts for as long as the test wants.
+/// The test writes the guard's keys itself, so that it controls when the lease ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
     let Some((mut pair, etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
@@ -252,7 +253,7 @@ async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
     let short = Call { timeout: Duration::from_secs(9), ..call(PROMOTE, op.clone()) };
     not_applied(agents.perform(&short).await, Retry::After(Duration::from_secs(1)), "its lease ends within");
     assert!(in_recovery(&pair.west));
-    // A promotion may be waiting for the lease, so nobody but etcd ends it.
+    // A promotion may be waiting for the lease, so `forget` leaves the lease for etcd to expire.
     forget(&store, "petstore-db", "east").await.unwrap();
     install();
     assert_eq!(etcd.ctl(0, &["del", &lease]).1.trim(), "1");
@@ -266,7 +267,7 @@ pub(crate) fn store(etcd: &Etcd) -> EtcdStore {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_new_writers_guard_is_heard_first_and_one_that_was_stopped_in_order_is_barred() {
+async fn the_new_writers_guard_is_checked_first_and_a_cleanly_stopped_guard_is_barred() {
     let Some((mut pair, etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
     let store = store(&etcd);
     let key = |key: &str| format!("{}guards/petstore-db/{key}", store.prefix);

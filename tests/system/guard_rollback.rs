@@ -1,4 +1,5 @@
-//! Real guards under a real systemd while etcd goes backwards: the writer keeps running, and the replaced one never starts.
+//! Real guards under a real systemd while etcd goes backwards: the writer keeps running, and the replaced one never
+//! starts.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::sync::Arc;
@@ -115,7 +116,7 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
     let writer = show("MainPID", &server("us"));
 
     for event in ["deleted", "wiped", "restored"] {
-        // Without a site nobody rebuilds the bars or reports the rollback.
+        // Without a site nothing rebuilds the bars or reports the rollback.
         daemon.stop();
         match event {
             "deleted" => assert!(etcd.ctl(0, &["del", "--prefix", &prefix]).0),

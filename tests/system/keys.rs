@@ -50,7 +50,7 @@ fn ds_fields(text: &str) -> Vec<String> {
 
 /// Other programs can read our key files, and we can read theirs.
 #[test]
-fn key_files_fit_other_programs() {
+fn key_files_are_compatible_with_other_programs() {
     let Some(dsfromkey) = find("dnssec-dsfromkey", "bind9-utils", &["/usr/sbin"]) else { return };
     let Some(keygen) = find("dnssec-keygen", "bind9-utils", &["/usr/sbin"]) else { return };
     let Some(key2ds) = find("ldns-key2ds", "ldnsutils", &[]) else { return };
@@ -124,7 +124,7 @@ fn key_files_fit_other_programs() {
 }
 
 #[test]
-fn keys_that_others_may_read_are_refused() {
+fn keys_readable_by_other_users_are_refused() {
     let daemon = daemon("key-modes", "{}", "");
     assert!(daemon.cli(&["keys", "generate", ZONE]).succeeded());
     let directory = daemon.directory().join("state/keys").join(ZONE);
@@ -162,7 +162,7 @@ fn keys_that_others_may_read_are_refused() {
 }
 
 #[test]
-fn settings_that_cannot_be_are_told() {
+fn invalid_dnssec_settings_are_reported() {
     for (dnssec, words) in [
         ("{keys: csk, lifetime: {zsk: 90d}}", "has no zsk"),
         ("{lifetime: {ksk: 1h}}", "shorter than one rollover takes"),
@@ -360,7 +360,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     }
     assert_eq!(daemon.addresses("host.other.test"), ["192.0.2.2"]);
     is_dark(&daemon);
-    // Longer than the interval at which the daemon looks after keys.
+    // Longer than the interval at which the daemon runs key maintenance.
     std::thread::sleep(Duration::from_secs(6));
     assert!(!directory.exists(), "nothing is made in its place");
 
@@ -401,7 +401,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
 
 /// An operator who moves a zone to other servers takes its keys along.
 #[test]
-fn a_zone_leaves_with_its_keys() {
+fn a_zone_can_be_removed_together_with_its_keys() {
     let settings = format!("{{{QUICK}, parent: {{servers: []}}}}");
     let mut daemon = daemon("key-leaves", &settings, "");
     daemon.start();
@@ -423,16 +423,17 @@ fn a_zone_leaves_with_its_keys() {
 
 /// A configuration that is refused leaves no new keys behind.
 #[test]
-fn keys_are_made_only_when_all_secrets_are_there() {
+fn keys_are_created_only_when_all_secrets_are_readable() {
     let daemon = daemon("key-refused", "{}", "keys: {t.example: {secret: {file: nowhere}}}\n");
     let said = daemon.cli(&["serve"]);
     assert!(said.code == Some(1) && said.err.contains("nowhere"), "{said}");
     assert!(!daemon.directory().join("state/keys").exists());
 }
 
-/// Nor does one that cannot be taken over or started, so that the previous configuration loads again.
+/// A configuration that cannot be applied or started leaves no new keys either, so that the previous configuration
+/// loads again.
 #[test]
-fn keys_are_made_only_when_nothing_refuses_them() {
+fn keys_are_created_only_if_the_configuration_is_accepted() {
     let mut daemon = daemon("key-refused-late", "{}", "");
     let signed = std::fs::read_to_string(daemon.config()).unwrap();
     let unsigned = signed.replace(", dnssec: {}", "");
@@ -476,7 +477,7 @@ services:
 
 /// A full disk does not stop the daemon from answering.
 #[test]
-fn keys_that_cannot_be_written_sign_as_they_are() {
+fn existing_keys_keep_signing_when_key_files_cannot_be_written() {
     let mut daemon = daemon("key-stuck", "{}", "");
     daemon.start();
     until_states(&daemon, &["published"]);
@@ -498,10 +499,10 @@ fn keys_that_cannot_be_written_sign_as_they_are() {
     assert_eq!(signers(daemon.dns()), before);
 }
 
-/// Nothing depends on a key before the parent is told of it. If a zone goes unsigned at that time and
-/// returns, its wait starts again, because caches have stored unsigned answers meanwhile.
+/// Nothing depends on a key before it is announced to the parent. If a zone goes unsigned at that time and returns, its
+/// wait starts again, because caches have stored unsigned answers meanwhile.
 #[test]
-fn a_key_that_no_parent_was_told_of_binds_nobody() {
+fn a_zone_may_go_unsigned_before_its_key_is_announced_to_the_parent() {
     let mut daemon = daemon("key-young", "{parent: {servers: []}}", "");
     let signed = std::fs::read_to_string(daemon.config()).unwrap();
     daemon.start();
@@ -530,7 +531,7 @@ fn a_key_that_no_parent_was_told_of_binds_nobody() {
 
 /// The zone is signed with its current keys, as are the others, and not with those from the start.
 #[test]
-fn a_zone_taken_over_alone_brings_no_old_key_back() {
+fn reloading_one_zone_restores_no_old_key() {
     let settings = format!("{{keys: ksk_zsk, algorithm: ed25519, {QUICK}, parent: {{servers: []}}}}");
     let mut daemon = daemon("key-alone", &settings, "");
     let text = std::fs::read_to_string(daemon.config()).unwrap();
@@ -553,9 +554,9 @@ fn a_zone_taken_over_alone_brings_no_old_key_back() {
     }
 }
 
-/// A reload of one zone refuses the same mistakes as a reload of everything.
+/// A reload of one zone refuses the same errors as a reload of everything.
 #[test]
-fn a_zone_alone_is_looked_at_as_closely() {
+fn reloading_one_zone_validates_as_much_as_a_full_reload() {
     let mut daemon = daemon("key-alone-refused", &format!("{{{QUICK}, parent: {{servers: []}}}}"), "");
     let text = std::fs::read_to_string(daemon.config()).unwrap();
     let zones = "zones: [{name: other.test, file: other.zone}, ";
@@ -605,7 +606,7 @@ fn with_several_sites_keys_come_from_an_operator() {
     assert_eq!(state(&daemon), "published");
     assert!(daemon.cli(&["keys", "advance", ZONE]).succeeded());
     assert_eq!(state(&daemon), "ready");
-    // The daemon takes over the keys that an operator distributes.
+    // The daemon loads the keys that an operator distributes.
     let shown = || daemon.status().signed_zones.first().map(|zone| zone.keys[0].state);
     until("the daemon to follow the files", PATIENCE, || shown() == Some(KeyState::Ready));
     let said = daemon.cli(&["keys", "ds-seen", ZONE, "1"]);
@@ -675,7 +676,7 @@ fn a_key_is_rolled_while_everything_validates() {
     until("the difference to be told", PATIENCE, || says(&daemon, "differs") == Some(1.0));
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY).len(), 1);
     assert!(!daemon.event("dnssec.parent_differs").is_null());
-    // The zone goes unsigned: it tells the parent, and notices when the DS is gone.
+    // The zone goes unsigned: the daemon signals this to the parent, and notices when the DS is gone.
     parent.delegate(&new.out);
     assert!(daemon.cli(&["keys", "unsign", ZONE]).succeeded());
     until("the parent to be asked", PATIENCE, || answered(daemon.dns(), RecordType::CDS) == [vec![0; 5]]);

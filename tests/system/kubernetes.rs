@@ -1,5 +1,5 @@
-//! Capacity in a region's Kubernetes cluster: against a real API with its controllers (long), and against one that says
-//! what a real one says only in rare moments.
+//! Capacity in a region's Kubernetes cluster: against a real API server with its controllers (long tests), and against
+//! a mock that gives responses that are rare in a real cluster.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::path::Path;
@@ -78,7 +78,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     }
     let admin = kubernetes.admin();
 
-    // Nothing runs the pods yet: what is missing is said, and the next attempt goes on waiting.
+    // Nothing runs the pods yet: the outcome reports what is missing, and the next attempt continues to wait.
     assert_eq!(ready(&op(&admin, 100, &[])), "");
     assert_eq!(kubernetes.pods("deployments/web"), 2, "looking changes nothing");
     let outcome = perform(op(&admin, 100, &[]), Act::Apply, 7);
@@ -98,7 +98,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     });
     is_applied(&perform(op(&admin, 100, &[]), Act::Apply, 60), "deployment/web has 6 pods");
     is_applied(&perform(op(&admin, 100, &[]), Act::Observe, 10), "(as before)");
-    // The autoscaler, which looks every second, has not undone it.
+    // The autoscaler, which runs every second, has not reverted the change.
     std::thread::sleep(Duration::from_secs(5));
     assert_eq!(kubernetes.pods("deployments/web"), 6);
 
@@ -107,7 +107,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     is_applied(&perform(op(&admin, 100, &named), Act::Apply, 60), "statefulset/cart has 3 pods");
     let scaler = kubernetes.get("/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers/web");
     assert_eq!((&scaler["spec"]["minReplicas"], &scaler["spec"]["maxReplicas"]), (&json!(8), &json!(8)));
-    // A call that comes late takes nothing away.
+    // A late call does not scale anything down.
     is_applied(&perform(op(&admin, 10, &named), Act::Apply, 30), "(as before)");
     assert_eq!((kubernetes.pods("deployments/web"), kubernetes.pods("statefulsets/cart")), (8, 3));
     assert_eq!(
@@ -218,7 +218,7 @@ fn answers_follow_load_balancers() {
         &json!({"metadata": {"name": "web"},
         "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}}),
     );
-    // Gateways are an extension; this is as much of it as counts here.
+    // Gateways are an extension; define only the part that this test needs.
     let free = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     kubernetes.ask("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &json!({
         "metadata": {"name": "gateways.gateway.networking.k8s.io",
@@ -271,7 +271,7 @@ fn answers_follow_load_balancers() {
     assert!(daemon.cli(&["status"]).out.contains("ingress shop/web in eu"), "{}", daemon.cli(&["status"]));
     kubernetes.expose(&format!("{ingresses}/web"), &balancer("192.0.2.9"));
     follows(&daemon, "ingress", "192.0.2.9");
-    // Neither an empty status nor an API that is gone takes an address away.
+    // Neither an empty status nor an unreachable API server removes an address.
     kubernetes.expose(&format!("{ingresses}/web"), &json!({"loadBalancer": null}));
     std::thread::sleep(Duration::from_secs(25));
     assert_eq!(daemon.addresses("ingress.gtm.example.com"), ["192.0.2.9"]);
@@ -282,10 +282,10 @@ fn answers_follow_load_balancers() {
     daemon.stop();
 }
 
-/// external-dns keeps a zone like the services of a cluster, by dynamic updates and transfers.
+/// external-dns keeps a zone in sync with the services of a cluster, by dynamic updates and transfers.
 #[test]
 #[ignore = "long: part of `make test-long`"]
-fn external_dns_keeps_a_zone_like_the_cluster() {
+fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
     let Some(program) = find_foreign("external-dns", "external-dns") else { return };
     let Some(kubernetes) = Kubernetes::start() else { return };
     let mut daemon = Daemon::prepare("external-dns");
@@ -338,10 +338,10 @@ fn external_dns_keeps_a_zone_like_the_cluster() {
     assert_eq!(daemon.addresses("old.a.test"), ["192.0.2.1"], "what it has not stays");
 }
 
-/// An autoscaler and a deployment that somebody else changes at the same time, beside autoscalers with nothing to
-/// scale, behind an API that fails once while the pods start.
+/// Another client changes an autoscaler and a deployment concurrently. Other autoscalers have nothing to scale, and the
+/// API fails once while the pods start.
 #[test]
-fn a_change_in_between_is_not_undone() {
+fn a_concurrent_change_is_not_reverted() {
     let state = Arc::new(Mutex::new((json!({"minReplicas": 2, "maxReplicas": 4}), 2u64, 0u64)));
     let answer = {
         let (state, has_failed) = (Arc::clone(&state), Arc::new(AtomicBool::new(false)));
@@ -355,7 +355,7 @@ fn a_change_in_between_is_not_undone() {
                 if method == Method::PATCH {
                     let change: Value = serde_json::from_slice(&body).unwrap();
                     if *version == 0 {
-                        // Another hand has raised the pods since they were read.
+                        // Another client has raised the number of pods since the agent read it.
                         (*version, *pods) = (1, 5);
                     }
                     if change["metadata"]["resourceVersion"].as_str() != Some(&version.to_string()) {

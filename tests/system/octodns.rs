@@ -1,4 +1,4 @@
-//! octoDNS brings a zone to what its files say, by a transfer and dynamic updates.
+//! octoDNS synchronises a zone with its files, by a transfer and dynamic updates.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::process::Command;
@@ -17,7 +17,7 @@ mail: [{type: MX, ttl: 300, value: {exchange: www.a.test., preference: 10}}, {ty
 
 #[test]
 #[ignore = "long: part of `make test-long`"]
-fn octodns_brings_a_zone_to_what_its_files_say() {
+fn octodns_synchronises_a_zone_with_its_files() {
     let programs = cache().join("octodns/bin");
     let missing = "octodns-bind (run tests/install-tools-long.sh)";
     let Some(sync) = find("octodns-sync", missing, &[programs.to_str().unwrap()]) else { return };

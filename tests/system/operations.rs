@@ -1,5 +1,5 @@
-//! Operation of the shipped binary: a full disk, restarts, sockets and ports, monitoring, the systemd units,
-//! and files with mistakes in them.
+//! Operation of the shipped binary: a full disk, restarts, sockets and ports, monitoring, the systemd units, and
+//! invalid files.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
 use std::collections::BTreeSet;
@@ -296,7 +296,7 @@ fn a_full_disk_pauses_workflows_and_nothing_else() {
 
 /// A process can keep writing to a deleted file, whose contents nobody can read later.
 #[test]
-fn a_state_directory_that_is_deleted_is_missed() {
+fn a_deleted_state_directory_is_reported() {
     let mut world = World::new("deleted");
     world.start();
     let daemon = &world.daemon;
@@ -312,7 +312,7 @@ fn a_state_directory_that_is_deleted_is_missed() {
 }
 
 #[test]
-fn a_stage_that_only_waits_ends_with_its_execution() {
+fn a_wait_stage_ends_when_its_execution_is_cancelled() {
     let mut world = World::new("waits");
     let text = "version: 1\nname: petstore-failover\nstages:\n  rest: {agent: wait, spec: {for: 1h}}\n";
     world.daemon.write("petstore-failover.yaml", text);
@@ -331,7 +331,7 @@ fn a_stage_that_only_waits_ends_with_its_execution() {
 
 /// In mode `observe` no socket is opened, but with `Type=notify` systemd still waits for the ready message.
 #[test]
-fn whoever_only_observes_tells_systemd_that_it_is_ready() {
+fn observe_mode_notifies_systemd_of_readiness() {
     let daemon = Daemon::prepare("observes");
     let text = "version: 1\nmode: observe\nsite: {name: fra1}\nlisten: {dns: [], control: control.sock}\nregions: {eu-west: {}}\n";
     daemon.write("pointsman.yaml", text);
@@ -351,7 +351,7 @@ fn whoever_only_observes_tells_systemd_that_it_is_ready() {
 /// Operators often try a restart first. It must not undo what a workflow or an operator has moved: the old
 /// writer is out of date.
 #[test]
-fn a_restart_on_a_disk_that_takes_nothing_forgets_nothing() {
+fn a_restart_on_an_unwritable_disk_keeps_all_state() {
     let mut world = World::new("restart");
     let disk = Disk::new(world.daemon.directory().join("disk"));
     if !disk.mounted {
@@ -368,7 +368,7 @@ fn a_restart_on_a_disk_that_takes_nothing_forgets_nothing() {
         }
         world.daemon.kill();
         if on_disk == "read-only" {
-            // Kernels do this by themselves when a disk returns errors (ext4: errors=remount-ro).
+            // Kernels do this automatically when a disk returns errors (ext4: errors=remount-ro).
             disk.remount("ro");
         }
         world.daemon.start();
@@ -391,7 +391,7 @@ fn a_restart_on_a_disk_that_takes_nothing_forgets_nothing() {
         until("the workflow to be told blocked", PATIENCE, || daemon.metric(blocked) == Some(1.0));
         let because = daemon.get("/v1/status")["automation"]["because"].to_string();
         let cure = "it is tried again every 10s";
-        // A store that could still be opened on a full disk continues by itself once there is room.
+        // A store that could still be opened on a full disk recovers automatically once there is room.
         let opened = on_disk == "full" && because.contains("the store fails: No space left");
         assert!(opened || (because.contains("cannot") && because.contains(cure)), "{because}");
         assert!(!because.contains("move it away"), "{because}");
@@ -445,7 +445,7 @@ fn stops_cleanly_and_in_time_also_while_an_agent_hangs() {
 }
 
 #[test]
-fn a_second_daemon_is_told_what_is_taken_and_by_whom() {
+fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
     let mut world = World::new("second");
     world.start();
     let daemon = &world.daemon;
@@ -492,7 +492,7 @@ fn a_second_daemon_is_told_what_is_taken_and_by_whom() {
 
 /// A shell's default limit is 1024 open files, and clients alone may need more.
 #[test]
-fn it_takes_all_the_descriptors_that_it_may_and_says_if_they_are_few() {
+fn raises_the_open_file_limit_and_warns_if_it_is_low() {
     let mut world = World::new("descriptors");
     let mut command = Command::new("sh");
     command.args(["-c", "set -e; ulimit -Sn 300; ulimit -Hn 900; exec \"$0\" \"$@\"", BINARY]);
@@ -568,7 +568,7 @@ fn serves_on_the_sockets_that_systemd_passes() {
     assert_eq!(Message::read(&message).unwrap().sections[0].len(), 1);
     world.daemon.stop();
 
-    // A socket unit with only one of the two kinds is a mistake.
+    // A socket unit with only one of the two kinds is an error.
     let mut command = Command::new(&activate);
     command.args(["--listen", &listen, BINARY]);
     world.daemon.launch(command);
@@ -579,7 +579,7 @@ fn serves_on_the_sockets_that_systemd_passes() {
 }
 
 #[test]
-fn only_the_control_socket_takes_orders() {
+fn only_the_control_socket_accepts_orders() {
     let mut world = World::new("orders");
     let http = SocketAddr::from(([127, 0, 0, 1], ports::free()));
     world.configure("state", &format!(", http: \"{http}\""));
@@ -602,7 +602,7 @@ fn only_the_control_socket_takes_orders() {
     for path in ["/v1/orders", "/v1/reload"] {
         assert_eq!(over_http("POST", path, order), 404, "{path}");
     }
-    // Who may fetch a zone is configured, and this listener does not know who asks.
+    // Zone transfers are restricted by the configuration, and this listener cannot identify its clients.
     assert_eq!(over_http("GET", "/v1/zone?name=gtm.example.com", ""), 404);
     assert_eq!(daemon.region("eu-west")["duty"], "active");
     let drained = daemon.cli(&["region", "drain", "eu-west", "--reason", "test", "--expires", "1h"]);
@@ -628,7 +628,7 @@ fn tool(program: &Path, arguments: &[&str], input: &str) -> Said {
 }
 
 #[test]
-fn prometheus_takes_the_metrics_and_the_alerts() {
+fn prometheus_accepts_the_metrics_and_the_alerts() {
     let Some(promtool) = find("promtool", "prometheus", &[]) else { return };
     for arguments in [
         ["check", "rules", "config/prometheus/alerts.yml"],
@@ -657,7 +657,7 @@ fn prometheus_takes_the_metrics_and_the_alerts() {
     let output = tool(&promtool, &["test", "rules", tests.to_str().unwrap()], "");
     assert!(output.succeeded(), "{output}");
     let mut world = World::new("prometheus");
-    // A cluster whose members do not run is judged all the same.
+    // A cluster whose members do not run is still evaluated.
     let voters: Vec<_> = (0..3).map(|_| format!("\"http://127.0.0.1:{}\"", ports::free())).collect();
     let config = std::fs::read_to_string(world.daemon.config()).unwrap();
     let cluster =
@@ -737,7 +737,7 @@ fn prometheus_takes_the_metrics_and_the_alerts() {
 }
 
 #[test]
-fn the_unit_is_sound_and_locked_down() {
+fn the_unit_is_valid_and_hardened() {
     let Some(analyze) = find("systemd-analyze", "systemd", &[]) else { return };
     let scratch = Scratch::new("unit");
     let units = ["pointsman.service", "pointsman.socket"].map(|name| {
@@ -759,10 +759,10 @@ fn the_unit_is_sound_and_locked_down() {
     assert!(judged.succeeded(), "{judged}");
 }
 
-// ── files with mistakes in them ──
+// ── invalid files ──
 
 #[test]
-fn the_committed_configuration_is_sound_and_says_what_it_guarantees() {
+fn the_committed_configuration_is_valid_and_check_prints_its_guarantees() {
     let output = pointsman(&repository().join("config/pointsman.yaml"), &["check"]);
     let said = output.to_string();
     assert!(output.succeeded(), "{said}");
@@ -800,7 +800,7 @@ struct Broken {
     file: &'static str,
     from: &'static str,
     to: &'static str,
-    /// Line and column of the mistake in the changed file.
+    /// Line and column of the error in the changed file.
     at: &'static str,
     says: &'static str,
     cure: &'static str,
@@ -991,7 +991,7 @@ fn break_it(scratch: &Scratch, broken: &Broken) {
 }
 
 #[test]
-fn every_mistake_is_shown_with_its_place_and_its_cure() {
+fn every_error_is_shown_with_its_location_and_a_fix() {
     for broken in &BROKEN {
         let scratch = Scratch::new("broken");
         let config = copy_of_the_set(&scratch);
@@ -1004,7 +1004,7 @@ fn every_mistake_is_shown_with_its_place_and_its_cure() {
             assert!(output.out.is_empty(), "{about}");
             let error = said.split("error: ").find(|error| error.contains(broken.says));
             let error = error.unwrap_or_else(|| panic!("not told `{}`: {about}", broken.says));
-            // The message shows the place, the line, and a mark below the mistake.
+            // The message shows the location, the line, and a marker below the error.
             let place = format!("--> {}:{}\n", scratch.path().join(broken.file).display(), broken.at);
             assert!(error.contains(&place), "not `{place}`: {about}");
             let line = broken.at.split(':').next().unwrap();
@@ -1017,7 +1017,7 @@ fn every_mistake_is_shown_with_its_place_and_its_cure() {
 
 /// A device or a pipe in place of a file could block a reload forever, or use up all memory.
 #[test]
-fn what_never_ends_is_not_read() {
+fn devices_and_endless_pipes_are_refused() {
     let scratch = Scratch::new("endless");
     let config = copy_of_the_set(&scratch);
     let pipe = scratch.path().join("pipe");
@@ -1040,9 +1040,9 @@ fn what_never_ends_is_not_read() {
     assert!(said.code == Some(3) && said.err.contains("it has more than 67108864 bytes"), "{said}");
 }
 
-/// The exit code tells scripts whether a file has mistakes or is missing.
+/// The exit code tells scripts whether a file is invalid or is missing.
 #[test]
-fn a_file_that_is_not_there_is_no_mistake_in_it() {
+fn a_missing_file_has_another_exit_code_than_an_invalid_one() {
     let scratch = Scratch::new("no-file");
     let none = scratch.path().join("nosuch.yaml");
     for command in
@@ -1054,9 +1054,9 @@ fn a_file_that_is_not_there_is_no_mistake_in_it() {
     }
 }
 
-/// The configuration's mistakes come first, because it defines the names that workflows may use.
+/// The configuration's errors come first, because it defines the names that workflows may use.
 #[test]
-fn all_mistakes_are_told_at_once() {
+fn all_errors_are_reported_at_once() {
     let in_config = ["`fra1`", "serve_al", "eu-wset", "sslmode", "no records"];
     let beside_it = ["petstroe", "raeder", "CNAMEE", "soon"];
     for words in [&in_config[..], &beside_it] {

@@ -131,7 +131,7 @@ stages:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_sent_to_a_region_that_is_not_fit() {
+async fn clients_are_not_sent_to_an_unfit_region() {
     let tell = "tell: {agent: notify, spec: {channel: pager, message: moving}}";
     let mut world =
         World::new("orders-unfit", "", "", &DIAL.replace("{dial:", &format!("{{{tell}, dial:")), "").await;
@@ -163,7 +163,7 @@ async fn nobody_is_sent_to_a_region_that_is_not_fit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_who_writes_is_sent_to_a_standby() {
+async fn writing_clients_are_not_sent_to_a_standby() {
     let Some((_fra, ams, clusters)) = databases() else { return };
     let mut world = World::new("orders-standby", &clusters, "shop-db", PROMOTE, "").await;
     world.start();
@@ -181,7 +181,7 @@ async fn nobody_who_writes_is_sent_to_a_standby() {
     assert!(said.out.contains("o'neill") && said.out.contains("(--even-if-standby: `shop-db`"), "{said}");
     assert!(daemon.cli(&["dial", "shop", "fra=100", "--reason", "back"]).succeeded());
 
-    // The way to do it is a workflow that promotes the region.
+    // The supported way is a workflow that promotes the region.
     let said = daemon.cli(&["workflow", "run", "failover", "--from", "fra", "--reason", "drill"]);
     assert!(said.succeeded(), "{said}");
     assert_eq!(world.wait_for_the_end().state, State::Succeeded);
@@ -197,7 +197,7 @@ const TRIGGERS: &str = ", when: [\
     {region: fra, turns: [no_quorum, unreachable], for: 1s}, {region: ams, turns: [no_quorum, unreachable], for: 1s}]";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_is_asked_before_anything_moves_back() {
+async fn a_failback_needs_approval() {
     let mut world = World::new("orders-cooldown", "", "", DIAL, TRIGGERS).await;
     let said = world.daemon.cli(&["check"]);
     assert!(said.out.contains("left less than 1h ago nothing moves back by itself"), "{said}");

@@ -11,7 +11,7 @@ use crate::common::{Program, Scratch, find, until};
 struct Debian(PathBuf);
 
 impl Debian {
-    /// Runs a command in it, which must succeed, and returns what it says.
+    /// Runs a command in it, which must succeed, and returns its output.
     fn run(&self, line: &str) -> String {
         let mut command = Command::new("chroot");
         command.arg(&self.0).args(["sh", "-c", line]).env_clear();
@@ -28,7 +28,7 @@ impl Debian {
 }
 
 impl Drop for Debian {
-    /// Before the directory is removed.
+    /// Runs before the directory is removed.
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("--lazy").arg(self.0.join("proc")).output();
     }
@@ -82,7 +82,7 @@ fn the_package_installs_upgrades_and_removes_cleanly() {
     }
     assert!(debian.run("getent group pointsman").contains("pointsman"), "whose members may give orders");
 
-    // It starts as it is, and tells so.
+    // The daemon starts with the packaged configuration, and answers `pointsman status`.
     let mut command = Command::new("chroot");
     command.arg(&debian.0).args(["/usr/bin/pointsman", "serve"]).env("STATE_DIRECTORY", "/var/lib/pointsman");
     debian.run("mkdir -p /run/pointsman /var/lib/pointsman; mount -t proc proc /proc");
@@ -98,7 +98,7 @@ fn the_package_installs_upgrades_and_removes_cleanly() {
     });
     drop(daemon);
 
-    // A configuration that was changed stays over an upgrade.
+    // A modified configuration survives an upgrade.
     debian.run("echo '# mine' >> /etc/pointsman/pointsman.yaml");
     debian.run("apt-get install -qy --reinstall ./pointsman.deb");
     assert!(debian.run("tail -1 /etc/pointsman/pointsman.yaml").contains("# mine"));

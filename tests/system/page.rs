@@ -58,7 +58,7 @@ fn browsers_get_a_page_and_scripts_the_list() {
     assert!(!page.contains("http://") && !page.contains("https://"), "nothing comes from elsewhere");
 }
 
-/// A browser shows the state, logs no error, and takes no text for HTML.
+/// A browser shows the state, logs no error, and interprets no text as HTML.
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_browser_shows_the_state() {
@@ -94,7 +94,7 @@ fn a_browser_shows_the_state() {
 
 /// Prometheus has a result for each expression of the dashboard.
 #[test]
-fn the_dashboard_shows_what_there_is() {
+fn every_dashboard_expression_has_a_result() {
     let Some(prometheus) = find("prometheus", "prometheus", &[]) else { return };
     if find("curl", "curl", &[]).is_none() {
         return;

@@ -1,4 +1,4 @@
-//! `update` stages against the primary servers of other makers: BIND, Knot and PowerDNS.
+//! `update` stages against third-party primary servers: BIND, Knot and PowerDNS.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use crate::transfer::world::{SECRET, WRONG, fetch, tool};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Its wildcard also answers for the fence, as long as there is none.
+/// The wildcard also matches the name of the fence record until that record exists.
 pub const ZONE: &str = "\
 $TTL 300
 @ IN SOA ns1 admin 1 3600 600 86400 60
@@ -28,7 +28,7 @@ www IN A 192.0.2.80
 * IN TXT \"v=spf1 -all\"
 ";
 
-/// The primary server of `a.test`, which takes updates by `transfer-key`.
+/// The primary server of `a.test`, which accepts updates signed with `transfer-key`.
 pub struct Primary {
     pub address: SocketAddr,
     _program: Program,

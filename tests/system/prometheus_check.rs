@@ -41,7 +41,7 @@ async fn run_as(port: u16, directory: &std::path::Path, identity: &str, more: &s
 /// Samples with timestamps of their own, as from agents and exporters that have stopped: Prometheus returns
 /// them for five more minutes, with the time of the query.
 #[tokio::test]
-async fn an_old_sample_is_none() {
+async fn an_old_sample_counts_as_missing() {
     let Some(prometheus) = find("prometheus", "prometheus", &[]) else { return };
     let scratch = Scratch::new("prometheus-old");
     let at = |name: &str| scratch.path().join(name);
@@ -131,7 +131,7 @@ async fn an_old_sample_is_none() {
 }
 
 #[tokio::test]
-async fn a_real_prometheus_is_asked_over_tls_with_a_password() {
+async fn a_real_prometheus_is_queried_over_tls_with_a_password() {
     let Some(prometheus) = find("prometheus", "prometheus", &[]) else { return };
     let scratch = Scratch::new("prometheus");
     let at = |name: &str| scratch.path().join(name);
@@ -178,7 +178,7 @@ async fn a_real_prometheus_is_asked_over_tls_with_a_password() {
     assert!(words(&any).contains("job=gone"), "{any:?}");
     let all = ask("query: up\nbelow: 1\nseries: all").await;
     assert!(matches!(all, Finding::Pass(_)), "{all:?}");
-    // Values that are no matter of quorum: load, lag, an error ratio.
+    // Values unrelated to quorum: load, lag, an error ratio.
     let rate =
         ask("query: 'sum(rate(prometheus_http_requests_total[1m])) > bool 1e9'\nabove: 0\nno_data: pass")
             .await;

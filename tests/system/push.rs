@@ -1,4 +1,4 @@
-//! Targets that send reports by themselves, with the shipped daemon.
+//! Targets that push their own health reports to the shipped daemon.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::io::{Read as _, Write as _};
@@ -93,7 +93,7 @@ fn pass() -> Value {
 }
 
 #[test]
-fn a_target_reports_itself_and_its_answers_follow() {
+fn answers_follow_pushed_reports() {
     let mut site = Site::start("push", "ttl: 2s");
     assert_eq!(site.daemon.health("west"), "unknown", "until the first report");
     site.report(&json!({"status": "pass", "reason": "drained", "facts": {"lag_seconds": 0.5}}));
@@ -145,7 +145,7 @@ fn a_target_reports_itself_and_its_answers_follow() {
 }
 
 #[test]
-fn only_what_shows_the_token_is_taken_in() {
+fn only_reports_with_the_token_are_accepted() {
     let site = Site::start("push-token", "ttl: 1s");
     let good = pass().to_string();
     let (status, words) = site.send("orders", "", &good);
@@ -183,11 +183,11 @@ fn only_what_shows_the_token_is_taken_in() {
 }
 
 #[test]
-fn silence_that_fails_withdraws_the_region() {
+fn missing_reports_withdraw_the_region_if_silence_is_fail() {
     let site = Site::start("push-silence", "ttl: 1s, silence: fail");
     site.report(&pass());
     site.until_west("healthy");
-    // The other region still answers, so the silence is not the site's own fault.
+    // The other region still answers, so the missing reports are not caused by the site's own network.
     site.until_west("unreachable");
     assert!(site.why().contains("no report for "), "{}", site.why());
     assert_eq!(site.daemon.addresses("shop.gtm.example.com"), ["192.0.2.2"]);
@@ -196,7 +196,7 @@ fn silence_that_fails_withdraws_the_region() {
 }
 
 #[test]
-fn a_clock_that_was_ahead_takes_nobody_out() {
+fn a_sequence_number_that_was_too_high_does_not_fail_the_region() {
     let site = Site::start("push-clock", "ttl: 2s, silence: fail");
     site.report(&json!({"status": "pass", "sequence": 3_600_000}));
     site.until_west("healthy");
@@ -215,7 +215,7 @@ fn a_clock_that_was_ahead_takes_nobody_out() {
 }
 
 #[test]
-fn who_could_not_report_while_we_stood_still_is_not_silent() {
+fn reports_missed_while_the_daemon_was_frozen_do_not_fail_the_region() {
     let site = Site::start("push-frozen", "ttl: 2s, silence: fail");
     site.report(&pass());
     site.until_west("healthy");

@@ -188,7 +188,7 @@ async fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_for_good() {
+async fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
     let Some(mut world) = World::start("lost-state").await else { return };
     let state = world.daemon.directory().join("state");
     // At the very first start there is no earlier state to adopt.

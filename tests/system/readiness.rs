@@ -1,4 +1,4 @@
-//! When the daemon tests whether workflows could be carried out.
+//! When the daemon runs its readiness tests of workflows.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::net::SocketAddr;

@@ -86,7 +86,7 @@ fn is_whole(daemon: &Daemon) {
 }
 
 #[test]
-fn a_state_directory_opens_whole() {
+fn a_released_state_directory_loads_completely() {
     for which in ["state", "state-killed"] {
         let mut daemon = on_the_state("released-state", which);
         let Some(command) = at_that_time(&tested()) else { return };
@@ -309,8 +309,8 @@ impl Drop for Replaceable {
     }
 }
 
-/// Upgrades to a program that opens the store and answers, but dies before it reports that it serves: the old
-/// process must go on as before.
+/// Upgrades to a program that opens the store and answers, but dies before it reports that it serves: the old process
+/// must continue as before.
 fn goes_on_after_a_failed_upgrade(name: &str, old: &Path) {
     let Some(mut it) = Replaceable::start(name, old) else { return };
     let daemon = &mut it.daemon;
@@ -325,7 +325,7 @@ fn goes_on_after_a_failed_upgrade(name: &str, old: &Path) {
     assert!(said.code == Some(1) && said.err.contains("ended before it was serving"), "{said}");
     is_whole(daemon);
     assert!(daemon.status().automation.enabled, "{:?}", daemon.status().automation);
-    // The old process still takes orders and writes them.
+    // The old process still accepts orders and writes them.
     let said = daemon.cli(&["region", "release", "us", "--reason", "looked at it"]);
     assert!(said.succeeded(), "{said}");
 
@@ -346,7 +346,7 @@ fn a_successor_that_fails_with_the_store_open_leaves_it_as_it_was() {
 /// The same with the released program itself, which then hands over to a successor that does serve.
 #[test]
 #[ignore = "long: make test-long builds the released version"]
-fn the_released_version_goes_on_or_gives_way() {
+fn the_released_version_survives_a_failed_upgrade_and_completes_the_next() {
     let Some(released) = find_foreign("pointsman-90f9a3a", "the released version") else { return };
     goes_on_after_a_failed_upgrade("released-program", &released);
     let Some(mut it) = Replaceable::start("released-upgrade", &released) else { return };

@@ -83,7 +83,7 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
             assert!(passed && said.lines().count() == 9, "{address}:\n{said}");
         }
     }
-    // Nobody is there.
+    // No agent listens at this address.
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let place = other.local_addr().unwrap();
     drop(other);
@@ -92,7 +92,7 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
 }
 
 #[test]
-fn an_agent_that_forgets_when_it_is_killed_fails_the_test() {
+fn an_agent_that_loses_its_state_when_killed_fails_the_test() {
     let (scratch, address) = (Daemon::prepare("agent-restart"), address());
     scratch.write("token", "hunter2\n");
     let directory = scratch.directory();
@@ -116,7 +116,7 @@ fn an_agent_that_forgets_when_it_is_killed_fails_the_test() {
 
 /// The promotion may have happened, and the database does not answer: no number of checks makes that "not applied".
 #[tokio::test]
-async fn a_check_that_reaches_nobody_settles_nothing() {
+async fn an_observation_that_cannot_reach_the_database_leaves_the_outcome_unknown() {
     let scratch = Daemon::prepare("agent-doubt");
     let worker = Worker::open(&scratch.directory().join("agent")).unwrap();
     let lost = json!({"exec": {"argv": ["/bin/false"], "env": {}, "idempotent": false}});
@@ -162,7 +162,7 @@ fn an_agent_with_a_certificate_of_a_private_ca_is_trusted_by_that_ca() {
 }
 
 #[test]
-fn who_listens_for_others_needs_a_certificate() {
+fn a_non_loopback_listener_needs_a_certificate() {
     let mut command = binary();
     let arguments =
         ["agent", "run", "--listen", "0.0.0.0:0", "--token", "/etc/hostname", "--state", "/nowhere"];
@@ -171,14 +171,14 @@ fn who_listens_for_others_needs_a_certificate() {
     assert!(String::from_utf8(said.stderr).unwrap().contains("add `--certificate` and `--key`"));
 }
 
-/// The daemon is told to run a program in the region that is left. Its agent is killed while the program runs, and again
-/// before it can tell; the program runs once.
+/// A workflow runs a program in the source region. The agent is killed while the program runs, and again before it can
+/// report the result. The program runs once.
 #[test]
 fn a_stage_is_carried_out_once_although_its_agent_is_killed() {
     let agent = address();
     let (mut daemon, _regions) = with_agent("agent-killed", agent);
     let directory = daemon.directory().to_owned();
-    // `observe` tells what became of the program if the agent no longer can.
+    // `observe` determines the program's outcome if the agent can no longer report it.
     daemon.write(
         "move.yaml",
         &format!(

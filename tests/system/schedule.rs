@@ -153,7 +153,7 @@ async fn the_first_round_is_over_soon() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reload_keeps_the_rhythm_and_probes_what_is_new_at_once() {
+async fn a_reload_keeps_the_schedule_and_probes_new_targets_at_once() {
     let (kept, gone, new) = (Counting::start().await, Counting::start().await, Counting::start().await);
     // A short timeout, so that few probes are in flight when a reload aborts and restarts them.
     let check = |target: &Counting| http(target.server.port(), "2s", "10ms");
@@ -182,7 +182,7 @@ async fn a_reload_keeps_the_rhythm_and_probes_what_is_new_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_owner_that_does_not_listen_stops_no_probe() {
+async fn a_stalled_receiver_stops_no_probe() {
     let server = Counting::start().await;
     // More checks than the report channel can hold.
     let checks: Vec<String> = (0..5000).map(|_| tcp(server.server.port(), "1s", "900ms")).collect();

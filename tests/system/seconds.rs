@@ -20,7 +20,7 @@ const SILENT: usize = 2;
 const STAYS: usize = 3;
 
 #[test]
-fn a_web_server_that_is_gone_is_known_as_soon_as_check_promises() {
+fn a_failed_web_server_is_detected_within_the_printed_bound() {
     let (Some(net), Some(python)) = (Net::start(4), find("python3", "python3", &["/usr/bin"])) else {
         return;
     };

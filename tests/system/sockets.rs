@@ -120,7 +120,7 @@ fn answers_over_udp_and_tcp_on_both_families() {
 }
 
 #[test]
-fn what_udp_cannot_hold_is_had_over_tcp() {
+fn answers_too_large_for_udp_are_served_over_tcp() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let query = query("big", RecordType::TXT);
     let udp = over_udp(running.addresses[0], &query).expect("it answers");
@@ -144,7 +144,7 @@ fn dig_agrees() {
     };
     assert_eq!(dig(&["+short", "storefront.example.com", "A"]), "192.0.2.10\n");
     assert_eq!(dig(&["+short", "shop.example.com", "A"]), "storefront.example.com.\n192.0.2.10\n");
-    // dig repeats the query over TCP by itself.
+    // dig repeats the query over TCP automatically.
     assert_eq!(dig(&["+short", "big.example.com", "TXT"]).lines().count(), 11);
     let text = dig(&["-x", "192.0.2.1"]);
     assert!(text.contains("status: REFUSED"), "{text}");
@@ -213,7 +213,7 @@ fn answers_come_from_the_address_that_was_asked_of_several() {
 }
 
 #[test]
-fn garbage_is_no_trouble() {
+fn garbage_does_not_disrupt_the_server() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let address = running.addresses[0];
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -299,7 +299,7 @@ fn stops_at_once() {
 }
 
 #[test]
-fn what_waits_when_it_stops_is_answered() {
+fn queued_queries_are_answered_at_shutdown() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let client = UdpSocket::bind("127.0.0.1:0").unwrap();
     for _ in 0..200 {
@@ -331,7 +331,7 @@ fn several_threads_share_an_adopted_socket() {
 }
 
 #[test]
-fn says_why_it_cannot_listen_and_what_to_do() {
+fn a_failure_to_listen_names_the_cause_and_a_fix() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let taken = running.addresses[0];
     let why = Sockets::bind(&[taken], 1).unwrap_err().to_string();
@@ -385,7 +385,7 @@ fn queries_may_come_in_pieces_and_all_at_once() {
 }
 
 #[test]
-fn a_connection_that_makes_no_sense_is_closed() {
+fn a_connection_that_sends_garbage_is_closed() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let mut response = query("host", RecordType::A);
     response[2] |= 0x80;
@@ -439,7 +439,7 @@ fn connections_are_limited_in_number() {
 
 /// Idle connections keep no client out, however many there are and however long they may stay.
 #[test]
-fn who_says_nothing_keeps_nobody_away() {
+fn idle_connections_do_not_lock_out_other_clients() {
     let limits = DnsLimits {
         tcp_connections_max: 8,
         tcp_connections_per_client_max: 8,
@@ -459,7 +459,7 @@ fn who_says_nothing_keeps_nobody_away() {
 }
 
 #[test]
-fn who_says_nothing_is_not_waited_for() {
+fn idle_connections_time_out() {
     let limits = DnsLimits { tcp_idle: Duration::from_millis(300), ..limits() };
     let running = start(&["127.0.0.1:0"], 1, &limits);
     let started = Instant::now();
@@ -481,7 +481,7 @@ fn who_says_nothing_is_not_waited_for() {
 }
 
 #[test]
-fn who_does_not_read_is_dropped() {
+fn a_client_that_does_not_read_is_disconnected() {
     let limits = DnsLimits { tcp_idle: Duration::from_millis(300), ..limits() };
     let running = start(&["127.0.0.1:0"], 1, &limits);
     let mut stream = connect(running.addresses[0]);

@@ -13,7 +13,7 @@ use crate::common::{ports, until};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Writes who has started it into a file, and sends the clients of one service elsewhere.
+/// A workflow that writes its initiator into a file, and sends the clients of one service elsewhere.
 const MOVE: &str = r#"
 version: 1
 parameters: {file: nobody}
@@ -65,7 +65,7 @@ workflows:
         Self { daemon, http, _regions: regions }
     }
 
-    /// Asks for a start as the manual shows it; returns the status and the answer.
+    /// Requests a start as the manual shows it; returns the status and the answer.
     fn ask(&self, workflow: &str, token: &str, body: &str) -> (String, String) {
         let url = format!("http://{}/v1/workflows/{workflow}/run", self.http);
         let token = format!("Authorization: Bearer {token}");
@@ -78,7 +78,7 @@ workflows:
 }
 
 #[test]
-fn secrets_and_control_characters_reach_nobody() {
+fn secrets_and_control_characters_are_not_exposed() {
     let site = Site::start("start-text", "webhook: {token: {file: token}}", binary());
     let spec =
         "{command: [/bin/sh, -xc, 'test -z \"$T\" || exit 78'], env: {T: {file: api}}, idempotent: true}";
@@ -147,7 +147,7 @@ fn another_program_starts_a_workflow_with_its_token() {
 }
 
 #[test]
-fn the_clock_starts_a_drill() {
+fn a_schedule_starts_a_drill() {
     let Some(soon) = at_time(Path::new(BINARY), "2030-01-07T08:59:50Z".parse().unwrap()) else { return };
     let starts = "schedule: {from: west, at: [\"09:00\"], drill: {percent: 5, lasts: 2s}}";
     let site = Site::start("start-schedule", starts, soon);
@@ -164,7 +164,7 @@ fn the_clock_starts_a_drill() {
 }
 
 #[test]
-fn a_plan_says_what_is_in_the_way_and_changes_nothing() {
+fn a_plan_lists_obstacles_and_changes_nothing() {
     let site = Site::start("start-plan", "", binary());
     let plan = || site.daemon.cli(&["workflow", "plan", "move", "--from", "west"]).out;
     until("the agents to be tested", PATIENCE, || plan().contains("It could start now"));
@@ -178,7 +178,7 @@ fn a_plan_says_what_is_in_the_way_and_changes_nothing() {
 }
 
 #[test]
-fn a_verification_that_fails_counts_for_its_stage_and_the_last_wait_lasts() {
+fn a_failed_verification_fails_its_stage_and_the_final_wait_completes() {
     let site = Site::start("start-verify", "", binary());
     let (http, directory) = (site.http, site.daemon.directory().display());
     let text = format!(

@@ -313,7 +313,7 @@ fn unbound_forwards_to_us_over_tls() {
 }
 
 #[test]
-fn https_says_what_is_wrong_with_a_request() {
+fn https_errors_explain_the_invalid_request() {
     let Some(curl) = find("curl", "curl", &[]) else { return };
     let served = serve(&limits());
     let (ca, port) = (served.pki.path("server.pem"), served.https.port());
@@ -369,7 +369,7 @@ fn https_says_what_is_wrong_with_a_request() {
 // ── the same engine for all transports ──
 
 #[test]
-fn all_transports_say_the_same() {
+fn all_transports_give_the_same_answers() {
     let served = serve(&limits());
     let (mut tcp, mut tls) = (connect(served.tcp), served.pki.secure(connect(served.tls), "dot"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -388,7 +388,7 @@ fn all_transports_say_the_same() {
                 let over_tls = read_frame(&mut tls).unwrap();
                 let over_quic = over_quic(&quic, &frame(&query)).await.unwrap();
                 let same = |one: &[u8], other: &[u8]| match *name {
-                    // The order or the region is chosen anew for each reply.
+                    // The order or the region is chosen again for each reply.
                     "many" | "spread" | "together" => one[..4] == other[..4],
                     _ => one == other,
                 };
@@ -400,7 +400,7 @@ fn all_transports_say_the_same() {
 }
 
 #[test]
-fn who_has_finished_asking_is_still_answered() {
+fn a_half_closed_connection_is_still_answered() {
     let served = serve(&limits());
     // All queries at once, then the end of the client's side, as `nc -N` does.
     let questions: Vec<u8> = (0..50).flat_map(|id| frame(&query(id, "big", RecordType::TXT))).collect();
@@ -426,7 +426,7 @@ fn who_has_finished_asking_is_still_answered() {
 // ── TLS ──
 
 #[test]
-fn what_is_meant_for_another_protocol_is_refused() {
+fn other_protocols_are_refused_on_tls_listeners() {
     let served = serve(&limits());
     // A client may leave out ALPN (RFC 7858 §3.1) …
     assert!(works(&mut served.pki.secure(connect(served.tls), "")));
@@ -484,7 +484,7 @@ fn a_renewed_certificate_is_shown_from_the_next_handshake_on() {
 // ── limits ──
 
 #[test]
-fn seats_are_limited_over_all_encrypted_transports_and_apart_from_tcp() {
+fn encrypted_transports_share_a_connection_limit_separate_from_tcp() {
     let limits = DnsLimits { tcp_connections_max: 3, ..limits() };
     let served = serve(&limits);
     let mut open: Vec<_> = (0..3).map(|_| served.pki.secure(connect(served.tls), "dot")).collect();
@@ -530,7 +530,7 @@ fn a_client_has_its_share_of_slots_over_all_encrypted_transports() {
 }
 
 #[test]
-fn who_begins_and_does_not_go_on_is_not_waited_for() {
+fn stalled_clients_time_out() {
     let limits = DnsLimits { tcp_idle: Duration::from_millis(500), ..limits() };
     let served = serve(&limits);
     let started = Instant::now();
@@ -584,7 +584,7 @@ fn stops_while_connections_of_all_kinds_are_open() {
 /// If the server closed a connection with unread data, the kernel would send a reset, which could discard
 /// answers in flight.
 #[test]
-fn who_asks_until_the_end_is_seen_off_in_order() {
+fn shutdown_closes_busy_connections_gracefully() {
     let served = serve(&limits());
     let mut client = connect(served.tcp);
     let mut asks = client.try_clone().unwrap();
@@ -652,7 +652,7 @@ fn quic_answers_each_query_on_its_stream() {
 }
 
 #[test]
-fn quic_closes_on_what_rfc_9250_forbids() {
+fn quic_closes_the_connection_on_rfc_9250_violations() {
     let served = serve(&limits());
     let good = query(0, "host", RecordType::A);
     let keepalive = {
@@ -799,7 +799,7 @@ fn proxied(client: Option<Ipv4Addr>) -> Vec<u8> {
 }
 
 #[test]
-fn balancers_say_for_whom_they_connect() {
+fn the_proxy_header_identifies_the_client() {
     let limits = DnsLimits { tcp_connections_per_client_max: 2, ..limits() };
     let served = serve(&limits);
     let [dns, tls, _] = served.proxied;
@@ -834,7 +834,7 @@ fn balancers_say_for_whom_they_connect() {
 }
 
 #[test]
-fn nobody_but_balancers_may_say_so() {
+fn proxy_headers_are_accepted_only_from_listed_balancers() {
     let served = serve_for(&limits(), "192.0.2.0/24");
     for address in served.proxied {
         let mut stream = connect(address);
@@ -845,7 +845,7 @@ fn nobody_but_balancers_may_say_so() {
 }
 
 #[test]
-fn haproxy_balances_before_us() {
+fn works_behind_haproxy() {
     let Some(haproxy) = find("haproxy", "haproxy", &["/usr/sbin"]) else { return };
     let limits = DnsLimits { tcp_connections_per_client_max: 1, ..limits() };
     let served = serve(&limits);
@@ -902,7 +902,7 @@ backend tls
 
 /// dnsdist receives queries over UDP and forwards them over TCP, with a header that says so.
 #[test]
-fn dnsdist_balances_datagrams_before_us() {
+fn works_behind_dnsdist_for_udp_queries() {
     let Some(dnsdist) = find("dnsdist", "dnsdist", &["/usr/bin", "/usr/sbin"]) else { return };
     let served = serve(&limits());
     let scratch = Scratch::new("dnsdist");
@@ -934,7 +934,7 @@ fn dnsdist_balances_datagrams_before_us() {
 // ── the daemon ──
 
 #[test]
-fn the_daemon_takes_a_renewed_certificate_and_tells_until_when() {
+fn the_daemon_loads_a_renewed_certificate_and_reports_its_expiry() {
     let pki = Pki::new();
     let mut daemon = Daemon::prepare("streams");
     let [dns, tls, https, quic, http] = [(); 5].map(|()| ports::free_for_both());
@@ -970,7 +970,7 @@ tls: {{certificate: {}, key: {}}}
     until("the renewed certificate", PATIENCE, || daemon.metric(expiry) == Some(year(2041)));
     assert!(works(&mut pki.secure(connect(tls), "dot")));
     assert_eq!(daemon.metric("pointsman_query_events_total{event=\"tls\"}"), Some(2.0));
-    // A certificate and a key that do not match are reported like any other mistake, and change nothing.
+    // A certificate and a key that do not match are reported like any other configuration error, and change nothing.
     std::fs::write(pki.path("server.key"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
     let said = daemon.cli(&["check"]);
     assert!(!said.succeeded() && said.to_string().contains("is not the key of the certificate"), "{said}");

@@ -52,7 +52,7 @@ traces: {{url: \"http://127.0.0.1:{port}/v1/traces\"}}
     daemon
 }
 
-/// The context that the first stage was told.
+/// The trace context that the first stage received.
 fn told(daemon: &Daemon) -> String {
     std::fs::read_to_string(daemon.directory().join("traceparent")).unwrap()
 }
@@ -92,7 +92,7 @@ fn a_collector_that_comes_late_gets_each_execution_once() {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn a_real_collector_reads_it() {
+fn a_real_collector_accepts_the_trace() {
     let Some(otelcol) = find_foreign("otelcol", "an OpenTelemetry collector") else { return };
     let port = ports::free();
     let daemon = ran("traces-collected", port);

@@ -1,4 +1,4 @@
-//! Dynamic updates on a bad day, with the shipped binary and one site.
+//! Dynamic updates in edge cases and under failures, with the shipped binary and one site.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::io::Write as _;
@@ -73,7 +73,7 @@ fn reload(daemon: &Daemon) -> String {
 }
 
 #[test]
-fn an_update_that_does_not_fit_its_zone_is_refused_and_affects_nothing() {
+fn an_update_that_conflicts_with_its_zone_is_refused_and_changes_nothing() {
     let options = format!("dnssec: {{max_ttl: 1h, parent: {{servers: []}}}}, {BY_KEY}");
     let mut daemon = start("update-misfits", &options, "@ ALIAS lb\nlb A 192.0.2.1\n", SERVICES);
     assert_eq!(send(&daemon, Update::of("b.example").with("before 60 A 192.0.2.7")), Rcode::NOERROR);
@@ -162,7 +162,7 @@ fn a_later_conflict_withholds_one_set_and_is_named() {
 }
 
 #[test]
-fn what_is_undone_leaves_no_trace() {
+fn reverted_updates_leave_no_stored_state() {
     let daemon = start("update-undone", BY_KEY, "@ TXT \"v=spf1 -all\"\n", "");
     for round in 0..10 {
         let names = || (0..800).map(|nth| format!("_acme-challenge.pr-{round}-{nth}.preview"));
@@ -331,7 +331,7 @@ fn older_clients_use_weak_algorithms_or_their_address() {
     }
 }
 
-/// Clients go on while the zone is reloaded. Then the daemon is killed.
+/// Clients keep sending updates while the zone is reloaded. Then the daemon is killed.
 #[test]
 fn no_acknowledged_update_is_lost() {
     let mut daemon = start("update-load", &format!("dnssec: {{parent: {{servers: []}}}}, {BY_KEY}"), "", "");

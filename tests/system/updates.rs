@@ -1,4 +1,4 @@
-//! Dynamic updates (RFC 2136) from real clients, beside BIND, which gets the same.
+//! Dynamic updates (RFC 2136) from real clients, compared with BIND, which gets the same updates.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::collections::BTreeSet;
@@ -75,7 +75,7 @@ fn a_signed_zone_stays_signed() {
     assert!(is_secure(&soa) && soa.sections[0][0].to_string().contains(" 2 3600"), "{soa}");
 }
 
-/// Sends an update by nsupdate; `None` if that is not installed. Returns what it says, which is nothing if all went well.
+/// Sends an update by nsupdate; `None` if that is not installed. Returns its output, which is empty on success.
 pub fn nsupdate(server: SocketAddr, zone: &str, tcp: bool, lines: &str) -> Option<String> {
     let mut command = tool("nsupdate", "bind9-dnsutils")?;
     command.args(["-t", "5", "-r", "1", "-y", &with_key("transfer-key", "hmac-sha256", SECRET)]);
@@ -97,7 +97,7 @@ fn records(server: SocketAddr) -> BTreeSet<String> {
 }
 
 #[test]
-fn an_update_is_served_when_it_is_answered_and_outlives_restarts() {
+fn an_acknowledged_update_is_served_at_once_and_survives_restarts() {
     let mut daemon = prepare("updates", "{key: transfer-key, names: [\"_acme-challenge.*\"], types: [TXT]}");
     daemon.start();
     let add = "update add _acme-challenge.www.a.test 60 TXT \"token\"";
@@ -114,7 +114,8 @@ fn an_update_is_served_when_it_is_answered_and_outlives_restarts() {
     daemon.kill();
     daemon.start();
     assert!(token(&daemon), "{}", daemon.log());
-    // A changed file does not undo it, and says so where both set the same.
+    // A changed zone file does not undo the update. The log reports record sets that both the file and an update
+    // define.
     daemon.write("a.zone", &format!("{ZONE}_acme-challenge.www IN TXT \"file\"\nnew IN A 192.0.2.7\n"));
     let reloaded = daemon.cli(&["reload"]);
     assert!(reloaded.succeeded(), "{reloaded}");
@@ -134,7 +135,7 @@ fn an_update_is_served_when_it_is_answered_and_outlives_restarts() {
 
 /// The same updates to BIND and to the daemon leave the same zones, and are refused for the same reasons.
 #[test]
-fn updates_mean_what_they_mean_to_bind() {
+fn updates_have_the_same_effect_as_in_bind() {
     let mut daemon = prepare("updates-beside-bind", EVERYTHING);
     daemon.start();
     let Some(bind) = Primary::bind(ZONE) else { return };

@@ -359,7 +359,7 @@ async fn ask_by(connection: &DnsExchange<TokioRuntimeProvider>) -> Result<usize,
 }
 
 #[test]
-fn an_upgrade_loses_no_query_and_forgets_nothing() {
+fn an_upgrade_loses_no_query_and_no_state() {
     let mut world = World::start("upgrade");
     world.drain("eu-west");
     assert_eq!(client::addresses(world.dns, NAME), [US]);
@@ -386,7 +386,7 @@ fn an_upgrade_loses_no_query_and_forgets_nothing() {
     }
     load.stop(turns);
     assert_eq!(client::addresses(world.dns, NAME), [US]);
-    // The last process takes orders and writes them.
+    // The last process accepts orders and writes them.
     world.release("eu-west");
     until("the region to be back", PATIENCE, || client::addresses(world.dns, NAME) == [EU]);
 }
@@ -409,7 +409,7 @@ fn is_signed(server: SocketAddr) -> bool {
 /// Signing a large zone takes a while. A successor does it while the old process still has the store, and the
 /// old process has nothing to sign again if the upgrade fails.
 #[test]
-fn a_signed_zone_is_signed_before_it_changes_hands() {
+fn a_successor_signs_zones_before_the_handover() {
     let world = World::start_with("upgrade-signed", ", dnssec: {parent: {servers: []}}");
     let signed = || world.daemon.log().matches("dnssec.signed").count();
     let settled = || world.daemon.status().signed_zones.iter().all(|zone| zone.in_force);
@@ -471,7 +471,7 @@ fn neither_a_reload_nor_a_new_table_loses_a_query() {
 }
 
 #[test]
-fn a_successor_that_does_not_come_to_serve_changes_nothing() {
+fn a_successor_that_fails_to_start_changes_nothing() {
     let mut world = World::start("upgrade-fails");
     let config = std::fs::read_to_string(world.daemon.config()).unwrap();
     let load = Load::start_with(world.dns, world.connections());
@@ -496,7 +496,7 @@ fn a_successor_that_does_not_come_to_serve_changes_nothing() {
     // There is no program file to start.
     std::fs::remove_file(program(&world.daemon)).unwrap();
     refused("cannot start");
-    // The program is fine, but the configuration has a mistake.
+    // The program is fine, but the configuration has an error.
     install(&world.daemon, BINARY.as_ref());
     world.daemon.write("pointsman.yaml", &config.replace("mode: act", "mode: act\nmood: bad"));
     let said = world.daemon.cli(&["upgrade", "--control", world.daemon.control().to_str().unwrap()]);
@@ -519,7 +519,7 @@ fn a_successor_that_does_not_come_to_serve_changes_nothing() {
 }
 
 #[test]
-fn a_second_daemon_does_not_take_itself_for_a_successor() {
+fn a_second_daemon_does_not_act_as_a_successor() {
     let daemon = Daemon::prepare("upgrade-alone");
     daemon.write("pointsman.yaml", "version: 1\nmode: observe\nsite: {name: a}\nlisten: {dns: []}\n");
     let mut command = Command::new(BINARY);

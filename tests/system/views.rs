@@ -58,7 +58,7 @@ fn outside(daemon: &Daemon, name: &str) -> String {
 }
 
 #[test]
-fn a_changed_view_is_taken_over_and_a_broken_one_is_not() {
+fn a_changed_view_is_applied_and_a_broken_one_is_not() {
     let mut daemon = prepare("views");
     daemon.start();
     assert_eq!(daemon.addresses("host.signed.example.com"), ["10.0.0.1"]);

@@ -1,5 +1,5 @@
-//! Zone files with mistakes, with the shipped binary: a broken file never replaces a good version, neither in
-//! a running daemon nor at a start, and affects no other zone.
+//! Zone files with errors, with the shipped binary: a broken file never replaces a good version, neither in a running
+//! daemon nor at a start, and affects no other zone.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
 use std::io::{Read as _, Write as _};
@@ -58,7 +58,7 @@ fn until_kept(daemon: &Daemon) {
 }
 
 #[test]
-fn a_start_serves_what_was_good_in_place_of_a_broken_file() {
+fn a_start_serves_the_last_valid_version_of_a_broken_file() {
     let mut daemon = prepare("start");
     // The zone includes a second file, so that its main file alone is not the whole zone.
     daemon.write("a.zone", &zone("192.0.2.1", "$INCLUDE more\ntext TXT \"a\\\"b\" \\200"));
@@ -116,7 +116,7 @@ fn told(daemon: &Daemon, name: &str, rtype: RecordType) -> (Rcode, Option<u16>) 
     (Rcode(message.flags & 15), error.map(|(_, value)| u16::from_be_bytes([value[0], value[1]])))
 }
 
-/// On a new machine, or for a new zone, there is no version from before the mistake.
+/// On a new machine, or for a new zone, there is no version from before the error.
 #[test]
 fn a_start_without_an_older_version_serves_the_other_zones() {
     const DARK: (Rcode, Option<u16>) = (Rcode::SERVFAIL, Some(24));
@@ -128,7 +128,7 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     daemon.write("pointsman.yaml", &config);
     daemon.write("b.zone", &zone("192.0.2.300", ""));
     daemon.write("c.zone", &zone("192.0.2.1", ""));
-    // `check` reports every mistake, and no part of a broken zone is served.
+    // `check` reports every error, and no part of a broken zone is served.
     let said = daemon.cli(&["check"]);
     assert!(!said.succeeded() && said.err.contains("b.zone:5:8"), "{said}");
     daemon.start();
@@ -186,10 +186,10 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     daemon.stop();
 }
 
-/// If a zone and a service conflict, neither is served, but all others are. A mistake that no change to a
-/// zone file could correct is the configuration's, and stops the start.
+/// If a zone and a service conflict, neither is served, but all others are. An error that no change to a zone file
+/// could fix is a configuration error, and stops the start.
 #[test]
-fn a_start_tells_clashes_from_mistakes_in_the_configuration() {
+fn a_start_distinguishes_zone_conflicts_from_configuration_errors() {
     let mut daemon = prepare("clash");
     daemon.write("b.zone", &zone("192.0.2.1", "www A 192.0.2.66"));
     for is_kept in [false, true] {
@@ -218,7 +218,7 @@ fn a_start_tells_clashes_from_mistakes_in_the_configuration() {
 
 /// A parent zone is served even if its child zone is broken, or new and in conflict with it.
 #[test]
-fn a_start_leaves_a_zone_alone_that_has_another_one_in_it() {
+fn a_start_serves_a_parent_zone_whose_child_is_broken() {
     const SIGNED: &str = ", dnssec: {max_ttl: 3h, parent: {servers: []}}";
     let nested = |upper: &str, lower: &str| {
         let config = CONFIG.replace("b.test", "b.a.test").replace("a.zone}", &format!("a.zone{upper}}}"));
@@ -257,7 +257,7 @@ fn a_start_leaves_a_zone_alone_that_has_another_one_in_it() {
 
 /// A successor that finds a zone file broken has only the saved version.
 #[test]
-fn no_upgrade_begins_before_all_that_is_served_is_kept() {
+fn no_upgrade_begins_before_all_served_zones_are_saved() {
     let mut daemon = prepare("not-kept");
     daemon.start();
     until_kept(&daemon);
@@ -282,7 +282,7 @@ fn no_upgrade_begins_before_all_that_is_served_is_kept() {
 
 /// If no zone can be served the daemon does not start, because that is noticed sooner than a server without answers.
 #[test]
-fn without_any_zone_to_serve_nothing_is_started() {
+fn the_daemon_does_not_start_if_no_zone_can_be_served() {
     let mut daemon = prepare("all-broken");
     daemon.write("a.zone", &zone("192.0.2.300", ""));
     std::fs::remove_file(daemon.directory().join("b.zone")).unwrap();
@@ -292,7 +292,7 @@ fn without_any_zone_to_serve_nothing_is_started() {
 }
 
 #[test]
-fn a_reload_takes_over_all_that_is_sound() {
+fn a_reload_applies_all_valid_files() {
     let mut daemon = prepare("reload");
     daemon.start();
     let again = |daemon: &Daemon, expected: &str| {
@@ -311,14 +311,14 @@ fn a_reload_takes_over_all_that_is_sound() {
     assert_eq!(answers(&daemon), ["192.0.2.1", "192.0.2.2", "192.0.2.20"]);
     assert_eq!(daemon.metric("pointsman_zone_refused{zone=\"a.test.\"}"), Some(1.0));
 
-    // A zone file that is valid by itself, but has records at a service's name.
+    // A zone file that is valid in isolation, but has records at a service's name.
     daemon.write("a.zone", &zone("192.0.2.3", ""));
     daemon.write("b.zone", &zone("192.0.2.4", "www A 192.0.2.66"));
     again(&daemon, "www.b.test. has a record of type A at");
     assert_eq!(answers(&daemon), ["192.0.2.3", "192.0.2.2", "192.0.2.20"]);
     assert!(refused(&daemon)[0].1.is_none() && refused(&daemon)[1].1.is_some());
 
-    // A mistake in the configuration belongs to no zone: nothing is taken over, neither by a reload nor at a start.
+    // An error in the configuration belongs to no zone: nothing is applied, neither by a reload nor at a start.
     daemon.write("a.zone", &zone("192.0.2.5", ""));
     daemon.write("pointsman.yaml", &CONFIG.replace("[www.b.test]", "[www.c.test]"));
     let said = daemon.cli(&["reload"]);
@@ -337,9 +337,9 @@ fn a_reload_takes_over_all_that_is_sound() {
     daemon.stop();
 }
 
-/// Each file is valid by itself, but the parent zone no longer delegates the child, or redirects it with a DNAME.
+/// Each file is valid in isolation, but the parent zone no longer delegates the child, or redirects it with a DNAME.
 #[test]
-fn a_zone_that_takes_another_one_away_stays_as_it_was() {
+fn a_zone_change_that_would_hide_a_child_zone_is_not_applied() {
     for (dnssec, more, expected) in [
         (", dnssec: {parent: {servers: []}}", "", "has no NS record at b.c.a.test"),
         ("", "c DNAME x.example.", "lies below the DNAME at c.a.test"),
@@ -390,7 +390,7 @@ fn octets_of_another_encoding_reach_the_wire() {
 }
 
 #[test]
-fn no_link_leads_an_include_out_of_the_directory() {
+fn an_include_cannot_escape_the_directory_through_a_symlink() {
     let (home, elsewhere) = (Scratch::new("home"), Scratch::new("elsewhere"));
     let file = |name: &str| home.path().join(name);
     std::fs::write(elsewhere.path().join("secret"), "x A 192.0.2.66\n").unwrap();
@@ -425,7 +425,7 @@ fn an_include_is_found_beside_a_zone_that_is_named_without_a_directory() {
 
 /// By default SIGHUP ends a process, and reading big zones at the start takes a while.
 #[test]
-fn a_reload_that_comes_while_it_starts_is_done_afterwards() {
+fn a_reload_requested_during_startup_runs_afterwards() {
     let mut daemon = prepare("early");
     let hosts: String = (0..100_000).map(|n| format!("h{n} A 192.0.2.1\n")).collect();
     daemon.write("a.zone", &zone("192.0.2.1", &hosts));
@@ -444,7 +444,7 @@ fn a_reload_that_comes_while_it_starts_is_done_afterwards() {
 }
 
 #[test]
-fn names_with_other_letters_are_shown_as_they_are_asked_for_and_as_they_are_read() {
+fn internationalised_names_are_shown_in_punycode_and_unicode() {
     let mut daemon = prepare("letters");
     let config = CONFIG.replace("names: [www.b.test]", "names: [bücher.b.test]");
     daemon.write("pointsman.yaml", &config);
@@ -455,7 +455,7 @@ fn names_with_other_letters_are_shown_as_they_are_asked_for_and_as_they_are_read
 
 /// A secondary that verifies the zone's digest (ZONEMD) would refuse a zone whose serial has changed since.
 #[test]
-fn a_digest_goes_along_only_with_the_zone_that_it_was_made_of() {
+fn a_zonemd_digest_is_transferred_only_with_the_unchanged_zone() {
     let daemon = prepare("digest");
     let digest = format!("@ ZONEMD 1 1 1 {}", "ab".repeat(48));
     daemon.write("a.zone", &zone("192.0.2.1", &digest));
@@ -472,9 +472,9 @@ fn a_digest_goes_along_only_with_the_zone_that_it_was_made_of() {
     assert!(others.out.contains("192.0.2.1"), "{others}");
 }
 
-/// A zone that is followed needs no reload; a broken file changes nothing, and the mended one is taken.
+/// A zone that is followed needs no reload; a broken file changes nothing, and the repaired file is applied.
 #[test]
-fn a_followed_zone_is_taken_over_when_its_files_change() {
+fn a_followed_zone_is_reloaded_when_its_files_change() {
     let mut daemon = prepare("followed");
     daemon.write("pointsman.yaml", &CONFIG.replace("file: a.zone", "file: a.zone, follow: true"));
     daemon.write("a.zone", &zone("192.0.2.1", "$INCLUDE more"));

@@ -83,7 +83,7 @@ async fn see(check: DnsCheck) -> Finding {
 }
 
 #[tokio::test]
-async fn judges_what_a_real_server_answers() {
+async fn evaluates_the_answers_of_a_real_server() {
     let Some(nsd) = start() else { return };
     let a = |name: &str| check(nsd.port, name, RecordType::A);
     passes(see(a("www.example.com")).await, "NOERROR, A 192.0.2.1");
@@ -143,7 +143,7 @@ async fn lying(answer: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + 'static) -> (Sock
 }
 
 #[tokio::test]
-async fn is_not_fooled() {
+async fn invalid_replies_do_not_count_as_answers() {
     let see = async |address: SocketAddr| see(check(address.port(), "www.example.com", RecordType::A)).await;
     // No socket is open at this port: the kernel reports the refusal.
     fails(see(([127, 0, 0, 1], ports::free_for_both()).into()).await, "connection refused by 127.0.0.1");

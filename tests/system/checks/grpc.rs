@@ -99,7 +99,7 @@ async fn see(check: GrpcCheck) -> Finding {
 }
 
 #[tokio::test]
-async fn every_health_of_a_real_server() {
+async fn every_health_status_of_a_real_server_is_recognised() {
     let Some(server) = start() else { return };
     let url = format!("http://127.0.0.1:{}", server.clear);
     passes(see(check(&url, "")).await, "the server is SERVING in ");
@@ -124,7 +124,7 @@ async fn every_health_of_a_real_server() {
     // The port that requires a client certificate.
     let url = format!("https://localhost:{}", server.mutual);
     let stranger = GrpcCheck { ca: ca.clone(), ..check(&url, "shop.Cart") };
-    // Without one gRPC closes the connection and gives no reason.
+    // Without a client certificate gRPC closes the connection and gives no reason.
     fails(see(stranger.clone()).await, "closed the connection without an answer");
     let known = GrpcCheck { identity: Some(server.certificates.client.clone()), ..stranger };
     passes(see(known).await, "`shop.Cart` is SERVING");
@@ -139,7 +139,7 @@ async fn every_health_of_a_real_server() {
 }
 
 #[tokio::test]
-async fn what_answers_in_its_place_is_told_apart() {
+async fn proxies_and_other_protocols_are_distinguished_from_the_service() {
     let Some(nginx) = Nginx::start() else { return };
     // A proxy that does not know the path says nothing about the service.
     let url = format!("http://127.0.0.1:{}", nginx.h2c);

@@ -122,7 +122,7 @@ fn a_dead_address_does_not_hide_one_that_replies() {
 }
 
 #[test]
-fn without_the_right_to_ping_the_cure_is_told() {
+fn a_ping_without_permission_suggests_a_working_fix() {
     let Some(net) = common::net::Net::start(1) else { return };
     let Some(setpriv) = find("setpriv", "util-linux", &["/usr/bin"]) else { return };
     let pair = Pair(net);
@@ -153,7 +153,7 @@ fn without_the_right_to_ping_the_cure_is_told() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_not_there_is_our_own_trouble() {
+async fn an_unresolvable_name_is_a_local_fault() {
     unknown(run(ping("no-such-host.invalid", 1, 0)).await, "cannot resolve");
 }
 
@@ -246,7 +246,7 @@ async fn the_environment_is_clean() {
 }
 
 #[tokio::test]
-async fn only_so_many_programs_run_at_once() {
+async fn the_number_of_concurrent_programs_is_limited() {
     let (net, scratch) = (Net::new(), Scratch::new("exec-turns"));
     // Each program counts how many run at the same time.
     let script = format!("cd {}; : > $$; sleep 0.1; ls | wc -l; sleep 0.1; rm $$", scratch.path().display());

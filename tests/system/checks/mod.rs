@@ -99,7 +99,7 @@ async fn says_forever(start: &'static [u8], more: &'static [u8], pause: Duration
 // ── TCP ──
 
 #[tokio::test]
-async fn tcp_tells_who_listens() {
+async fn tcp_detects_whether_a_server_listens() {
     let server = Server::start(|_| async {}).await;
     passes(run(tcp("127.0.0.1", server.port())).await, "connected in ");
     passes(run(tcp("localhost", server.port())).await, "connected in ");
@@ -110,7 +110,7 @@ async fn tcp_tells_who_listens() {
 }
 
 #[tokio::test]
-async fn tcp_trouble_of_our_own_is_unknown() {
+async fn tcp_local_faults_are_unknown() {
     unknown(run(tcp("no-such-host.invalid", 80)).await, "cannot resolve no-such-host.invalid");
     // No route: IPv6 documentation addresses, on a machine without an IPv6 default route.
     if std::fs::read_to_string("/proc/net/ipv6_route").is_ok_and(|routes| {
@@ -123,7 +123,7 @@ async fn tcp_trouble_of_our_own_is_unknown() {
 }
 
 #[tokio::test]
-async fn tcp_silence_fails_within_the_timeout() {
+async fn tcp_without_a_response_fails_within_the_timeout() {
     // A listener with a full backlog drops the handshake, as a packet filter would.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -155,7 +155,7 @@ async fn tcp_checks_leave_no_time_wait_behind() {
 }
 
 #[tokio::test]
-async fn probes_come_from_where_they_are_told() {
+async fn probes_use_the_configured_source_address() {
     let server = Server::start(|mut stream: TcpStream| async move {
         let peer = stream.peer_addr().unwrap().ip().to_string();
         let _ = stream.write_all(peer.as_bytes()).await;
@@ -245,7 +245,7 @@ async fn tls_judges_the_certificate() {
 }
 
 #[tokio::test]
-async fn tls_sees_a_certificate_that_has_ended() {
+async fn tls_detects_an_expired_certificate() {
     let scratch = Scratch::new("tls-old");
     let (server, certificates) = tls_server(scratch.path(), in_days(-1)).await;
     fails(run(tls(server.port(), "localhost", Some(&certificates.ca), 0)).await, "expired");
@@ -331,7 +331,7 @@ async fn http_judges_the_status() {
 
 /// Some servers compress unless the request names the accepted encodings.
 #[tokio::test]
-async fn bodies_are_asked_for_as_they_are() {
+async fn bodies_are_requested_uncompressed() {
     let eager = get(|headers: HeaderMap| async move {
         match headers.get(header::ACCEPT_ENCODING) {
             Some(encoding) if encoding == "identity" => ([(header::CONTENT_ENCODING, "identity")], "plain"),
@@ -345,7 +345,7 @@ async fn bodies_are_asked_for_as_they_are() {
 }
 
 #[tokio::test]
-async fn http_connects_where_it_is_told_and_keeps_the_name() {
+async fn http_connects_to_the_configured_address_and_keeps_the_name() {
     let scratch = Scratch::new("https");
     let (server, certificates) = tls_server(scratch.path(), (2045, 1, 1)).await;
     let connect = Some(at("127.0.0.1", server.port()));
@@ -359,7 +359,7 @@ async fn http_connects_where_it_is_told_and_keeps_the_name() {
 }
 
 #[tokio::test]
-async fn every_check_sees_the_certificate_of_today() {
+async fn every_check_sees_the_current_certificate() {
     let scratch = Scratch::new("resumption");
     let certificates = servers::certificates(scratch.path());
     let acceptor = servers::acceptor(&certificates.server);

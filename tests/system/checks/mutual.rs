@@ -96,7 +96,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
 }
 
 #[tokio::test]
-async fn what_does_not_speak_tls_is_no_server() {
+async fn a_server_without_tls_fails_the_check() {
     let Some(nginx) = Nginx::start() else { return };
     let tls = TcpTls {
         server_name: "localhost".to_owned(),
@@ -116,7 +116,7 @@ async fn what_does_not_speak_tls_is_no_server() {
 }
 
 #[tokio::test]
-async fn who_we_are_is_shown_to_the_one_it_was_meant_for() {
+async fn the_client_certificate_is_sent_only_to_the_configured_origin() {
     let Some(nginx) = Nginx::start() else { return };
     let who = |port: u16, path: &str, identity: Pair, wanted: &str| {
         CheckKind::Http(HttpCheck {

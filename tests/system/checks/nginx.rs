@@ -16,7 +16,7 @@ pub struct Nginx {
     pub tls: u16,
     /// Port for HTTP/1.1 over TLS 1.2, and nothing else.
     pub old: u16,
-    /// Port for TLS with an optional client certificate; `/who` tells whether the server got a valid one.
+    /// Port for TLS with an optional client certificate; `/who` reports whether the server got a valid one.
     pub asking: u16,
     pub certificates: Certificates,
     _program: Program,

@@ -42,7 +42,7 @@ regions:
 }
 
 #[test]
-fn shows_what_it_sees_phase_by_phase() {
+fn shows_the_result_of_each_phase() {
     let Some(nginx) = Nginx::start() else { return };
     let scratch = Scratch::new("probe");
     let file = scratch.path().join("pointsman.yaml");
@@ -128,7 +128,7 @@ fn shows_what_it_sees_phase_by_phase() {
 }
 
 #[test]
-fn a_configuration_says_what_is_wrong_with_its_checks() {
+fn invalid_checks_are_reported_as_configuration_errors() {
     let diagnostics = |check: &str| {
         let text = format!(
             "version: 1\nmode: observe\nsite: {{name: here}}\nlisten: {{dns: [\"127.0.0.1:5353\"]}}\n\

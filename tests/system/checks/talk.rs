@@ -21,7 +21,7 @@ fn talk(port: u16, send: &str, expect: &str) -> CheckKind {
 }
 
 #[tokio::test]
-async fn hears_what_it_expects_from_a_real_server() {
+async fn matches_the_expected_text_from_a_real_server() {
     let Some(nginx) = Nginx::start() else { return };
     let ask = "GET /healthz HTTP/1.0\r\n\r\n";
     passes(run(talk(nginx.plain, ask, "200 OK")).await, "heard `200 OK` in ");
@@ -37,7 +37,7 @@ async fn hears_what_it_expects_from_a_real_server() {
 }
 
 #[tokio::test]
-async fn waits_for_all_of_it_and_no_longer_than_its_time() {
+async fn waits_for_the_whole_expected_text_until_the_timeout() {
     // A banner that comes without a request, in two pieces.
     let banner = Server::start(|mut stream: TcpStream| async move {
         let _ = stream.write_all(b"220 mail.exam").await;
@@ -64,7 +64,7 @@ async fn waits_for_all_of_it_and_no_longer_than_its_time() {
 }
 
 #[tokio::test]
-async fn tells_what_it_heard_instead() {
+async fn reports_the_unexpected_text_that_it_received() {
     let wrong = says(b"-ERR max number of clients reached\r\n").await;
     fails(
         run(talk(wrong.port(), "PING\r\n", "+PONG")).await,

@@ -29,7 +29,7 @@ fn curl_trusts(curl: &PathBuf, url: &str, made: &Made) -> bool {
 }
 
 #[tokio::test]
-async fn checks_trust_whom_curl_does() {
+async fn checks_trust_the_same_servers_as_curl() {
     let Some(curl) = find("curl", "curl", &[]) else { return };
     let scratch = Scratch::new("trust");
     let Some(all) = make(scratch.path()) else { return };
@@ -61,7 +61,7 @@ async fn checks_trust_whom_curl_does() {
 
 /// Version 1 certificates, as `openssl x509 -req` makes them without an extensions file.
 #[tokio::test]
-async fn such_certificates_can_be_shown_too() {
+async fn version_1_certificates_work_as_client_certificates() {
     let scratch = Scratch::new("shown");
     let Some(all) = make(scratch.path()) else { return };
     let made = all.iter().find(|made| made.how == "signed, without extensions").unwrap();

@@ -40,7 +40,7 @@ fn json(check: HttpCheck, pointer: &str, wanted: serde_json::Value) -> HttpCheck
 }
 
 #[tokio::test]
-async fn speaks_the_version_it_is_told() {
+async fn uses_the_configured_http_version() {
     let Some(nginx) = Nginx::start() else { return };
     let clear =
         |port: u16, version| HttpCheck { version, ..http(&format!("http://127.0.0.1:{port}/protocol")) };
@@ -76,7 +76,7 @@ async fn speaks_the_version_it_is_told() {
 }
 
 #[tokio::test]
-async fn asks_as_it_is_told() {
+async fn sends_the_configured_request() {
     let Some(nginx) = Nginx::start() else { return };
     for port in [nginx.plain, nginx.h2c] {
         let version = if port == nginx.h2c { HttpVersion::V2 } else { HttpVersion::Auto };
@@ -108,11 +108,11 @@ async fn asks_as_it_is_told() {
 }
 
 #[tokio::test]
-async fn judges_what_is_said() {
+async fn evaluates_the_response() {
     let Some(nginx) = Nginx::start() else { return };
     let check = |path: &str| http(&format!("http://127.0.0.1:{}{path}", nginx.plain));
     passes(see(expecting(check("/healthz"), "\"green\"")).await, "status 200 in ");
-    // A maintenance page with status 200 passes a check that looks only at the status.
+    // A maintenance page with status 200 passes a check that tests only the status.
     passes(see(check("/maintenance")).await, "status 200");
     fails(
         see(expecting(check("/maintenance"), "\"green\"")).await,
@@ -145,7 +145,7 @@ async fn judges_what_is_said() {
 }
 
 #[tokio::test]
-async fn follows_redirects_only_if_asked_and_so_far() {
+async fn follows_redirects_only_if_configured_and_up_to_a_limit() {
     let Some(nginx) = Nginx::start() else { return };
     let base = format!("http://127.0.0.1:{}", nginx.plain);
     let check = |path: &str, redirects| HttpCheck { redirects, ..http(&format!("{base}{path}")) };
@@ -192,7 +192,7 @@ async fn follows_redirects_only_if_asked_and_so_far() {
 
 /// A target could redirect to addresses that only the daemon can reach, and read the response in the check's result.
 #[tokio::test]
-async fn redirects_do_not_lead_to_what_is_nearer() {
+async fn redirects_to_more_private_addresses_are_refused() {
     // Without a zone the kernel connects to none of these, should the guard ever fail. `Nearness` has the other forms.
     for to in ["http://[fe80::1]/", "http://[fe80::1]:8080/latest/meta-data/", "http://[FE80:0:0::1]/"] {
         let answer = format!("HTTP/1.1 302 Found\r\nlocation: {to}\r\ncontent-length: 0\r\n\r\n");
@@ -206,7 +206,7 @@ async fn redirects_do_not_lead_to_what_is_nearer() {
 }
 
 #[tokio::test]
-async fn secrets_stay_at_home() {
+async fn credentials_are_not_sent_to_another_host() {
     let Some(nginx) = Nginx::start() else { return };
     let scratch = Scratch::new("secret-header");
     let token = scratch.path().join("token");
@@ -224,7 +224,7 @@ async fn secrets_stay_at_home() {
 }
 
 #[tokio::test]
-async fn tls_has_a_floor() {
+async fn old_tls_versions_are_refused() {
     let Some(nginx) = Nginx::start() else { return };
     let check = |port, min_version| {
         CheckKind::Tls(TlsCheck {

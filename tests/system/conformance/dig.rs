@@ -131,7 +131,7 @@ const ASKED: &[Asked<'_>] = &[
 ];
 
 #[test]
-fn prints_what_dig_prints_of_the_daemon() {
+fn output_matches_dig() {
     let Some(dig) = find("dig", "bind9-dnsutils", &[]) else { return };
     let mut daemon = Daemon::prepare("dig");
     daemon.write("example.com.zone", ZONE);
@@ -160,7 +160,7 @@ fn prints_what_dig_prints_of_the_daemon() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The output from the header on, without the message id and without what dig says about itself.
+/// The output from the header on, without the message id and without dig's lines about itself.
 fn body(text: &str) -> String {
     let lines = text.lines().filter(|line| {
         let of_itself = [";; Got answer:", ";; Warning", ";; MSG SIZE", "; <<>>", ";; global", "; ("];
@@ -175,7 +175,7 @@ fn body(text: &str) -> String {
 }
 
 #[test]
-fn says_the_same_to_scripts() {
+fn json_output_describes_the_reply() {
     let scratch = crate::common::Scratch::new("query-json");
     let zone = scratch.path().join("zone");
     std::fs::write(&zone, ZONE).unwrap();
@@ -204,7 +204,7 @@ fn says_the_same_to_scripts() {
 
 /// The message suggests `--origin` only if that helps.
 #[test]
-fn a_file_that_leaves_its_apex_open_is_told_how_to_name_it() {
+fn a_file_without_an_origin_gets_a_hint_to_name_the_apex() {
     let daemon = Daemon::prepare("origin");
     let ask = |name: &str, text: &str, more: &[&str]| {
         daemon.write(name, text);

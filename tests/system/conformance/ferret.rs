@@ -68,7 +68,7 @@ fn one_spelling(line: &str) -> String {
     line.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_lowercase()
 }
 
-/// A reply with normalised lines, and without the zone's NS records beside an answer.
+/// A reply with normalised lines, and without the zone's NS records that accompany an answer.
 fn minimal(mut reply: Reply, apex: &Name) -> Reply {
     reply.sections = reply.sections.map(|section| section.iter().map(|line| one_spelling(line)).collect());
     if !reply.sections[ANSWER].is_empty() && reply.flags.contains("aa") {

@@ -42,7 +42,7 @@ fn names_of_255_octets_and_of_127_labels() {
 }
 
 #[test]
-fn a_dname_that_makes_a_name_too_long_says_so() {
+fn a_dname_that_makes_a_name_too_long_gives_yxdomain() {
     let target = format!("{0}.{0}.{0}.a.", "l".repeat(63));
     let (fits, _) =
         reply(&format!("d DNAME {target}\n"), &name(&format!("{}.d.a", "m".repeat(59))), RecordType::A, true);
@@ -122,7 +122,7 @@ fn many_servers_and_their_addresses() {
 }
 
 #[test]
-fn what_a_zone_file_may_say() {
+fn zone_file_edge_cases_are_parsed_or_rejected() {
     for (zone, rtype, expected) in [
         ("$TTL 1h30m\nx TXT \"\"\n", RecordType::TXT, "x.a.\t5400\tIN\tTXT\t\"\""),
         ("x 2147483647 A 192.0.2.1\n", RecordType::A, "x.a.\t2147483647\tIN\tA\t192.0.2.1"),

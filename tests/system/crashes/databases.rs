@@ -29,7 +29,8 @@ const OF_POSTGRESQL: &[&str] = &[
 ];
 const TIMELINE: &str = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
 
-/// A move of the writer of a cluster: its kind, the servers of each region, and its further options.
+/// The files for a workflow that moves a cluster's writer, from the cluster's kind, the servers of each region, and
+/// additional options.
 fn files(daemon: &Daemon, kind: &str, [eu, us]: [Vec<String>; 2], options: &str) -> Files {
     for password in ["points", "apples", "copy", "patroni"] {
         daemon.write(password, password);
@@ -162,7 +163,7 @@ fn under_patroni(proxy: &Proxy, daemon: &Daemon, hosts: [&[String]; 2], spans_re
     files(daemon, "postgres", hosts.map(|hosts| hosts.iter().map(place).collect()), &options)
 }
 
-/// Has an application write at a server; returns how many orders it has then.
+/// Writes an order to a server as the application; returns the server's number of orders afterwards.
 fn order(host: &str) -> Result<usize, String> {
     let sql = "INSERT INTO orders (note) VALUES ('x'); SELECT count(*) FROM orders";
     query(&format!("host={host} user=web dbname=postgres"), sql).map(|count| count.parse().unwrap())
@@ -235,7 +236,7 @@ impl System for Switchover {
     }
 }
 
-/// A Galera cluster that loses the second of its two members again and again.
+/// A Galera cluster that loses the second of its two members repeatedly.
 struct Bootstrap(Scene<Galera>);
 
 impl Bootstrap {

@@ -1,7 +1,8 @@
-//! Once means once: daemon and agent get `kill -9` at each request by which a stage may change a real system. The execution
-//! has to succeed all the same, without a question that the crash has caused, and the system is changed once.
+//! Exactly-once effects: daemon and agent get `kill -9` at each request by which a stage may change a real system. The
+//! execution must still succeed, the crash must not cause an approval request, and the system must be changed exactly
+//! once.
 //!
-//! `make test` takes a few of the points, `make test-long` all.
+//! `make test` tests a few of these crash points, `make test-long` all of them.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
 mod databases;
@@ -22,19 +23,20 @@ use pointsman_test_support::every;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const REGIONS: [&str; 2] = ["eu", "us"];
-/// More than any workflow here has.
+/// Upper bound on the crash points of any workflow here.
 const POINTS_MAX: usize = 300;
 
-/// What a workflow changes. It moves from one region to the other, again and again; regions are positions in [`REGIONS`].
+/// A system that a workflow changes. It is moved back and forth between two regions, which are indexes into
+/// [`REGIONS`].
 trait System: Sized {
-    /// Texts in the requests that may change it; none: any request may.
+    /// Texts that identify the requests that may change the system. If empty, any request may.
     const CHANGES: &[&str] = &[];
-    /// Each execution has at least so many points.
+    /// Minimum number of crash points in each execution.
     const POINTS: usize;
-    /// Its workflow needs an approval.
+    /// Whether the workflow needs an approval.
     const ASKS: bool = false;
 
-    /// Starts it, and writes files that the configuration names. `None`: not installed.
+    /// Starts the system, and writes files that the configuration names. `None`: not installed.
     fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)>;
     /// Gets ready for a move.
     fn prepare(&mut self, _to: usize) {}
@@ -53,7 +55,7 @@ struct Files {
     stages: Vec<String>,
 }
 
-/// Who carries out the stages; also the name of the workflow, and of the agent.
+/// Where the stages run; also the name of the workflow, and of the agent.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Way {
     Local,
@@ -69,7 +71,7 @@ enum Victim {
 
 struct Site<S> {
     daemon: Daemon,
-    /// By [`Way`].
+    /// Indexed by [`Way`].
     agents: [Option<Program>; 3],
     port: u16,
     proxy: Proxy,
@@ -132,7 +134,7 @@ impl<S: System> Site<S> {
             Some(Program::start(&mut command, "agent", &self.daemon.directory().join("agents.log")));
     }
 
-    /// Moves to the other region, with a crash at this point. `false`: there are not so many points.
+    /// Moves to the other region, with a crash at this point. `false`: the execution has fewer points.
     fn crash(&mut self, way: Way, victim: Victim, point: usize) -> bool {
         eprintln!("{way:?}: the {victim:?} is killed at point {point}");
         self.moves += 1;
@@ -218,8 +220,8 @@ fn at_some_points<S: System>() {
     });
 }
 
-/// Every point for the process that acts. What lies between daemon and agent is the same at all points, so a few of them
-/// do for Kafka, and for a daemon whose agent goes on.
+/// Crashes the process that runs the stage at every point. The exchange between daemon and agent is the same at all
+/// points, so a few points are enough for Kafka, and for a daemon whose agent keeps running.
 fn at_every_point<S: System>() {
     with_site::<S>(&[Way::Local, Way::Http, Way::Kafka], |mut site| {
         let some = S::POINTS.div_ceil(5);

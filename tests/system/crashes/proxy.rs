@@ -1,4 +1,4 @@
-//! Passes connections on to a system, and kills a process at a chosen request.
+//! Forwards connections to a system, and kills a process at a chosen request.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -18,7 +18,7 @@ pub struct Proxy {
 struct State {
     /// The process to kill, and the point.
     armed: Option<(Pid, usize)>,
-    /// The requests that counted and were passed on, since it was armed.
+    /// The matching requests that were forwarded since the proxy was armed.
     passed: Vec<String>,
     killed: bool,
 }
@@ -28,8 +28,8 @@ impl Proxy {
         Self { changes, state: Arc::default() }
     }
 
-    /// At point 0 the process is killed and its first request is lost. At point N its Nth request arrives, and it never
-    /// hears the answer.
+    /// At point 0 the process is killed and its first request is lost. At point N its Nth request arrives, and the
+    /// process never receives the response.
     pub fn arm(&self, pid: u32, point: usize) {
         let pid = Pid::from_raw(pid.cast_signed()).unwrap();
         *self.state.lock().unwrap() = State { armed: Some((pid, point)), ..State::default() };
@@ -43,7 +43,7 @@ impl Proxy {
         self.state.lock().unwrap().killed
     }
 
-    /// How many of the requests that were passed on are like this.
+    /// The number of forwarded requests that match.
     pub fn passed(&self, like: impl Fn(&str) -> bool) -> usize {
         self.state.lock().unwrap().passed.iter().filter(|request| like(request)).count()
     }
@@ -53,7 +53,7 @@ impl Proxy {
         self.at("127.0.0.1:0", target)
     }
 
-    /// The same at a given address.
+    /// Like `before`, but listens at the given address.
     pub fn at(&self, address: &str, target: &str) -> SocketAddr {
         let (listener, target, proxy) =
             (TcpListener::bind(address).unwrap(), target.to_owned(), self.clone());
@@ -96,7 +96,7 @@ impl Proxy {
         });
     }
 
-    /// Returns whether the request is passed on.
+    /// Returns whether the request is forwarded.
     fn count(&self, request: &str) -> bool {
         let mut state = self.state.lock().unwrap();
         let nth = state.passed.len() + 1;

@@ -22,7 +22,7 @@ const RECORDS: &str = "records: {eu: [www A 192.0.2.10], us: [www A 192.0.2.11]}
 
 /// `exec`, `http`, `capacity` by a hook, `notify` and `wait`.
 struct Hooks {
-    /// What was done, as often as it was.
+    /// The actions performed, with one entry for each repetition.
     done: Arc<Mutex<Vec<String>>>,
     shop: Shop,
     moves: usize,
@@ -141,7 +141,7 @@ const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 const AUTOSCALER: &str = "/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers/web";
 
 impl System for Scale {
-    /// Records of TLS with data in them.
+    /// TLS records that carry application data.
     const CHANGES: &[&str] = &["\x17\x03\x03"];
     const POINTS: usize = 5;
 

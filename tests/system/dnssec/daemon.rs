@@ -15,7 +15,7 @@ const EU: &str = "192.0.2.10";
 const US: &str = "198.51.100.10";
 
 #[test]
-fn a_daemon_signs_and_signs_anew() {
+fn a_daemon_signs_and_renews_signatures() {
     if !Unbound::is_installed() {
         return;
     }
@@ -49,7 +49,7 @@ services:
     until("both regions to be healthy", Duration::from_secs(30), || {
         ["eu-west", "us-east"].iter().all(|region| daemon.health(region) == "healthy")
     });
-    // The parent is told of a key only when caches know it, so use the DNSKEY set that the daemon serves.
+    // A key is announced to the parent only when caches know it, so use the DNSKEY set that the daemon serves.
     let keys = resolve(daemon.dns(), "gtm.example.com", RecordType::DNSKEY);
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
@@ -92,7 +92,7 @@ services:
         made() >= 5
     });
     assert!(daemon.metric("pointsman_dnssec_signatures").unwrap() > 10.0);
-    // A reload signs the zone before it is taken over.
+    // A reload signs the zone before it is applied.
     let before = made();
     daemon.hang_up();
     until("the reload", Duration::from_secs(20), || {

@@ -67,7 +67,7 @@ fn data(message: &Message) -> Vec<String> {
 }
 
 #[test]
-fn every_answer_proves_what_it_says() {
+fn every_signed_answer_validates() {
     for keys in [
         one_key("example.com", Algorithm::EcdsaP256Sha256),
         one_key("example.com", Algorithm::Ed25519),
@@ -117,7 +117,7 @@ fn every_answer_proves_what_it_says() {
 }
 
 #[test]
-fn who_does_not_ask_for_signatures_gets_none() {
+fn queries_without_the_do_bit_get_no_signatures() {
     let keys = one_key("example.com", Algorithm::EcdsaP256Sha256);
     zoo_of(&keys, |zoo| {
         for name in names() {
@@ -138,7 +138,7 @@ fn who_does_not_ask_for_signatures_gets_none() {
 }
 
 #[test]
-fn nxdomain_is_told_to_those_who_understand() {
+fn nxdomain_is_returned_to_clients_that_support_compact_denial() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     zoo_of(&keys, |zoo| {
         let nothing = name("nothing.example.com");
@@ -156,7 +156,7 @@ fn nxdomain_is_told_to_those_who_understand() {
 }
 
 #[test]
-fn what_was_signed_once_is_found_again() {
+fn online_signatures_are_cached() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     zoo_of(&keys, |zoo| {
         let (a, mx) = (RecordType::A, RecordType::MX);
@@ -224,7 +224,7 @@ fn flood_of_names(keys: &Arc<ZoneKeys>, known: u64) {
 }
 
 #[test]
-fn who_is_sent_no_more_has_nothing_signed() {
+fn rate_limited_answers_are_not_signed() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     let rules = "dns: {rate_limit: {responses_per_second: 10, slip: 2}}\nregions:";
     let config = zoo::CONFIG.replacen("regions:", rules, 1);
@@ -255,7 +255,7 @@ fn who_is_sent_no_more_has_nothing_signed() {
 }
 
 #[test]
-fn what_does_not_fit_is_asked_for_again() {
+fn oversized_signed_answers_are_truncated() {
     let keys = many_keys("example.com");
     zoo_of(&keys, |zoo| {
         for text in
@@ -284,7 +284,7 @@ fn what_does_not_fit_is_asked_for_again() {
 /// RFC 8906 §8.2.7, for zones whose keys fit into 512 bytes and for those whose keys do not: a truncated
 /// reply must still have the OPT record with DO set.
 #[test]
-fn keys_that_do_not_fit_are_cut_off_by_the_book() {
+fn oversized_key_sets_are_truncated_as_rfc_8906_requires() {
     // Both keys are in the middle of a rollover.
     let used = |flags, signs_keys, signs_zone| {
         let key = new_key(Algorithm::EcdsaP256Sha256, flags);
@@ -322,7 +322,7 @@ fn keys_that_do_not_fit_are_cut_off_by_the_book() {
 /// Every type that a query would find at a name must be in the type list of its denials, or a cache would deny it (RFC
 /// 8198). No denial may be cached longer than the SOA record allows, whatever else the reply contains (RFC 9077).
 #[test]
-fn denials_leave_out_nothing_and_last_no_longer_than_they_may() {
+fn denials_list_every_type_and_respect_the_negative_ttl() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     let minimum = 30;
     zoo_of(&keys, |zoo| {
@@ -365,7 +365,7 @@ fn denials_leave_out_nothing_and_last_no_longer_than_they_may() {
 /// A type that one region lacks may exist in another, and is queried after a flip: no cached denial may deny
 /// it (RFC 8198).
 #[test]
-fn denials_list_what_any_region_may_give() {
+fn denials_list_the_types_of_all_regions() {
     let split = "  split:
     names: [split.example.com]
     policy: {failover: [eu, us]}
@@ -386,9 +386,9 @@ fn denials_list_what_any_region_may_give() {
     });
 }
 
-/// A name that matches a service's wildcard is signed when it is asked for, and anew when the service answers otherwise.
+/// A name that matches a service's wildcard is signed when it is queried, and again when the service's answer changes.
 #[test]
-fn names_that_match_a_service_are_signed_as_the_service_answers() {
+fn wildcard_service_answers_are_signed_again_when_they_change() {
     let any = "  any:
     names: ['*.any.example.com']
     policy: {failover: [eu, us]}
@@ -399,7 +399,7 @@ fn names_that_match_a_service_are_signed_as_the_service_answers() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     let signed = sign(&image, &config.services, &[Arc::clone(&keys)], NOW);
     let asked = name("q.any.example.com");
-    // One worker, so that it has what it signed before the flip.
+    // Use one worker, so that its cache holds the signatures from before the flip.
     let mut kept = None;
     for (picked, rtype, expected) in [
         (0, RecordType::A, Proof::Positive),
@@ -443,7 +443,7 @@ services:
 /// A set that combines two of four regions is signed when first needed and reused after that. It is signed
 /// again with the whole zone, and the earlier signature ends before the others do.
 #[test]
-fn united_sets_are_signed_anew_with_everything() {
+fn combined_sets_are_signed_again_with_the_whole_zone() {
     let config = zoo::config(FOUR);
     let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).unwrap();
     let keys = one_key("example.com", Algorithm::EcdsaP256Sha256);
@@ -475,7 +475,7 @@ fn united_sets_are_signed_anew_with_everything() {
 /// The parent's DS belongs only to the key-signing key: that key signs the sets that publish keys, and the
 /// other one signs everything else.
 #[test]
-fn each_key_signs_what_it_is_for() {
+fn ksk_signs_key_sets_and_zsk_signs_the_rest() {
     let keys = many_keys("example.com");
     zoo_of(&keys, |zoo| {
         for rtype in [48, 59, 60, 6, 15, 16].map(RecordType) {
@@ -491,7 +491,7 @@ fn each_key_signs_what_it_is_for() {
 
 /// Signatures made for a query are made again when the whole zone is signed.
 #[test]
-fn what_was_signed_on_the_spot_is_not_kept_beyond_its_time() {
+fn cached_online_signatures_are_renewed_with_the_zone() {
     let config = zoo::config(zoo::CONFIG);
     let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).unwrap();
     let keys = one_key("example.com", Algorithm::Ed25519);
@@ -516,7 +516,7 @@ fn what_was_signed_on_the_spot_is_not_kept_beyond_its_time() {
 /// At a delegation the parent side signs only its own records. It signs neither NS records nor addresses, and
 /// leaves the child's types out of the type list (RFC 4035 §2.2, §2.3).
 #[test]
-fn what_is_below_a_delegation_is_not_signed() {
+fn records_below_a_delegation_are_not_signed() {
     let config = zoo::config(zoo::CONFIG);
     let text = format!("{}{MORE}lab A 192.0.2.55\n", zoo::ZONE);
     let (image, _) = Image::build(&[zoo::zone("example.com", &text)], &config).unwrap();
@@ -538,7 +538,7 @@ fn what_is_below_a_delegation_is_not_signed() {
 /// A DNAME owned by a wildcard name redirects what lies below the literal label `*` (RFC 4592 §4.4), and no
 /// wildcard is expanded there.
 #[test]
-fn a_dname_at_a_wildcard_is_signed_as_it_stands() {
+fn a_dname_at_a_wildcard_is_signed_under_its_literal_name() {
     let config = zoo::config(zoo::CONFIG);
     let around = "twice DNAME *.turn\n*.turn DNAME a.turn\n";
     let text = format!("{}to DNAME *.stars\n*.stars DNAME lab2\nq.lab2 A 192.0.2.56\n{around}", zoo::ZONE);

@@ -28,7 +28,7 @@ fn sign(image: &Image, keys: &Arc<ZoneKeys>, kept: Kept, now: i64) -> (Signed, A
 }
 
 #[test]
-fn what_is_signed_is_not_signed_again() {
+fn stored_signatures_are_reused() {
     let keys = one_key("x.test", Algorithm::EcdsaP256Sha256);
     let first = image(1, "");
     let (signed, account) = sign(&first, &keys, Kept::default(), NOW);

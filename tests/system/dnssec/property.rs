@@ -130,7 +130,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: times(150), max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_leaves_unsigned(
+    fn no_answer_is_unsigned(
         zone in prop::collection::btree_map(names(3), stands(), 1..14),
         picks in prop::collection::vec(picks(), 2),
         questions in prop::collection::vec(question(), 40),

@@ -252,7 +252,7 @@ fn an_unbound_follows_flips_and_failbacks() {
 }
 
 #[test]
-fn an_unbound_notices_nothing_when_signatures_are_made_anew() {
+fn unbound_keeps_validating_when_signatures_are_renewed() {
     if !Unbound::is_installed() {
         return;
     }
@@ -273,7 +273,7 @@ fn an_unbound_notices_nothing_when_signatures_are_made_anew() {
 }
 
 #[test]
-fn a_wrong_key_is_found_out() {
+fn a_wrong_trust_anchor_fails_validation() {
     if !Unbound::is_installed() {
         return;
     }

@@ -1,4 +1,4 @@
-//! No promotion drops acknowledged commits without a question, and a counted loss reaches the operators.
+//! No promotion drops acknowledged commits without an approval, and a counted loss reaches the operators.
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use crate::common::mysql_pair::{Kind, Server};
 use crate::common::postgres::Postgres;
 use crate::common::{Scratch, until};
 
-/// Promotes the standby behind the daemon's back, while clients keep writing to the primary.
+/// Promotes the standby without the daemon's knowledge, while clients keep writing to the primary.
 fn promote_by_hand(fra: &Postgres, ams: &Postgres) {
     assert_eq!(ams.sql("SELECT pg_promote()"), "t");
     insert(fra, 500).unwrap();
@@ -25,7 +25,7 @@ fn asks_and_leaves_the_writer_alone(world: &World, fra: &Postgres) {
 }
 
 #[test]
-fn a_move_to_a_standby_that_was_promoted_by_hand_asks() {
+fn a_move_to_a_manually_promoted_standby_needs_approval() {
     let Some([fra, ams]) = postgres(&[]) else { return };
     let world = World::postgres(&[&fra, &ams], Setup::default());
     promote_by_hand(&fra, &ams);
@@ -34,7 +34,7 @@ fn a_move_to_a_standby_that_was_promoted_by_hand_asks() {
 }
 
 #[test]
-fn a_retry_after_the_standby_was_promoted_by_hand_asks() {
+fn a_retry_after_a_manual_promotion_needs_approval() {
     let Some([fra, ams]) = postgres(&[]) else { return };
     let world = World::postgres(&[&fra, &ams], Setup { single_attempt: Some("6s"), ..Setup::default() });
     disconnect(&ams);
@@ -47,7 +47,7 @@ fn a_retry_after_the_standby_was_promoted_by_hand_asks() {
 
 /// `lon` has all of the log of the fenced `fra`, and nothing of the writer `ams`.
 #[test]
-fn a_standby_that_never_followed_the_last_writer_is_not_promoted_unasked() {
+fn a_standby_that_never_followed_the_last_writer_needs_approval() {
     let Some([fra, mut ams, lon]) = postgres(&[]) else { return };
     let setup = Setup { options: "unreachable_writer: promote", triggers: &["ams"], ..Setup::default() };
     let world = World::postgres(&[&fra, &ams, &lon], setup);
@@ -123,8 +123,8 @@ fn the_counted_loss_reaches_the_report_and_the_channel() {
     });
 }
 
-/// Fails over from `fra`, which has 25 commits of its own. These commands fail on `ams`, so the attempt ends between the
-/// promotion and its record. `ams` then reuses the ids of the lost transactions and restarts.
+/// Fails over from `fra`, which has 25 commits of its own. These commands fail on `ams`, so the attempt ends between
+/// the promotion and its record. `ams` then reuses the ids of the lost transactions and restarts.
 fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon: bool) {
     let Some([mut fra, mut ams]) = postgres(&[]) else { return };
     fra.sql(&format!(

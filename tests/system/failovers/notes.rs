@@ -4,7 +4,7 @@ use super::world::{DEMOTE, DIAL, PATIENCE, PROMOTE, Setup, World, insert, names,
 use crate::common::until;
 
 #[test]
-fn ready_says_no_as_soon_as_a_move_has_left_no_standby() {
+fn ready_fails_as_soon_as_a_move_has_left_no_standby() {
     let Some([fra, ams]) = postgres(&[]) else { return };
     let world = World::postgres(&[&fra, &ams], Setup::default());
     world.ready(0);

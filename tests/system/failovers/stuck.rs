@@ -1,4 +1,4 @@
-//! A failover that cannot continue names the cause and the way out, and that way out works.
+//! A failover that cannot continue names the cause and a fix, and that fix works.
 
 use std::process::Command;
 

@@ -27,7 +27,7 @@ fn unattended() -> Setup<'static> {
 fn fail_with_a_loss(world: &World, fra: &mut Postgres, ams: &Postgres) -> String {
     disconnect(ams);
     insert(fra, 5000).unwrap();
-    // The daemon notes the writer's position once a second.
+    // The daemon records the writer's position once a second.
     std::thread::sleep(Duration::from_secs(3));
     fra.kill();
     let question = world.asks();

@@ -266,18 +266,18 @@ fn opens_whole(store: Store) {
 }
 
 #[test]
-fn the_embedded_store_opens_whole() {
+fn the_embedded_store_loads_completely() {
     opens_whole(Store::Embedded);
 }
 
 #[test]
-fn the_etcd_store_opens_whole() {
+fn the_etcd_store_loads_completely() {
     opens_whole(Store::Etcd);
 }
 
 /// A site that was installed again has only what etcd holds.
 #[test]
-fn the_etcd_store_opens_whole_without_the_directory_of_the_site() {
+fn the_etcd_store_loads_completely_without_the_directory_of_the_site() {
     let Some(mut site) = Site::restore(Store::Etcd) else { return };
     std::fs::remove_dir_all(site.file("state")).unwrap();
     site.start(5);

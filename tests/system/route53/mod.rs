@@ -1,6 +1,8 @@
-//! `update` stages that change a hosted zone of Route 53: here on moto's server, which AWS's own tools take for AWS.
+//! `update` stages that change a hosted zone of Route 53, tested against moto's server, which AWS's own tools accept in
+//! place of AWS.
 //!
-//! moto does not refuse a batch that deletes a record with other values than it has; `strict` sees to that.
+//! moto does not refuse a batch that deletes a record with values other than its current ones; `strict` covers that
+//! case.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod strict;
@@ -48,7 +50,7 @@ fn op(endpoint: &str, zone: &str, credentials: AwsCredentials, region: &str) -> 
     })
 }
 
-/// Credentials in a file as AWS's tools keep it.
+/// Credentials in the file format of AWS's tools.
 fn credentials(scratch: &Scratch, [id, key]: &[String; 2]) -> AwsCredentials {
     let file = scratch.path().join(format!("{id}-{}", key.len()));
     let text = format!("[dns]\naws_access_key_id = {id}\naws_secret_access_key = {key}\n");
@@ -56,7 +58,7 @@ fn credentials(scratch: &Scratch, [id, key]: &[String; 2]) -> AwsCredentials {
     AwsCredentials::File { credentials: SecretRef::File(file), profile: "dns".to_owned() }
 }
 
-/// What a call ends with: the kind of outcome with the time of a next attempt, and its words.
+/// The result of a call: the kind of outcome with the retry time, and its message.
 async fn perform(op: &Op, act: Act, index: u64, stage: &str) -> String {
     let call = Call {
         execution: ExecutionId("move-7-abcd".to_owned()),
@@ -160,7 +162,7 @@ async fn whole_request(client: &mut TcpStream) -> String {
     }
 }
 
-/// Passes requests on, and stands in the way of changes.
+/// Forwards requests, and can hold back changes.
 async fn gated(moto: &Moto) -> (Server, watch::Sender<Gate>, Arc<AtomicUsize>, Arc<AtomicUsize>) {
     let gate = watch::Sender::new(Gate::Open);
     let (held, passed): (Arc<AtomicUsize>, Arc<AtomicUsize>) = Default::default();
@@ -171,7 +173,7 @@ async fn gated(moto: &Moto) -> (Server, watch::Sender<Gate>, Arc<AtomicUsize>, A
             (address.clone(), *now.borrow(), Arc::clone(&count), Arc::clone(&through));
         async move {
             let request = whole_request(&mut client).await;
-            // The daemon checks by itself whether workflows could run, by changes that are refused.
+            // The daemon's automatic readiness test sends changes that are meant to be refused; these do not count.
             let changes = request.starts_with("POST") && !request.contains("a check that changes nothing");
             if changes && gate == Gate::Request {
                 held.fetch_add(1, Ordering::SeqCst);

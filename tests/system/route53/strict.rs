@@ -1,5 +1,5 @@
-//! A server that keeps the rules of Route 53 on which late calls depend, and that moto does not keep: a batch goes through
-//! as a whole or not at all, has a limited size, and deletes a record set only by its exact values.
+//! A mock that enforces the rules of Route 53 that protect against late calls, and that moto does not enforce: a batch
+//! is atomic, has a limited size, and deletes a record set only by its exact values.
 
 use std::sync::{Arc, Mutex};
 
@@ -18,13 +18,13 @@ use crate::common::servers::Server;
 struct Zone {
     /// Record sets as XML.
     sets: Vec<String>,
-    /// A set that somebody else puts in place of its like just before the next batch.
+    /// A record set with which another client replaces the set of the same name just before the next batch.
     meanwhile: Option<String>,
     /// The status and the body of the next answer to a batch, which is not carried out.
     refusal: Option<(u16, String)>,
-    /// How often a change is still on its way to the name servers.
+    /// How many more times a change is reported as pending.
     pending: usize,
-    /// How many of the next questions are throttled.
+    /// How many of the next read requests are throttled.
     throttled: usize,
 }
 
@@ -33,7 +33,7 @@ fn part<'a>(xml: &'a str, tag: &str) -> &'a str {
     rest.split_once(&format!("</{tag}>")).map_or("", |(inner, _)| inner)
 }
 
-/// What tells a set from others, in the order of lists: by labels from the right, then type and identifier.
+/// The key of a record set, in list order: labels from the right, then type and identifier.
 fn place(name: &str, rtype: &str, identifier: &str) -> (Vec<String>, String, String) {
     let labels = name.trim_end_matches('.').rsplit('.').map(str::to_owned).collect();
     (labels, rtype.to_owned(), identifier.to_owned())
@@ -145,7 +145,7 @@ fn simple(name: &str, rtype: &str, value: &str) -> String {
     )
 }
 
-/// A set that leads to a load balancer, with more than this program knows of.
+/// A set that leads to a load balancer, with fields that Pointsman does not know.
 fn weighted(rtype: &str, identifier: &str, weight: u8) -> String {
     format!(
         "<ResourceRecordSet><Name>shop.example.org.</Name><Type>{rtype}</Type><SetIdentifier>{identifier}</SetIdentifier>\
@@ -155,7 +155,7 @@ fn weighted(rtype: &str, identifier: &str, weight: u8) -> String {
 }
 
 #[tokio::test]
-async fn a_batch_goes_through_only_if_nothing_has_changed() {
+async fn a_batch_is_applied_only_if_nothing_has_changed() {
     let scratch = Scratch::new("route53-strict");
     let secret = |name: &str| {
         std::fs::write(scratch.path().join(name), name).unwrap();
@@ -188,13 +188,13 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
         sets
     };
 
-    // The check before a disaster changes nothing, with and without a fence.
+    // The readiness test changes nothing, with and without a fence.
     let before = sets();
     assert_eq!(ready(&to("us")).await, "");
     assert_eq!(sets(), before);
 
     zone.lock().unwrap().pending = 2;
-    // A throttled question does not end the attempt.
+    // A throttled read request does not end the attempt.
     zone.lock().unwrap().throttled = 2;
     let done = perform(&to("us"), Act::Apply, 12, "dns").await;
     assert!(done.starts_with("Applied") && !done.contains("not all"), "{done}");
@@ -211,7 +211,7 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
     assert_eq!(ready(&to("eu")).await, "");
     assert_eq!(sets(), after);
 
-    // A newer call comes in between, and somebody gives a set another weight: both are seen, and nothing is changed.
+    // A newer call intervenes, and another client changes a set's weight: both are detected, and nothing is changed.
     let newer = simple("_pointsman.example.org.", "TXT", "\"3.40 move-8-efgh/dns\"");
     for meanwhile in [weighted("AAAA", "us", 50), newer] {
         zone.lock().unwrap().meanwhile = Some(meanwhile.clone());
@@ -242,19 +242,20 @@ async fn a_batch_goes_through_only_if_nothing_has_changed() {
         assert_eq!(outcome.starts_with("Unknown"), status == 500, "{outcome}");
         assert!(!outcome.contains("security-token"), "{outcome}");
     }
-    // Only the call of a later daemon ends a stage.
+    // Only a call from a daemon with a later epoch makes the stage stale.
     zone.lock().unwrap().meanwhile =
         Some(simple("_pointsman.example.org.", "TXT", "\"4.1 move-9-ijkl/dns\""));
     perform(&to("eu"), Act::Apply, 99, "back").await;
     let late = perform(&to("eu"), Act::Apply, 99, "back").await;
     assert!(late.starts_with("Stale") && late.contains("4.1 move-9-ijkl/dns"), "{late}");
-    // The readiness test finds a batch that is too large, although the server gives it the code that it gives every trial.
+    // The readiness test finds a batch that is too large, although the server returns the same error code as for every
+    // trial batch.
     let Op::Update(mut large) = to("us") else { panic!() };
     let many = (0..1001).map(|n| format!("www A 10.0.{}.{}", n / 250, n % 250));
     large.records.insert("us".to_owned(), many.collect());
     let found = ready(&Op::Update(large)).await;
     assert!(found.contains("1000 records"), "{found}");
-    // Weights that would lead nowhere, or everywhere, are told before they are needed.
+    // The readiness test reports weights that would send traffic to no region, or to all regions.
     zone.lock().unwrap().sets.retain(|set| part(set, "SetIdentifier") != "us");
     let found = ready(&to("us")).await;
     assert!(found.contains("shop.example.org. has no weighted record set `us`; it has eu"), "{found}");

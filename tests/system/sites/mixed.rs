@@ -7,7 +7,7 @@ use crate::common::daemon::command_of;
 #[ignore = "long: part of `make test-long`"]
 async fn orders_and_workflows_work_at_each_step_of_a_rolling_upgrade() {
     let Some(old) = first_release() else { return };
-    // Upgrading the leader first keeps an old site in the lead until the last step.
+    // Upgrading the leader first keeps an old site as the leader until the last step.
     for leader_first in [true, false] {
         let Some(mut trio) = Trio::prepare() else { return };
         trio.start_all_by(|| command_of(&old));
@@ -20,7 +20,7 @@ async fn orders_and_workflows_work_at_each_step_of_a_rolling_upgrade() {
             trio.sites[site].stop();
             trio.sites[site].start();
             if !leader_first && step == 2 {
-                // A new site takes the lead while an old one still follows.
+                // A new site becomes the leader while an old one still follows.
                 trio.sites[waiting[0]].stop();
                 trio.until_connected();
                 trio.sites[waiting[0]].start_by(command_of(&old));

@@ -1,5 +1,5 @@
-//! Several sites that agree through a real etcd: orders reach all of them, one of them runs the workflows, and each goes
-//! on answering without the others.
+//! Several sites that agree through a real etcd: orders reach all of them, one of them runs the workflows, and each
+//! keeps answering without the others.
 #![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
 
 mod link;
@@ -36,7 +36,7 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
     let explain = |name: &str| world.sites[follower].cli(&["explain", name]).out;
     assert!(explain("shop").contains("by its own checks"), "{}", explain("shop"));
     assert!(explain("store-front").contains("for all sites"), "{}", explain("store-front"));
-    // A site that was away takes over what it missed before it answers.
+    // A site that was down applies the changes that it missed before it answers.
     let away = (leader + 2) % 3;
     world.sites[away].kill();
     until("the site to be missed", PATIENCE, || !world.sites[leader].status().sites[away].connected);

@@ -1,5 +1,5 @@
-//! The site that moves a real PostgreSQL writer is lost at some moment of that: another site goes on, and there is one
-//! promotion.
+//! The site that moves a real PostgreSQL writer is lost at some moment of the move: another site resumes the execution,
+//! and there is one promotion.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const RECORDS_MAX: usize = 50;
 #[derive(Clone, Copy, Debug)]
 enum Loss {
     Killed,
-    /// It stands still for longer than its lease, and then goes on.
+    /// The site is frozen for longer than its lease, and then resumes.
     StandsStill,
     /// It reaches the databases, but no other site and no member of etcd, until another site has ended the workflow.
     CutOff,
@@ -41,7 +41,7 @@ async fn one_promotion_if_the_owner_is_killed_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_promotion_if_the_owner_stands_still_while_it_promotes() {
+async fn one_promotion_if_the_owner_is_frozen_while_it_promotes() {
     assert_ne!(moves_once(Loss::StandsStill, Moment::Promotion), Some(false));
 }
 
@@ -58,7 +58,7 @@ async fn one_promotion_whenever_the_owner_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
-async fn one_promotion_whenever_the_owner_stands_still() {
+async fn one_promotion_whenever_the_owner_is_frozen() {
     whenever(Loss::StandsStill);
 }
 
@@ -78,8 +78,8 @@ fn whenever(loss: Loss) {
     assert!((5..RECORDS_MAX - 1).contains(&records));
 }
 
-/// Loses the owner of an execution at this moment. Returns whether the execution came so far before it ended; `None`:
-/// this machine cannot run the test.
+/// Loses the owner of an execution at this moment. Returns whether the execution reached that moment before it ended;
+/// `None`: this machine cannot run the test.
 fn moves_once(loss: Loss, moment: Moment) -> Option<bool> {
     let mut world = World::apart("sites-owner", PROMOTE)?;
     let owner = world.leader().unwrap();

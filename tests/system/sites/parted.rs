@@ -1,5 +1,5 @@
-//! Five sites, each on a host of its own, three of them beside a member of etcd, while links between them and to the
-//! regions are cut.
+//! Five sites, each on a host of its own, three of them sharing it with a member of etcd, while links between them and
+//! to the regions are cut.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,14 +12,14 @@ use super::owner::PROMOTE;
 use super::world::{Agreed, EU, MEMBERS, PATIENCE, SITES, US, World};
 use crate::common::{now, until};
 
-/// How long the sites may take to agree after all links are back, not counting the time until each member of etcd serves
-/// again: members that were cut off from each other wait for TCP to send again, and may have to elect.
+/// How long the sites may take to agree after all links are back, not counting the time until each member of etcd
+/// serves again: members that were cut off from each other wait for TCP to send again, and may have to elect.
 const HEALED_WITHIN: Duration = Duration::from_secs(2);
 /// Added for the machine, whose cores run everything at once.
 const SLACK: Duration = Duration::from_secs(2);
 /// Number of cases that `make test` picks.
 const FEW: usize = 5;
-/// Networks in which the long test tries its cases side by side.
+/// Networks in which the long test tries its cases in parallel.
 const WORLDS: usize = 3;
 
 /// A link that passes nothing, or nothing in one direction.
@@ -52,9 +52,9 @@ fn cases() -> Vec<Vec<Cut>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn some_links_are_cut() {
+async fn sites_survive_a_sample_of_link_cuts() {
     let Some(world) = World::apart("sites-some-cuts", PROMOTE) else { return };
-    // A site that is alone with its member of etcd.
+    // A site that can reach only its own etcd member.
     survives(&world, &[Cut::Both(0, 1), Cut::Both(0, 2)], FEW).unwrap();
     let cases = cases();
     let start = fastrand::usize(..cases.len());
@@ -66,7 +66,7 @@ async fn some_links_are_cut() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
-async fn whatever_links_are_cut() {
+async fn sites_survive_every_link_cut() {
     let (cases, next, results) = (cases(), AtomicUsize::new(0), Mutex::new(Vec::new()));
     let runtime = Handle::current();
     let work = || {
@@ -91,8 +91,8 @@ async fn whatever_links_are_cut() {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
-/// Cuts links while each site gives an order. All of them go on answering; once the links are back, all have the orders
-/// of all, and nothing has started by itself. Returns how long that took.
+/// Cuts links while each site gives an order. All sites keep answering. Once the links are back, every site has every
+/// order, and no workflow has started automatically. Returns the time that the sites took to agree.
 fn survives(world: &World, case: &[Cut], number: usize) -> Result<Duration, String> {
     let net = world.net();
     for cut in case {
@@ -151,7 +151,8 @@ fn agree_on(world: &World, orders: &[String]) -> Option<Duration> {
     Some(now() - began)
 }
 
-/// Two of five sites that lose a region move no more than their own answers; with a third one, the writer moves once.
+/// Two of five sites that lose a region change only their own answers; once a third site loses it, the writer moves
+/// once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_is_lost_once_three_of_five_sites_lose_it() {
     let Some(world) = World::apart("sites-evidence", PROMOTE) else { return };

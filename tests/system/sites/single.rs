@@ -173,7 +173,8 @@ async fn a_stale_copy_does_not_replace_what_the_first_release_did_alone() {
     trio.assert_answers(&[("alone", ADDED), ("shared", ""), ("shop", US)]);
 }
 
-/// Sites of the first release that have accepted an update, run a workflow and been dissolved; and that release's binary.
+/// Sites of the first release that have accepted an update, run a workflow and been dissolved; and that release's
+/// binary.
 fn shared_by_the_first_release() -> Option<(std::path::PathBuf, Trio)> {
     let (old, mut trio) = (first_release()?, Trio::prepare()?);
     trio.start_all_by(|| command_of(&old));

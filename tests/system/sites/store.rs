@@ -1,5 +1,5 @@
-//! The store of the sites in every condition that its operators know: each version of etcd, with certificates and
-//! users, members that are lost, and disks that hang.
+//! The store of the sites under common operating conditions: each version of etcd, with certificates and users, members
+//! that are lost, and disks that hang.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,7 +26,7 @@ async fn with_later_versions_of_etcd() {
     }
 }
 
-/// Sites with an etcd that asks for certificates and passwords go on whatever happens to its members.
+/// Sites with an etcd that requires certificates and passwords keep working whatever happens to its members.
 fn endures(binary: PathBuf) {
     let room = room();
     let Some(etcd) = Etcd::start_tls_of(3, binary) else { return };
@@ -45,7 +45,7 @@ fn endures(binary: PathBuf) {
     let mut world = World::with("sites-store", room, etcd, &login, MOVE);
 
     goes_on(&mut world, "a compaction", |world, what| {
-        // A site stands still and its member is gone, while history is compacted that the site has not seen.
+        // A site is frozen and its etcd member is down, while etcd compacts history that the site has not seen.
         let away = (world.etcd.leader() + 1) % MEMBERS;
         let there = (away + 1) % MEMBERS;
         let before = world.etcd.revision(there);
@@ -77,7 +77,7 @@ fn endures(binary: PathBuf) {
         1
     });
 
-    // A site whose password is wrong says so, and goes on with what it has kept itself.
+    // A site whose password is wrong reports the error, and keeps serving from its local copy.
     std::fs::write(&password, "apples").unwrap();
     world.sites[0].stop();
     world.start(0);
@@ -96,8 +96,8 @@ fn order(world: &World, site: usize, what: &str) {
     assert!(said.succeeded(), "{what}: {said}");
 }
 
-/// Lets something happen while a workflow runs. After that all sites agree, and have the order that one of them has
-/// given meanwhile, and the workflow has ended. `trouble` gives the order, and returns at which site.
+/// Causes a fault while a workflow runs. Afterwards all sites must agree and have the order that one of them gave
+/// meanwhile, and the workflow must have ended. `trouble` gives the order, and returns the site at which it did.
 fn goes_on(world: &mut World, what: &str, trouble: impl FnOnce(&mut World, &str) -> usize) {
     let before = world.sites[0].executions().len();
     let (from, to) = if before.is_multiple_of(2) { ("eu", "us") } else { ("us", "eu") };
@@ -117,8 +117,8 @@ fn goes_on(world: &mut World, what: &str, trouble: impl FnOnce(&mut World, &str)
     assert_eq!(world.answers("store-front"), [to; MEMBERS]);
 }
 
-/// Disks of etcd's members take no writes for a while: first for a second again and again, then for much longer than a
-/// lease. A member whose disk hangs still renews leases, so that only its silence on writes shows it.
+/// The disks of etcd's members block writes: first repeatedly for a second, then for much longer than a lease. A member
+/// whose disk hangs still renews leases, so only write timeouts reveal the fault.
 #[tokio::test(flavor = "multi_thread")]
 async fn with_disks_that_hang() {
     let room = room();

@@ -93,7 +93,7 @@ async fn an_update_waits_for_a_connected_site_until_its_lease_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_that_a_leader_took_is_answered_when_its_term_ends() {
+async fn an_update_that_a_leader_accepted_is_answered_when_its_term_ends() {
     let Some(mut trio) = Trio::prepare() else { return };
     // So long that the client gives up before any timeout of the daemon.
     trio.edit_all("lease: 2s", "lease: 60s");
@@ -115,7 +115,7 @@ async fn an_update_that_a_leader_took_is_answered_when_its_term_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_stay_whole_when_the_leader_dies() {
+async fn updates_stay_atomic_when_the_leader_dies() {
     let Some(mut trio) = Trio::running() else { return };
     let leader = trio.leader().unwrap();
     let (other, mut client) = ((leader + 1) % 3, client(&trio.sites[(leader + 1) % 3]));

@@ -20,8 +20,8 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// The lease of every site.
 pub const LEASE: Duration = Duration::from_secs(2);
 pub const SITES: [&str; 5] = ["ams1", "fra1", "nyc1", "sin1", "syd1"];
-/// Where each has a host of its own: the sites have the first ones, and a member of etcd is beside each of the first
-/// three. The regions have the others.
+/// With one host each: the sites use the first hosts, and the first three also run an etcd member. The regions use the
+/// remaining hosts.
 pub const MEMBERS: usize = 3;
 pub const EU: usize = 5;
 pub const US: usize = 6;
@@ -35,8 +35,8 @@ stages:
 
 static ROOM: Mutex<()> = Mutex::new(());
 
-/// What a test holds from before it starts an etcd until all has ended: beside five sites with their etcd and databases,
-/// the leases of another test would end in a busy moment.
+/// A lock that a test holds from before it starts etcd until everything has stopped. In parallel with five sites, their
+/// etcd and their databases, another test's leases would expire under load.
 pub fn room() -> MutexGuard<'static, ()> {
     ROOM.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -55,16 +55,15 @@ pub struct World {
 struct Ground {
     hosts: Vec<Host>,
     sites: usize,
-    /// What there is only if sites and regions have hosts of their own: a primary in `eu`, its standby in `us`, and the
-    /// network.
+    /// Exists only if sites and regions have their own hosts: a primary in `eu`, its standby in `us`, and the network.
     apart: Option<([Postgres; 2], Net)>,
 }
 
-/// What all sites must have alike.
+/// The state that must be equal at all sites.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Agreed {
     leader: String,
-    /// Why each region may not serve as its health allows. A region that waits for failback is each site's own matter.
+    /// The override on each region, if any. Failback delays are local to each site, and are not compared.
     regions: Vec<(String, Option<String>)>,
     /// The dial of each service that does not follow health, with its reason.
     pub dials: BTreeMap<String, String>,
@@ -78,7 +77,7 @@ impl World {
         Some(Self::with(name, room, Etcd::start(MEMBERS)?, "", workflow))
     }
 
-    /// The same with this etcd. `login`: further options of the sites for it, each after a comma.
+    /// Three sites with this etcd. `login`: additional etcd options for the sites, each preceded by a comma.
     pub fn with(name: &str, room: MutexGuard<'static, ()>, etcd: Etcd, login: &str, workflow: &str) -> Self {
         let ground = Ground { hosts: vec![Host::here(); US + 1], sites: 3, apart: None };
         Self::build((ground, room), name, etcd, login, workflow)
@@ -157,7 +156,7 @@ impl World {
         known.all(|leader| leader == Some(first)).then_some(first)
     }
 
-    /// Waits until all sites know each other and a leader, and see both regions well.
+    /// Waits until all sites know each other and a leader, and see both regions as healthy.
     pub fn until_they_agree(&self) {
         let well = |status: Status| {
             status.sites.iter().all(|site| site.connected)
@@ -168,7 +167,7 @@ impl World {
         });
     }
 
-    /// What a site has; `None` if it knows of no leader, or misses a site.
+    /// A site's shared state; `None` if it knows of no leader, or misses a site.
     pub fn agreed(&self, site: &Daemon) -> Option<Agreed> {
         let status = site.status();
         let leader = status.sites.iter().find(|site| site.leads)?.name.clone();
@@ -185,7 +184,7 @@ impl World {
         })
     }
 
-    /// What all sites have, if it is the same, one of them leads, and none is away.
+    /// The shared state, if it is equal at all sites, one site leads, and no site is missing.
     pub fn agree(&self) -> Option<Agreed> {
         let first = self.agreed(&self.sites[0])?;
         self.sites[1..].iter().all(|site| self.agreed(site).as_ref() == Some(&first)).then_some(first)
@@ -238,7 +237,8 @@ fn clusters([eu, us]: &[Postgres; 2]) -> String {
     )
 }
 
-/// The configuration of a site. `shop` follows health, `store-front` the workflow, and one service belongs to each site.
+/// The configuration of a site. `shop` follows health, `store-front` the workflow, and one service belongs to each
+/// site.
 fn configuration(sites: &[&str], own: usize, store: &str, [eu, us]: [&Shop; 2], clusters: &str) -> String {
     let service = |name: &str, net: usize, more: &str| {
         format!(

@@ -29,7 +29,7 @@ fn start(name: &str, hosts: usize, more: &str) -> Daemon {
 /// A transfer carries every record in the file: all types, glue, hidden names, and the cut to a child zone
 /// served here. `named-checkzone` reads the same file for comparison.
 #[test]
-fn a_transfer_is_the_zone_file() {
+fn a_transfer_matches_the_zone_file() {
     let cut = "child IN NS ns.child\nns.child IN A 192.0.2.99\n";
     let daemon = start("whole", 2000, &format!("{ODD}{BELOW}{cut}"));
     let Some((serial, got)) = fetch(daemon.dns(), "a.test", &["-y", &key()]) else { return };
@@ -70,7 +70,7 @@ fn a_transfer_is_the_zone_file() {
 
 /// The copy of a zone that is kept for a start with a broken file is complete, whatever record types it has.
 #[test]
-fn a_broken_file_takes_nothing_from_a_zone_over_a_restart() {
+fn a_restart_with_a_broken_file_serves_the_complete_saved_zone() {
     let mut daemon =
         start("kept", 10, &format!("{ODD}{BELOW}child IN NS ns.child\nns.child IN A 192.0.2.99\n"));
     let get = |daemon: &Daemon| fetch(daemon.dns(), "a.test", &["-y", &key()]);
@@ -93,7 +93,7 @@ fn pretty(got: &[String], expected: &[String]) {
 }
 
 #[test]
-fn only_who_is_listed_gets_a_zone() {
+fn only_listed_clients_may_transfer_a_zone() {
     let daemon = start("listed", 10, "");
     let dns = daemon.dns();
     let Some(said) = dig(dns, &["a.test", "AXFR"]) else { return };
@@ -119,7 +119,7 @@ fn only_who_is_listed_gets_a_zone() {
 
 /// Signed queries get signed answers (RFC 8945 §5.3), over UDP and TCP.
 #[test]
-fn signed_questions_get_signed_answers() {
+fn signed_queries_get_signed_answers() {
     let daemon = start("signed", 10, "");
     let dns = daemon.dns();
     for transport in ["+notcp", "+tcp"] {
@@ -142,7 +142,7 @@ fn signed_questions_get_signed_answers() {
 
 /// A NOTIFY for a zone that is not a secondary here still gets an answer (RFC 1996 §3.10).
 #[test]
-fn a_notice_gets_an_answer() {
+fn a_notify_gets_an_answer() {
     let daemon = start("notice", 1, "");
     let port = daemon.dns().port().to_string();
     let Some(mut kdig) = tool("kdig", "knot-dnsutils") else { return };
@@ -157,7 +157,7 @@ fn a_notice_gets_an_answer() {
 
 /// One zone is reloaded although another one's file is broken.
 #[test]
-fn a_zone_is_reloaded_by_itself() {
+fn a_single_zone_can_be_reloaded() {
     let daemon = start("reload", 3, "");
     daemon.write("a.zone", &zone("a.test", 2, 4, ""));
     daemon.write("child.zone", "rubbish");
@@ -175,7 +175,7 @@ fn a_zone_is_reloaded_by_itself() {
     let shown: Vec<_> =
         status.zones.iter().map(|zone| (zone.name.as_str(), zone.serial, zone.records)).collect();
     assert_eq!(shown, [("a.test.", 2, 7), ("child.a.test.", 7, 6)]);
-    // Other content under the same serial is taken over, with a warning that secondaries will not fetch it.
+    // Changed content under the same serial is applied, with a warning that secondaries will not fetch it.
     daemon.write("a.zone", &zone("a.test", 2, 5, ""));
     let said = daemon.cli(&["reload", "--zone", "a.test"]);
     assert!(said.succeeded(), "{said}");

@@ -15,7 +15,7 @@ fn reload(daemon: &Daemon) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn secondaries_find_back_to_what_we_have() {
+async fn secondaries_converge_on_the_daemons_records() {
     if dig(SocketAddr::from(([127, 0, 0, 1], 1)), &["-v"]).is_none() {
         return;
     }

@@ -359,7 +359,8 @@ async fn knot_nsd_and_bind_stay_in_sync() {
     assert!(back > after);
     in_sync(&daemon, &secondaries, "d.test", back);
 
-    // Static names in the same zone change while the file's serial does not: the daemon counts by itself.
+    // Static names in the same zone change while the file's serial does not: the daemon raises the serial
+    // automatically.
     daemon.write("d.zone", &zone("d.test", 100, 7, d));
     daemon.hang_up();
     until("the reload", SYNC, || !daemon.addresses("host6.d.test").is_empty());

@@ -45,7 +45,7 @@ fn now() -> u32 {
 
 /// `serial: unixtime`: the serial is the time of the change, but always higher than the one before.
 #[test]
-fn serials_tell_the_time() {
+fn unixtime_serials_follow_the_clock() {
     let rules = "serial: unixtime, transfer: {allow: [{prefix: 127.0.0.0/8}], dynamic_names: current_answer}";
     let east = TcpListener::bind("127.0.0.1:0").unwrap();
     let check = format!(

@@ -41,7 +41,7 @@ policy:
 const SIGNED: &str = "    dnssec-signing: on\n    dnssec-policy: one-key\n";
 
 #[test]
-fn a_signed_zone_goes_out_unsigned_or_not_at_all() {
+fn a_signed_zone_is_transferred_unsigned_or_not_at_all() {
     let (own, peer) = (ports::free_for_both(), ports::free_for_both());
     let daemon = start("signed-out", own, peer);
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
@@ -58,7 +58,7 @@ fn a_signed_zone_goes_out_unsigned_or_not_at_all() {
 }
 
 #[test]
-fn knot_signs_what_it_is_given_unsigned() {
+fn knot_signs_a_zone_transferred_without_signatures() {
     let (own, peer) = (ports::free_for_both(), ports::free_for_both());
     let there = SocketAddr::from(([127, 0, 0, 1], peer));
     let Some(_) = tool("delv", "bind9-dnsutils") else { return };

@@ -138,7 +138,7 @@ fn differences_lead_from_version_to_version() {
 /// Every message of a transfer can be parsed and is within the size limit; together they contain the zone
 /// between two SOA records.
 #[test]
-fn messages_carry_what_there_is() {
+fn transfer_messages_contain_the_whole_zone() {
     let mut rng = Rng::with_seed(5);
     for round in 0..40 {
         let mut text = random(&mut rng, 7);
@@ -189,7 +189,7 @@ fn messages_carry_what_there_is() {
 }
 
 #[test]
-fn only_streams_for_those_who_may() {
+fn transfers_need_a_stream_and_permission() {
     let image = image("$TTL 1\n@ IN SOA ns hm 7 1 1 1 1\n@ IN NS ns\nns IN A 192.0.2.1\n", None);
     let apex = Name::parse("x.test").unwrap();
     let state = ZoneState::new(apex.clone(), Arc::default(), image.soa(0));
@@ -266,9 +266,9 @@ fn since(serial: u8, options: &[(u16, &[u8])]) -> Vec<u8> {
     zoo::with_options(query, options)
 }
 
-/// A client whose address may be forged gets little for a datagram, and not often.
+/// A client whose address may be forged gets only small, rate-limited answers over UDP.
 #[test]
-fn differences_in_datagrams_amplify_nothing() {
+fn ixfr_over_udp_allows_no_amplification() {
     let (table, key) = limited("rate_limit: {responses_per_second: 5, slip: 2}");
     let records = |message: &Message| message.sections[0].len();
     let mut worker_of_stranger = worker();
@@ -317,7 +317,7 @@ fn refused_signatures_are_limited_as_errors_are() {
 
 /// A refusal never has the AA flag, whatever is wrong with the request.
 #[test]
-fn no_refusal_has_authority() {
+fn refusals_never_set_the_aa_flag() {
     let (table, _) = limited("");
     let table = Arc::new(table);
     let strange = Arc::new(Key::new(Name::parse("other").unwrap(), TsigAlgorithm::Sha256, &[8; 32]));
@@ -337,7 +337,7 @@ fn no_refusal_has_authority() {
 /// Every kind of answer to an IXFR over UDP (RFC 1995 §2 and §4): the changes, if they are known and fit,
 /// else only the newest SOA record. That is a complete answer, not a truncated one.
 #[test]
-fn differences_in_datagrams_are_whole_or_none() {
+fn ixfr_over_udp_returns_all_changes_or_only_the_soa() {
     let (table, _) = limited("");
     let cookie = zoo::cookie(CLIENT, NOW);
     let ask_from = |serial, payload: u16| {
@@ -379,7 +379,7 @@ fn differences_in_datagrams_are_whole_or_none() {
 /// Over TLS every message of a transfer is padded, including its signature, if the client pads its request;
 /// without encryption none is (RFC 7830 §4, RFC 8467 §4.1).
 #[test]
-fn transfers_are_padded_where_nobody_reads_them() {
+fn transfers_are_padded_only_when_encrypted() {
     let (table, key) = limited("");
     let table = Arc::new(table);
     for (transport, padded) in [(Transport::Tls, true), (Transport::Tcp, false)] {
@@ -405,7 +405,7 @@ fn transfers_are_padded_where_nobody_reads_them() {
 /// Forwarders may change the id of a signed query. The answer has the changed id (RFC 8945 §5.3.1), and has
 /// room for its signature, however long it is.
 #[test]
-fn signed_answers_go_back_to_who_passed_the_question_on() {
+fn signed_answers_keep_the_message_id_of_a_forwarder() {
     let (table, key) = limited("");
     for rtype in [RecordType::SOA, RecordType::AXFR, RecordType::IXFR] {
         for payload in [512, 600, 1232] {
@@ -470,7 +470,7 @@ fn signatures_make_no_answer_longer_than_its_bound() {
 /// Forging a secondary's address gains nothing: a datagram without any other proof gets only the newest SOA
 /// record, and no difference is computed for it.
 #[test]
-fn who_may_be_anybody_costs_next_to_nothing() {
+fn an_unverified_udp_client_gets_only_the_soa() {
     let hosts = |serial: u32| -> String {
         let soa = format!("$TTL 1\n@ SOA ns hm {serial} 1 1 1 1\n@ NS ns\nns A 192.0.2.1\n");
         soa + &(0..2000)

@@ -44,8 +44,8 @@ pub enum Difference {
     /// Ends a CNAME chain that is circular or too long after another number of links, or with SERVFAIL. No
     /// RFC sets a limit, and the resolver detects circles itself (RFC 1034 §3.6.2).
     LongChain,
-    /// Does not follow a CNAME for a query for RRSIG, NSEC or NSEC3, since these may exist beside it (RFC
-    /// 4035 §2.5). RFC 1034 §4.3.2 step 3a makes no such exception.
+    /// Does not follow a CNAME for a query for RRSIG, NSEC or NSEC3, since these may exist alongside a CNAME (RFC 4035
+    /// §2.5). RFC 1034 §4.3.2 step 3a makes no such exception.
     ProofAtCname,
 }
 
@@ -130,7 +130,8 @@ pub fn compare(
     if ours == theirs { Ok(met) } else { Err("different".into()) }
 }
 
-/// Whether the other server stops at a CNAME that the engine follows, because the queried type may exist beside it.
+/// Whether the other server stops at a CNAME that the engine follows, because the queried type may exist alongside a
+/// CNAME.
 fn is_at_cname(kind: Kind, rtype: RecordType, ours: &Reply, theirs: &Reply) -> bool {
     let stops = match kind {
         Kind::Bind | Kind::Knot => matches!(rtype, RecordType::NSEC | RecordType::RRSIG),

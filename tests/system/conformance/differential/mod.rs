@@ -23,7 +23,7 @@ use pointsman_test_support::times;
 
 const ZONES: u32 = 240;
 const QUESTIONS: usize = 60;
-/// Most disagreements printed.
+/// Maximum number of disagreements to print.
 const TOLD_MAX: usize = 5;
 
 /// Types to query, common ones more often; some exist in no zone.
@@ -87,8 +87,8 @@ fn question(rng: &mut Rng, made: &Made) -> Option<Asked> {
     Some(Asked { query, rtype, over_tcp, payload, shown })
 }
 
-/// The engine's reply, and its complete reply over TCP. The reply over UDP must be part of the complete one,
-/// with TC set if something is missing that may not be.
+/// The engine's reply, and its complete reply over TCP. The reply over UDP must be part of the complete one, with TC
+/// set if a required record is missing.
 fn our_answer(table: &Table, asked: &Asked) -> (Message, Reply) {
     let raw = engine(table, &asked.query, asked.over_tcp).expect("it answers");
     let whole_raw = engine(table, &asked.query, true).expect("it answers");

@@ -1,9 +1,9 @@
-//! Random zones that all four servers can load. Few labels make names collide: every record type, wildcards,
-//! empty non-terminals, delegations with and without glue, DNAMEs, CNAME chains and circles, targets inside
-//! and outside the zone, long and unusual names.
+//! Random zones that all four servers can load. Few labels make names collide: every record type, wildcards, empty
+//! non-terminals, delegations with and without glue, DNAMEs, CNAME chains and circles, targets inside and outside the
+//! zone, long and unusual names.
 //!
-//! Left out is what some server refuses to load: a CNAME or DNAME beside other records of its name, a
-//! delegated wildcard (RFC 4592 §4.2), records below a DNAME (RFC 6672 §2.4), and a DS without a delegation.
+//! Left out is what some server refuses to load: a CNAME or DNAME with other records at the same name, a delegated
+//! wildcard (RFC 4592 §4.2), records below a DNAME (RFC 6672 §2.4), and a DS without a delegation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -112,7 +112,7 @@ struct Zone {
 }
 
 impl Zone {
-    /// A name in the zone: a new one, an earlier one, or one beside or below an earlier one.
+    /// A name in the zone: a new one, an earlier one, or a sibling or descendant of an earlier one.
     fn name(&self, rng: &mut Rng, pool: &[String]) -> String {
         let below = match rng.u8(0..6) {
             0 => self.apex.clone(),
