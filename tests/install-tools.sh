@@ -1,7 +1,7 @@
 #!/bin/sh
-# Installs the programs that the tests use, from Debian 12's packages, and moto, which stands in for AWS, from PyPI; the tests
-# fetch Kafka and other Java programs with Maven. Prints what it installs,
-# uses sudo if it is not run as root, and starts none of the packages' services.
+# Installs the programs that the tests use from Debian 12's packages, and moto (a mock of AWS) from PyPI. The tests
+# fetch Kafka and other Java programs with Maven. Prints what it installs, uses sudo if it is not run as root, and
+# starts none of the packages' services.
 #
 #   --long                      also installs what only the long tests need (`make test-long`)
 #   POINTSMAN_TEST_INSTALL=no   installs nothing; tests that lack a tool say so and are skipped
@@ -70,7 +70,7 @@ debootstrap:debootstrap
 default-jdk-headless:javac"
 fi
 
-# Goes to ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests, where the tests look for it.
+# Installs moto into ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests, where the tests expect it.
 fetch_moto() {
     moto=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/moto
     if [ -e "$moto/complete" ]; then

@@ -118,7 +118,7 @@ async fn store(mood: Arc<Mutex<Mood>>) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_in_every_mood() {
+async fn an_http_store_in_every_state() {
     let scratch = Scratch::new("canary");
     let mood = Arc::new(Mutex::new(Mood::Well));
     let port = store(Arc::clone(&mood)).await;
@@ -144,7 +144,7 @@ async fn a_store_in_every_mood() {
     assert!(failed(within(Mood::NoMajority).await).contains("refuses the write with 503: no leader"));
     assert!(failed(within(Mood::Forgets).await).contains("a read does not return it"));
     assert!(failed(within(Mood::Stale).await).contains("returns what was written"));
-    // A store that takes the request and never answers has failed; one that denies access says nothing about
+    // A store that accepts the request and never answers has failed; one that denies access says nothing about
     // its health.
     assert_eq!(within(Mood::Hangs).await, canary(CanaryFacts::Hung));
     assert!(matches!(within(Mood::Denies).await, NodeView::Denied(_)));
@@ -190,7 +190,7 @@ async fn a_local_dynamodb() {
     until("dynalite to listen", Duration::from_secs(30), || {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
     });
-    // The table is missing: a mistake in the setup, which says nothing about DynamoDB's health.
+    // The table is missing: a setup error, which says nothing about DynamoDB's health.
     let view = ask(&config).await;
     assert!(matches!(&view, NodeView::Rubbish(why) if why.contains("ResourceNotFound")), "{view:?}");
     let table = r#"{"TableName":"canaries","AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"}],"KeySchema":[{"AttributeName":"id","KeyType":"HASH"}],"BillingMode":"PAY_PER_REQUEST"}"#;
@@ -294,7 +294,7 @@ async fn a_postgresql_in_every_state() {
         )
     };
     let config = configured(&system(server.port), scratch.path());
-    // A missing table or right is a mistake in the setup, not a failure.
+    // A missing table or privilege is a setup error, not a failure.
     let view = ask(&config).await;
     assert!(matches!(&view, NodeView::Rubbish(why) if why.contains("pointsman_canary")), "{view:?}");
     server.sql("CREATE TABLE pointsman_canary (site text PRIMARY KEY, written_at_ms bigint NOT NULL)");
@@ -305,7 +305,7 @@ async fn a_postgresql_in_every_state() {
     }
     assert_eq!(server.sql("SELECT count(*), min(site) FROM pointsman_canary").trim(), "1|fra1");
 
-    // A standby returns what the primary wrote, and takes no writes.
+    // A standby returns what the primary wrote, and accepts no writes.
     let standby = server.standby("standby");
     server.wait_for(&standby);
     let there = configured(&system(standby.port), scratch.path());
@@ -554,7 +554,7 @@ async fn a_redis_with_and_without_its_replica() {
 // ── etcd ──
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_etcd_with_users_and_without_room() {
+async fn etcd_with_authentication_and_a_full_quota() {
     let Some(mut etcd) = Etcd::start_small(3) else { return };
     etcd.enable_auth(&["probe:points"], "readwrite", "pointsman/canary/fra1");
     let scratch = Scratch::new("canary-etcd");
@@ -599,7 +599,7 @@ async fn an_etcd_with_users_and_without_room() {
 // ── a local program ──
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_that_tells_by_its_end() {
+async fn a_program_reports_by_its_exit_code() {
     let scratch = Scratch::new("canary-exec");
     let program = scratch.path().join("canary.sh");
     std::fs::write(
@@ -631,7 +631,7 @@ async fn a_program_that_tells_by_its_end() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
-async fn a_key_of_consul() {
+async fn a_consul_key() {
     let Some(consul) = find_foreign("consul", "consul 1.8.7 of Debian 11") else { return };
     let scratch = Scratch::new("canary-consul");
     let [http, server, serf] = [ports::free(), ports::free(), ports::free()].map(|port| port.to_string());
@@ -718,7 +718,7 @@ async fn a_spanner_and_its_sessions() {
     tokio::time::sleep(Duration::from_secs(11)).await;
     assert_eq!(ask().await, passed());
     assert_eq!(curl(&[], "/sessions"), "1");
-    // A missing table is a mistake in the setup, not a failure.
+    // A missing table is a setup error, not a failure.
     let other = of("no_such_table");
     let view = self::ask(&other).await;
     assert!(matches!(view, NodeView::Rubbish(_) | NodeView::Answered(_)), "{view:?}");
@@ -905,7 +905,7 @@ fn from_base64url(text: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spanner_that_wants_to_know_who_we_are() {
+async fn spanner_with_a_service_account() {
     let scratch = Scratch::new("spanner-account");
     let certificates = common::servers::certificates(scratch.path());
     let (token_port, tokens) = desk(Some(common::servers::acceptor(&certificates.server))).await;
@@ -1006,14 +1006,14 @@ async fn a_spanner_that_wants_to_know_who_we_are() {
             matches!(&view, NodeView::Unmeasured(why) if why.contains(complaint) && !why.contains("hunter2"));
         assert!(told, "{view:?}");
     }
-    // The session is deleted when the daemon stops, as far as the rights allow.
+    // The session is deleted when the daemon stops, as far as permissions allow.
     let before = spanner.lock().unwrap().asked.len();
     net.cleanups().say(Clock.deadline(Duration::from_secs(2))).await;
     assert_eq!(spanner.lock().unwrap().asked.len(), before, "nobody lets us in any more");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spanner_asked_by_a_machine() {
+async fn spanner_with_a_token_from_the_metadata_server() {
     let scratch = Scratch::new("spanner-machine");
     let ((metadata_port, metadata), (port, spanner)) = (desk(None).await, desk(None).await);
     let system = format!(

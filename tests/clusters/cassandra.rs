@@ -44,7 +44,7 @@ fn healthy_cut_healed_lost_and_back() {
     assert_eq!((&evidence["parts_total"], &evidence["parts_lost"]), (&3.into(), &0.into()), "{evidence}");
     assert_eq!(evidence["margin"], 1, "{evidence}");
 
-    // One node is cut off from the others but not from the daemon. It takes connections, and rejects the
+    // One node is cut off from the others but not from the daemon. It accepts connections, and rejects the
     // daemon's password because it cannot read the roles.
     net.cut(0, 1);
     net.cut(0, 2);
@@ -73,8 +73,8 @@ fn stopped_nodes() {
     cassandra.pause(1);
     served.until("degraded", PATIENCE, &["no_quorum"]);
     cassandra.pause(2);
-    // The two frozen nodes may still be running where only the daemon cannot see them: only the third node's region
-    // is lost.
+    // The two frozen nodes may be running and merely unreachable for the daemon, so only the third node's region is
+    // lost.
     served.until_health(0, "no_quorum", PATIENCE);
     served.until("unknown", PATIENCE, &["no_quorum", "split_brain"]);
     cassandra.resume(1);
@@ -82,7 +82,7 @@ fn stopped_nodes() {
     served.until("quorum", PATIENCE, &["split_brain"]);
 }
 
-/// The example of docs/sensing.md: two regions with a datacenter each.
+/// The example of docs/reference/sensing.md: two regions with a datacenter each.
 fn two_regions(net: &Net, site: usize) -> Served {
     let members = |nodes: [usize; 3]| {
         let places: Vec<_> = nodes.iter().map(|n| format!("\"{}:{PORT}\"", net.address(*n))).collect();
@@ -124,7 +124,7 @@ services:
 
 #[test]
 #[ignore = "long: part of `make test-long`"]
-fn parted_datacenters_both_serve_and_their_writes_diverge() {
+fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     const SITE: usize = 6;
     let Some(net) = Net::start(SITE + 1) else { return };
     let Some(mut cassandra) = Cassandra::start(&net, &[0, 0, 0, 1, 1, 1]) else { return };
@@ -159,7 +159,7 @@ fn parted_datacenters_both_serve_and_their_writes_diverge() {
     assert_eq!(served.standing(), "degraded", "{}", served.reason());
     assert!(served.reason().contains("do not hear each other"), "{}", served.reason());
     assert!(served.daemon.metrics().contains("pointsman_cluster_sides{group=\"watched\"} 2"));
-    // Each side takes writes that the other does not see.
+    // Each side accepts writes that the other does not see.
     let write = |node: usize, words: &str| {
         let statement = format!("UPDATE orders.orders SET words = '{words}' WHERE id = 1");
         let written = cassandra.ask(&net, node, SHOP, &statement, Level::LocalQuorum);
@@ -190,7 +190,7 @@ fn parted_datacenters_both_serve_and_their_writes_diverge() {
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
     until("the writes to come together", PATIENCE, || read(0) == "from the second" && read(3) == read(0));
 
-    // The daemon, and nobody else, loses sight of one datacenter.
+    // Only the daemon loses its connection to one datacenter.
     for node in 3..6 {
         net.cut(SITE, node);
     }

@@ -109,7 +109,7 @@ async fn from_healthy_to_lost_and_back() {
     let leader = leader_of(&views);
     assert_eq!(read(&etcd, (leader + 1) % 3).await, LinearizableResult::Passed);
 
-    // One member killed: it refuses connections, the others go on.
+    // One member killed: it refuses connections, the others continue.
     let (gone, left) = ((leader + 1) % 3, (leader + 2) % 3);
     etcd.kill(gone);
     let views = ask(&etcd).await;
@@ -141,7 +141,7 @@ async fn from_healthy_to_lost_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_room_it_leads_and_takes_no_writes() {
+async fn a_full_quota_makes_the_cluster_read_only() {
     let Some(etcd) = Etcd::start_small(3) else { return };
     assert!(!facts(&ask(&etcd).await[0]).refuses_writes);
     let ballast = "x".repeat(100_000);
@@ -159,7 +159,7 @@ async fn without_room_it_leads_and_takes_no_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopped_members_are_silent_not_refusing() {
+async fn frozen_members_time_out_and_do_not_refuse() {
     let Some(etcd) = Etcd::start(3) else { return };
     let leader = leader_of(&ask(&etcd).await);
     let (stopped, left) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -175,7 +175,7 @@ async fn stopped_members_are_silent_not_refusing() {
         let words = "no answer within 1s (connected after";
         assert!(matches!(&views[n], NodeView::Silent(why) if why.contains(words)), "{views:?}");
     }
-    // A member that hangs uses up only its own time.
+    // A member that hangs does not delay the probes of the others.
     let started = now();
     assert_eq!(read(&etcd, stopped).await, LinearizableResult::Hung);
     assert!(now() - started < options(&etcd).linearizable_timeout + Duration::from_secs(1));
@@ -214,7 +214,7 @@ async fn over_tls_with_client_certificates() {
     // Clear text to a TLS port: etcd 3.4 hangs up, later versions answer with an error.
     let view = ask(with.access.clone(), etcd.url(0).replace("https", "http")).await;
     assert!(matches!(&view, NodeView::Refused(_) | NodeView::Rubbish(_)), "{view:?}");
-    // A missing file is a mistake on the daemon's side.
+    // A missing file is an error on the daemon's side.
     let view =
         ask(Access { ca: Some("/nonexistent/ca.pem".into()), ..with.access.clone() }, etcd.url(0)).await;
     assert!(matches!(&view, NodeView::Unmeasured(why) if why.contains("ca.pem")), "{view:?}");
@@ -277,7 +277,7 @@ async fn users(mut etcd: Etcd) {
         unmeasured(&result, "does not let `probe` log in: etcdserver: authentication failed");
     }
     assert_eq!(etcd.logins(0), before + 1);
-    // A user without the right to read the key is denied. A new password is tried at once.
+    // A user without permission to read the key is denied. A new password is tried at once.
     std::fs::write(&file, "points").unwrap();
     let root = |arguments: &[&str]| {
         let whole: Vec<&str> =
@@ -360,7 +360,7 @@ async fn with_users_by_certificate_of_3_5() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_etcd_is_rubbish() {
+async fn a_response_that_is_not_from_etcd_is_malformed() {
     let servers = [
         Server::saying(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}").await,
         Server::saying(b"HTTP/1.1 200 OK\r\ncontent-length: 13\r\n\r\n{\"header\":{}}").await,
@@ -397,7 +397,7 @@ async fn what_is_not_etcd_is_rubbish() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_another_cluster_tells_its_own_id() {
+async fn a_member_of_another_cluster_reports_its_own_id() {
     let (Some(one), Some(other)) = (Etcd::start(1), Etcd::start(1)) else { return };
     let urls = [one.url(0), other.url(0)];
     let views = cluster::views(&Net::new(), &a_cluster(options(&one)), &group(&urls), TIMEOUT).await;

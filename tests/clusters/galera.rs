@@ -28,7 +28,7 @@ fn scene(name: &str, members: usize) -> Option<Scene<Galera>> {
     Some(scene)
 }
 
-/// Has the agent found the cluster anew; `approved`: the question that an operator has approved.
+/// Has the agent bootstrap the cluster again; `approved`: the question that an operator has approved.
 fn founding(scene: &Scene<Galera>, approved: &str) -> Outcome {
     let member = |host: usize| (format!("r{host}"), HostPort { host: scene.net.address(host), port: 3306 });
     let op = Op::Bootstrap(Box::new(BootstrapOp {
@@ -79,7 +79,7 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     scene.kill(2);
     scene.until("no_quorum");
 
-    // An operator approves that it founds the cluster anew, and the others join it.
+    // An operator approves that this member bootstraps the cluster again, and the others join it.
     let mut question = String::new();
     until("the remaining member to know that it is alone", common::scene::PATIENCE, || {
         match founding(&scene, "") {
@@ -102,9 +102,9 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn stopped_members_and_members_that_leave_in_good_order() {
+fn frozen_members_and_members_that_shut_down_cleanly() {
     let Some(mut scene) = scene("galera-long", 5) else { return };
-    // A majority is frozen. It may still be running where only the daemon cannot see it, so the group is unknown;
+    // A majority is frozen. It may be running and merely unreachable for the daemon, so the group is unknown;
     // the other two members notice that they have no quorum.
     (2..5).for_each(|host| scene.pause(host));
     scene.until_region(0, "no_quorum");
@@ -122,7 +122,7 @@ fn stopped_members_and_members_that_leave_in_good_order() {
     scene.heal();
     scene.until("quorum");
 
-    // Three members shut down in order: the two that remain still have a quorum, which a read proves.
+    // Three members shut down cleanly: the two that remain still have a quorum, which a read proves.
     for host in 2..5 {
         scene.system.sql(scene.scratch.path(), host, "SHUTDOWN").unwrap();
         until("a member to leave", common::scene::PATIENCE, || {
@@ -141,14 +141,14 @@ fn stopped_members_and_members_that_leave_in_good_order() {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn parted_with_the_daemon_on_either_side() {
+fn partitioned_with_the_daemon_on_either_side() {
     let Some(scene) = scene("galera-parted", 5) else { return };
     parted::in_every_way(&scene.net, &scene.daemon, "degraded", |_| ());
 }
 
 #[test]
 #[ignore = "long: make test-long"]
-fn an_arbitrator_votes_and_is_not_asked() {
+fn an_arbitrator_votes_and_is_not_probed() {
     let Some(galera) = Galera::find(2, true) else { return };
     let Some(mut scene) = Scene::prepare("galera-arbitrator", 3, galera) else { return };
     Galera::seed(scene.scratch.path());

@@ -68,7 +68,7 @@ fn stopped_nodes() {
     kafka.pause(0);
     served.until("degraded", PATIENCE, &["no_quorum"]);
     kafka.pause(1);
-    // Two nodes may still be running where only the daemon cannot see them; the one that answers has no quorum.
+    // Two nodes may be running and merely unreachable for the daemon; the node that answers has no quorum.
     served.until_health(2, "no_quorum", PATIENCE);
     assert_eq!(served.standing(), "unknown", "{}", served.reason());
     kafka.resume(0);

@@ -1,6 +1,7 @@
-//! Watches a MongoDB replica set in every state, quickly; `mongodb_real` has the long tests with real servers. The members
-//! are fakes that speak the protocol with the BSON code of MongoDB's own driver, and implement SCRAM logins themselves.
-//! The first test shows that this driver takes them for a replica set. What they report follows MongoDB's documentation.
+//! Watches a MongoDB replica set in every state, quickly; `mongodb_real` has the long tests with real servers. The
+//! members are fakes that speak the protocol with the BSON code of MongoDB's own driver, and implement SCRAM logins
+//! themselves. The first test shows that this driver accepts them as a replica set. What they report follows MongoDB's
+//! documentation.
 #![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
 
 use std::path::PathBuf;
@@ -196,7 +197,7 @@ fn standings(judgement: &Judgement) -> Vec<Standing> {
 /// MongoDB's own driver, given the address of one member, finds the others, logs in with either mechanism
 /// (only with the right password), and picks the primary of the later term.
 #[test]
-fn the_vendors_driver_takes_the_stand_ins_for_a_replica_set() {
+fn the_vendors_driver_accepts_the_fakes_as_a_replica_set() {
     let Some(mut set) = Set::find("mongodb-driver", 3) else { return };
     set.tell(&set.well());
     (0..3).for_each(|member| set.start(member));
@@ -285,7 +286,7 @@ async fn through_every_state_of_three_members() {
         let judged = watcher.round().await;
         assert_eq!(judged.evidence.reached, 1);
         tokio::time::sleep(Duration::from_millis(700)).await;
-        // They may still be running where only the daemon cannot see them; the one that answers has no quorum.
+        // They may be running and merely unreachable for the daemon; the member that answers has no quorum.
         let judged = watcher.round().await;
         assert_eq!(judged.verdict, Standing::Unknown, "{}", judged.reason);
         assert_eq!(standings(&judged), [Standing::Unknown, Standing::Unknown, Standing::NoQuorum]);
@@ -334,8 +335,8 @@ async fn a_primary_with_an_arbiter_alone() {
     assert!(!matches!(read, LinearizableResult::Passed | LinearizableResult::NoQuorum(_)), "{read:?}");
 }
 
-/// A member that was removed from the set and still runs has no vote that could be missed, and its region is
-/// not cut off.
+/// A member that was removed from the set but still runs does not count as a missing voter, and its region is not cut
+/// off.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_is_no_voter() {
     let Some(mut set) = Set::find("mongodb-removed", 4) else { return };
@@ -365,7 +366,7 @@ async fn a_removed_member_is_no_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_are_asked_from_two_horizons() {
+async fn members_are_probed_through_two_horizons() {
     let Some(mut set) = Set::find("mongodb-horizons", 3) else { return };
     let made = certificates(set.scratch.path());
     set.tls = Some((made.server.0.clone(), made.server.1.clone(), None));
@@ -443,7 +444,7 @@ async fn logins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn over_tls_with_a_certificate_of_our_own() {
+async fn over_tls_with_a_client_certificate() {
     let Some(mut set) = Set::find("mongodb-tls", 3) else { return };
     let made = certificates(set.scratch.path());
     set.tls = Some((made.server.0.clone(), made.server.1.clone(), Some(made.ca.clone())));

@@ -47,7 +47,7 @@ impl System for Mongodb {
     }
 }
 
-/// Whether a command succeeds within so many seconds. It is text, because its name must be the first key.
+/// Whether a command succeeds within this many seconds. The command is text, because its name must be the first key.
 fn command(scene: &Scene<Mongodb>, host: usize, command: &str, seconds: u32) -> bool {
     let arguments = [scene.net.address(host).to_string(), command.to_owned(), (seconds * 1000).to_string()];
     let mut client = scene.net.on(scene.hosts(), "/usr/bin/python3");
@@ -101,7 +101,7 @@ fn stay(scene: &Scene<Mongodb>, hosts: &[usize], span: Duration) {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn a_blocked_primary_is_lost_and_an_isolated_one_takes_only_its_region() {
+fn a_blocked_primary_loses_the_quorum_and_an_isolated_one_only_its_region() {
     let Some(scene) = scene("mongodb-blocked", false) else { return };
     assert!(command(&scene, 0, r#"{"fsync": 1, "lock": true}"#, 30));
     scene.until("no_quorum");
@@ -130,7 +130,7 @@ fn a_set_with_an_arbiter_is_healthy_until_it_loses_a_copy() {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn a_forced_reconfiguration_gives_the_quorum_back() {
+fn a_forced_reconfiguration_restores_the_quorum() {
     let Some(mut scene) = scene("mongodb-forced", false) else { return };
     scene.kill(0);
     scene.kill(1);

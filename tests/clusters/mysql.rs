@@ -84,7 +84,7 @@ async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
     servers[1].sql("START SLAVE SQL_THREAD");
     watch.until(Standing::Quorum, "").await;
 
-    // The server's own error is told.
+    // The server's own error message is reported.
     servers[1].sql("SET sql_log_bin = 0; INSERT INTO shop.orders (id, note) VALUES (1000, 'stray')");
     servers[0].sql("INSERT INTO shop.orders (id, note) VALUES (1000, 'c')");
     watch.until(Standing::Degraded, "Duplicate entry '1000'").await;
@@ -96,7 +96,7 @@ async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
     servers[1].sql("SET GLOBAL read_only = ON");
     watch.until(Standing::Quorum, "").await;
 
-    // The writer restarts, and accepts no writes until somebody says so.
+    // The writer restarts, and accepts no writes until an operator enables them.
     servers[0].kill();
     watch.until(Standing::NoQuorum, "refuses connections").await;
     servers[0].start();

@@ -19,7 +19,7 @@ fn scene(name: &str, hosts: usize) -> Option<Scene<Mysql>> {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn a_primary_that_is_cut_off_lies_and_is_not_believed() {
+fn a_cut_off_primary_that_claims_to_be_online_is_not_trusted() {
     let Some(mut scene) = scene("mysql", 3) else { return };
 
     // The primary is cut off: it still calls itself ONLINE and PRIMARY.
@@ -34,8 +34,8 @@ fn a_primary_that_is_cut_off_lies_and_is_not_believed() {
     scene.until("quorum");
     scene.until_region(0, "healthy");
 
-    // Two members are frozen: the third answers, but requests that need the others hang. The two may still be
-    // running where only the daemon cannot see them; the third has no quorum.
+    // Two members are frozen: the third answers, but requests that need the others hang. The two may be running and
+    // merely unreachable for the daemon; the third has no quorum.
     scene.pause(1);
     scene.pause(2);
     scene.until_region(0, "no_quorum");
@@ -53,7 +53,7 @@ fn a_primary_that_is_cut_off_lies_and_is_not_believed() {
 /// and the group shrinks: the two that remain can still commit.
 #[test]
 #[ignore = "long: make test-long"]
-fn of_five_three_may_go_if_they_take_turns() {
+fn three_of_five_members_may_fail_one_after_another() {
     let Some(mut scene) = scene("mysql-five", 5) else { return };
 
     for (gone, verdict) in [(2, "quorum"), (3, "degraded"), (4, "degraded")] {
@@ -80,7 +80,7 @@ fn of_five_three_may_go_if_they_take_turns() {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn parted_with_the_daemon_on_either_side_and_out_of_its_sight() {
+fn partitioned_with_the_daemon_on_either_side_or_cut_off_from_a_majority() {
     let Some(scene) = scene("mysql-parted", 5) else { return };
     parted::in_every_way(&scene.net, &scene.daemon, "degraded", |_| ());
 

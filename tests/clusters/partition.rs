@@ -45,7 +45,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// Starts everything and waits until every region is healthy. `None`: something is missing, and was named.
+    /// Starts everything and waits until every region is healthy. `None`: something is missing, and the reason was
+    /// printed.
     fn start(name: &str) -> Option<Self> {
         let etcd = find("etcd", "etcd-server", &[])?;
         let dig = find("dig", "bind9-dnsutils", &[])?;
@@ -187,9 +188,9 @@ fn serves_as_a_front_end() {
 }
 
 /// A datacenter loses its connections to the other two. Its front end and its etcd port still answer, but its
-/// voter has lost the group, which goes on without it.
+/// voter has lost the group, which continues without it.
 #[test]
-fn a_region_cut_off_from_the_others_leaves_dns_alone_and_returns() {
+fn only_the_cut_off_region_leaves_dns_and_it_returns() {
     let Some(scene) = Scene::start("cut-off") else { return };
     let daemon = &scene.daemon;
     assert_eq!(scene.dig("everywhere"), ADDRESSES);
@@ -213,7 +214,7 @@ fn a_region_cut_off_from_the_others_leaves_dns_alone_and_returns() {
         check["verdict"].as_str().unwrap()
     };
     assert_eq!((verdict("reach"), verdict("service"), verdict("quorum")), ("pass", "pass", "fail"));
-    // The group goes on but cannot lose another voter: the other regions are degraded, nothing worse.
+    // The group continues but cannot lose another voter: the other regions are degraded, nothing worse.
     for other in &REGIONS[1..] {
         until("the others to be told degraded", PATIENCE, || daemon.health(other) == "degraded");
     }
@@ -236,7 +237,7 @@ fn a_region_cut_off_from_the_others_leaves_dns_alone_and_returns() {
 /// Only the daemon cannot reach one voter, because of a wrong firewall rule. The other voters see it and
 /// clients are served: what the daemon cannot measure must flip nothing.
 #[test]
-fn a_voter_that_only_we_cannot_reach_flips_nothing() {
+fn a_voter_that_only_the_daemon_cannot_reach_flips_nothing() {
     let Some(scene) = Scene::start("blind-spot") else { return };
     let daemon = &scene.daemon;
     let flips = scene.flips("eu-west");

@@ -21,7 +21,7 @@ fn scene_of(name: &str, hosts: usize) -> Option<Scene<Patroni>> {
 }
 
 #[test]
-fn replicas_without_a_primary_say_200_and_are_not_believed() {
+fn replicas_that_answer_200_without_a_primary_are_not_trusted() {
     let Some(mut scene) = scene("patroni") else { return };
     let first = primary(&scene.net, 3).unwrap();
     let left = (first + 1) % 3;
@@ -57,7 +57,7 @@ fn commits_that_wait_for_a_standby_are_a_loss() {
     let url = format!("http://{}:8008/config", scene.net.address(first));
     let strict = r#"{"synchronous_mode": true, "synchronous_mode_strict": true}"#;
     scene.run(curl.args(["-sf", "-X", "PATCH", "-d", strict, &url]));
-    // Both standbys stop with their Patroni, while the etcd members on their hosts run on: the primary keeps
+    // Both standbys stop with their Patroni, while the etcd members on their hosts keep running: the primary keeps
     // its lease.
     for standby in (0..3).filter(|host| *host != first) {
         scene.kill_last(standby);
@@ -87,12 +87,12 @@ fn five_members() {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn parted_with_the_daemon_on_either_side_and_a_majority_that_stops() {
+fn partitioned_with_the_daemon_on_either_side_and_a_frozen_majority() {
     let Some(scene) = scene_of("patroni-parted", 5) else { return };
     parted::in_every_way(&scene.net, &scene.daemon, "quorum", |_| ());
 
     // A majority is frozen, including the primary. The others still report its lease from memory: the primary
-    // may be running where only the daemon cannot see it, with or without them.
+    // may be running and merely unreachable for the daemon, with or without them.
     let first = primary(&scene.net, 5).unwrap();
     let on = |n: usize| (first + n) % 5;
     (0..3).for_each(|n| scene.pause(on(n)));
@@ -105,7 +105,7 @@ fn parted_with_the_daemon_on_either_side_and_a_majority_that_stops() {
 /// A primary that is frozen loses its lease; when it runs again, another one has taken its place.
 #[test]
 #[ignore = "long: make test-long"]
-fn a_primary_that_stops_and_one_that_only_we_do_not_see() {
+fn a_frozen_primary_and_one_that_only_the_daemon_cannot_reach() {
     let Some(scene) = scene("patroni-stopped") else { return };
     let first = primary(&scene.net, 3).unwrap();
     scene.pause(first);
@@ -113,7 +113,7 @@ fn a_primary_that_stops_and_one_that_only_we_do_not_see() {
     scene.until("quorum");
     scene.resume(first);
     scene.until_region(first, "healthy");
-    // That only the daemon cannot see the primary does not make it lost.
+    // A primary that only the daemon cannot reach is not lost.
     let second = primary(&scene.net, 3).unwrap();
     scene.hide(second);
     scene.until("unknown");
@@ -134,7 +134,7 @@ fn until_another(scene: &Scene<Patroni>, first: usize) {
 fn verdicts_match_the_truth() {
     let Some(scene) = scene("patroni-truth") else { return };
     let net = &scene.net;
-    // A frozen primary is `unknown` by design: it may be running where only the daemon cannot see it.
+    // A frozen primary is `unknown` by design: it may be running and merely unreachable for the daemon.
     let faults = [Fault::MinorityFrozen, Fault::Partition, Fault::MajorityKilled];
     truth::compare_scene(&scene, &faults, |host| {
         let write = "CREATE TABLE IF NOT EXISTS t (n int); INSERT INTO t VALUES (1)";

@@ -177,7 +177,7 @@ async fn a_primary_and_its_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_fenced_shows() {
+async fn a_fence_is_detected() {
     let Some(primary) = Postgres::primary("east") else { return };
     let mut options = options(Some(primary.password("points", "points")));
     let fenced = async |options: &PostgresOptions| facts(&ask_one(options, primary.target()).await).fenced;
@@ -205,7 +205,7 @@ async fn what_is_fenced_shows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_does_not_let_us_in_is_not_down() {
+async fn a_server_that_refuses_the_login_is_not_down() {
     let Some(primary) = Postgres::primary_with("east", &["superuser_reserved_connections = 3"]) else {
         return;
     };
@@ -246,8 +246,8 @@ async fn who_does_not_let_us_in_is_not_down() {
     assert!(matches!(view, NodeView::Denied(_)), "{view:?}");
 }
 
-/// This happens if a virtual IP address that moves with the writer is listed beside the server's own address.
-/// The monitoring role has no special rights here.
+/// This happens if a virtual IP address that moves with the writer is listed in addition to the server's own address.
+/// The monitoring role has no special privileges here.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_server_under_two_names_is_no_split_brain() {
     let Some(primary) = Postgres::primary("east") else { return };
@@ -330,7 +330,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn starting_up_and_shutting_down_are_told() {
+async fn starting_up_and_shutting_down_are_reported() {
     let Some(mut primary) = Postgres::primary("east") else { return };
     let options = options(Some(primary.password("points", "points")));
     // A smart shutdown accepts no new sessions and waits for the existing ones to end.
@@ -359,7 +359,7 @@ async fn starting_up_and_shutting_down_are_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_postgresql_is_rubbish() {
+async fn a_response_that_is_not_from_postgresql_is_malformed() {
     let endless = Server::start(|mut stream: TcpStream| async move {
         // A message that claims to have two gigabytes, and delivers them.
         let _ = stream.write_all(b"R\x7f\xff\xff\xff").await;
@@ -405,7 +405,7 @@ fn psql_gets_in(psql: &Path, primary: &Postgres, mode: &str, ca: Option<&Path>) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sslmode_means_what_it_means_to_psql() {
+async fn sslmode_behaves_as_in_psql() {
     let Some(mut primary) = Postgres::primary("modes") else { return };
     let Some(psql) = find("psql", "postgresql-client-15", &["/usr/lib/postgresql/15/bin"]) else { return };
     let Some(all) = openssl::make(primary.directory()) else { return };

@@ -42,7 +42,7 @@ fn healthy_cut_healed_lost_and_back() {
     let group = watch.group();
     assert_eq!((&group["evidence"]["parts_total"], &group["evidence"]["parts_lost"]), (&1.into(), &0.into()));
 
-    // One node is cut off from the others but not from the daemon: they go on, it does not.
+    // One node is cut off from the others but not from the daemon: the others keep their quorum, the node loses it.
     net.cut(0, 1);
     net.cut(0, 2);
     watch.until_health(0, "no_quorum", PATIENCE);
@@ -73,7 +73,7 @@ fn stopped_nodes() {
     rabbitmq.pause(2);
     watch.until("degraded", PATIENCE, &["no_quorum"]);
     rabbitmq.pause(1);
-    // Two nodes may still be running where only the daemon cannot see them; the one that answers has no quorum.
+    // Two nodes may be running and merely unreachable for the daemon; the node that answers has no quorum.
     watch.until_health(0, "no_quorum", PATIENCE);
     assert_eq!(watch.standing(), "unknown", "{}", watch.reason());
     rabbitmq.resume(1);
@@ -111,7 +111,7 @@ fn five_nodes() {
 
 #[test]
 #[ignore = "long: part of `make test-long`"]
-fn parted_with_the_daemon_on_either_side() {
+fn partitioned_with_the_daemon_on_either_side() {
     // Where a majority cannot be reached, a node takes more than four seconds for each answer.
     let Some((watch, mut rabbitmq, net)) = scene_of("rabbitmq-parted", 5, 10) else { return };
     parted::in_every_way(&net, &watch.daemon, "degraded", |minority| {

@@ -92,7 +92,7 @@ fn until_all_vote(watch: &mut Watch, voters: usize) -> (Round, Judgement) {
 }
 
 /// Runs the states that every system must pass: healthy, one member killed, a majority killed, all back, the
-/// leader cut off from the others (which go on), all back.
+/// leader cut off from the others (which continue), all back.
 fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
     let mut watch = Watch::start(&fleet.net, fleet.checker(), config);
     let (round, judgement) = watch.until(Standing::Quorum, LOST, PATIENCE);
@@ -166,7 +166,7 @@ fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     fleet.heal();
     until_all_vote(&mut watch, 5);
 
-    // The same with the checker on the side of the majority, which goes on.
+    // The same with the checker on the side of the majority, which continues.
     let mut majority = vec![fleet.checker()];
     majority.extend(&rest[1..]);
     fleet.part(&majority);
@@ -245,7 +245,7 @@ pub mod zookeeper {
 
     #[test]
     #[ignore = "long"]
-    fn zookeeper_five_servers_stopped_and_parted() {
+    fn zookeeper_five_servers_frozen_and_partitioned() {
         let Some(mut fleet) = start(5, 5, "", &[]) else { return };
         let config = inside(&fleet, "zookeeper", PORT, KEYS);
         five_voters_stopped_and_parted(&mut fleet, &config);
@@ -402,7 +402,7 @@ pub mod nats {
 
     #[test]
     #[ignore = "long"]
-    fn nats_five_servers_stopped_and_parted() {
+    fn nats_five_servers_frozen_and_partitioned() {
         let Some(mut fleet) = start(5, debian()) else { return };
         let config = inside(&fleet, "nats", PORT, KEYS);
         five_voters_stopped_and_parted(&mut fleet, &config);
@@ -507,7 +507,7 @@ pub mod etcd {
 
     #[test]
     #[ignore = "long"]
-    fn etcd_five_members_stopped_and_parted() {
+    fn etcd_five_members_frozen_and_partitioned() {
         for program in [debian(), find_foreign("etcd-3.5", "etcd 3.5 of Debian 13")] {
             let Some(mut fleet) = start(5, program) else { return };
             let config = inside(&fleet, "etcd", PORT, KEYS);
@@ -545,7 +545,7 @@ pub mod etcd {
     }
 
     #[test]
-    fn etcd_as_a_system_that_nobody_knows() {
+    fn etcd_as_a_generic_raft_http_system() {
         let Some(mut fleet) = start(3, debian()) else { return };
         let config = inside(&fleet, "raft_http", PORT, IN_JSON);
         three_voters_in_every_state(&mut fleet, &config);
@@ -602,16 +602,16 @@ pub mod consul {
 
     #[test]
     #[ignore = "long"]
-    fn consul_five_servers_stopped_and_parted() {
+    fn consul_five_servers_frozen_and_partitioned() {
         let Some(mut fleet) = start(5, "") else { return };
         let config = inside(&fleet, "consul", PORT, KEYS);
         five_voters_stopped_and_parted(&mut fleet, &config);
     }
 
-    /// No answer names the server itself, so a leader is believed only after the time to truth.
+    /// No answer names the server itself, so a leader is trusted only after the time to truth.
     #[test]
     #[ignore = "long"]
-    fn consul_as_a_system_that_nobody_knows() {
+    fn consul_as_a_generic_raft_http_system() {
         let Some(mut fleet) = start(3, "") else { return };
         let keys = "      time_to_truth: 5s\n      path: /v1/agent/self\n      pointers: {cluster: /Config/Datacenter, \
                     leader: /Stats/consul/leader_addr, term: /Stats/raft/term, index: /Stats/raft/commit_index, \
@@ -629,10 +629,10 @@ pub mod consul {
         watch.until(Standing::Quorum, &[Standing::SplitBrain], PATIENCE);
     }
 
-    /// Tokens with the right rights, without any, and wrong ones.
+    /// Tokens with the required permissions, tokens without any, and invalid tokens.
     #[test]
     #[ignore = "long"]
-    fn consul_with_and_without_the_right_to_read_the_agent() {
+    fn consul_with_and_without_permission_to_read_the_agent() {
         const ROOT: &str = "7e4e2a90-90e6-4a09-8e5f-0f6c0a3f2b11";
         let more = "acl { enabled = true, default_policy = \"deny\", \
                     tokens { master = \"7e4e2a90-90e6-4a09-8e5f-0f6c0a3f2b11\" } }";
@@ -644,7 +644,7 @@ pub mod consul {
             std::fs::write(scratch.path().join(token), token).unwrap();
             format!("{KEYS}      token: {{file: {:?}}}\n", scratch.path().join(token))
         };
-        // With the right to read everything.
+        // With permission to read everything.
         let config = inside(&fleet, "consul", PORT, &with(ROOT));
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         let (round, _) = watch.until(Standing::Quorum, LOST, PATIENCE);
@@ -652,8 +652,8 @@ pub mod consul {
         until_passed(&mut watch, PATIENCE);
         drop(watch);
 
-        // Without that right only the leader's address is visible; it is believed once it has been reported
-        // for the time to truth.
+        // Without that permission only the leader's address is visible; it is trusted once it has been reported for the
+        // time to truth.
         for keys in [KEYS.to_owned(), with("wrong")] {
             let config = inside(&fleet, "consul", PORT, &keys);
             let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
@@ -727,17 +727,17 @@ pub mod nomad {
 
     #[test]
     #[ignore = "long"]
-    fn nomad_five_servers_stopped_and_parted() {
+    fn nomad_five_servers_frozen_and_partitioned() {
         let Some(mut fleet) = start(5, false) else { return };
         let config = inside(&fleet, "nomad", PORT, KEYS);
         five_voters_stopped_and_parted(&mut fleet, &config);
     }
 
-    /// Without a token nothing is reported and nothing counts as lost. The rights that docs/systems.md names
-    /// are enough, and the check writes only the configured variable.
+    /// Without a token nothing is reported and nothing counts as lost. The permissions that docs/reference/systems.md
+    /// lists are enough, and the check writes only the configured variable.
     #[test]
     #[ignore = "long"]
-    fn nomad_with_and_without_the_rights_it_takes() {
+    fn nomad_with_and_without_the_required_permissions() {
         const ROOT: &str = "7e4e2a90-90e6-4a09-8e5f-0f6c0a3f2b11";
         find("curl", "curl", &[]).unwrap();
         let Some(fleet) = start(3, true) else { return };
@@ -855,18 +855,18 @@ mod tikv {
         let config = inside(&fleet, "tikv", PORT, "");
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
 
-        // Before the first store joins there is a quorum, but no data that it could be for.
+        // Before the first store joins there is a quorum, but no data.
         let (round, judgement) = watch.until(Standing::Quorum, LOST, PATIENCE);
         let leader = leader_of(&round);
         assert_eq!((judgement.evidence.margin, parts(&judgement)), (1, None), "{judgement:?}");
         assert!(facts(&round.views[leader]).errors[0].contains("not bootstrapped"), "{round:?}");
         let all = stores(&fleet, &scratch, leader, 3);
         let known = |lost| move |_: &Round, judgement: &Judgement| parts(judgement) == Some((REGIONS, lost));
-        // The only copy of the first region is on a store that has been silent for 15 s.
+        // The only copy of the first region is on a store that has sent no heartbeat for 15 s.
         watch.until_so(Standing::Quorum, &[Standing::SplitBrain], PATIENCE, known(0));
         until_passed(&mut watch, PATIENCE);
 
-        // One of three stores falls silent, then another; every region had a copy on each.
+        // One of three stores stops sending heartbeats, then another; every region had a copy on each.
         drop(all);
         let two = stores(&fleet, &scratch, leader, 2);
         watch.until_so(Standing::Degraded, LOST, PATIENCE, known(0));
@@ -910,7 +910,7 @@ mod search {
                         linearizable_timeout: 6s\n      proof_index: pointsman\n";
     const PATIENCE: Duration = Duration::from_secs(120);
 
-    /// Starts nodes with an index of three shards with one copy each, and an index for the proving request
+    /// Starts nodes with an index of three shards with one copy each, and an index for the quorum probe
     /// that has a copy on every node.
     fn start(system: Search, size: usize) -> Option<Fleet> {
         let fleet = Fleet::start(system.name, size, system.launch()?)?;
@@ -990,7 +990,7 @@ mod search {
     /// among the rest.
     #[test]
     #[ignore = "long"]
-    fn opensearch_five_nodes_of_which_two_are_enough_in_the_end() {
+    fn opensearch_five_nodes_shrink_until_two_are_a_quorum() {
         let Some(mut fleet) = start(OPENSEARCH, 5) else { return };
         let config = inside(&fleet, OPENSEARCH.name, PORT, &format!("{KEYS}      indices: [pointsman]\n"));
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
@@ -1045,7 +1045,7 @@ mod vault {
     const UNSEAL: &str = "(while kill -0 $$; do sleep 0.3; curl -s -m 5 -X PUT -d @$KEY $URL/v1/sys/unseal \
                           | grep -q '\"sealed\":false' && break; done) >/dev/null 2>&1 & exec \"$@\"";
 
-    /// Starts the nodes of one cluster. Also returns a file with a token that has no rights beyond the policy
+    /// Starts the nodes of one cluster. Also returns a file with a token that has no permissions beyond the policy
     /// `default`.
     fn start(scratch: &Scratch) -> Option<(Fleet, PathBuf)> {
         let vault = find_conda("vault")?;
@@ -1147,7 +1147,7 @@ mod vault {
         fleet.start_member(old);
         watch.until(Standing::Quorum, LOST, PATIENCE);
 
-        // The active node and another are frozen: the third names the old active node forever, and is not believed.
+        // The active node and another are frozen: the third names the old active node forever, and is not trusted.
         watch.only(FINE, Duration::from_secs(5));
         let (round, _) = watch.until(Standing::Quorum, LOST, PATIENCE);
         let active = leader_of(&round);

@@ -193,7 +193,7 @@ async fn cockroachdb_in_every_state() {
 }
 
 /// A node that is live has reached a quorum of the system's ranges, so that a minority of the original nodes
-/// can go on.
+/// can continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn cockroachdb_with_a_minority_of_its_nodes() {
     let nodes = Members::start(5).await;
@@ -291,8 +291,8 @@ async fn yugabytedb_in_every_state() {
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, standings(&judged)), (NoQuorum, vec![NoQuorum; 3]), "{}", judged.reason);
 
-    // Tables that want fewer replicas than the cluster's replication factor are always on the health check's
-    // list. The list of tablets that miss a replica that their table wants has them only if one is missing.
+    // Tables that require fewer replicas than the cluster's replication factor are always on the health check's list.
+    // They are on the list of under-replicated tablets only if a replica that the table requires is missing.
     for (missing, verdict) in [(vec![], Quorum), (vec!["tablet-0"], Degraded)] {
         let placements = [""];
         let entry = |tablet: &&str| json!({"table_uuid": "t", "tablet_uuid": tablet, "underreplicated_placements": placements});
@@ -306,7 +306,7 @@ async fn yugabytedb_in_every_state() {
     }
 }
 
-/// A Nomad server's answers: which server it takes for the leader, in which term.
+/// A Nomad server's answers: which server it considers the leader, in which term.
 fn nomad(n: usize, leader: Option<usize>, term: u64) -> Answers {
     let voter = |n: usize| format!("{{Suffrage:Voter ID:id-{n} Address:10.0.0.{n}:4647}}");
     let own = json!({
@@ -354,7 +354,7 @@ async fn nomad_in_every_state() {
 }
 
 #[tokio::test]
-async fn nomads_write_is_the_proof() {
+async fn nomads_write_is_the_quorum_probe() {
     let servers = Members::start(3).await;
     let keys = "      variable: pointsman\n      timeout: 600ms\n      linearizable_timeout: 700ms\n";
     let watcher = servers.watcher_with("nomad", keys);
@@ -453,7 +453,7 @@ async fn tikv_in_every_state() {
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, parts(&judged)), (Degraded, Some((2, 0, 2))), "{}", judged.reason);
 
-    // Before the first store joins, or if the list of stores is denied, PD's quorum stands and nothing is
+    // Before the first store joins, or if the list of stores is denied, PD has its quorum and nothing is
     // known about the data.
     let answers = |status, said: &str| Some((status, said.to_owned()));
     let young = answers(500, "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped");

@@ -1,4 +1,4 @@
-//! Watches a real Redis Cluster, and compares each verdict with whether every slot takes a write.
+//! Watches a real Redis Cluster, and compares each verdict with whether every slot accepts a write.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ fn cli(scene: &Scene<Cluster>, arguments: &str) -> String {
     String::from_utf8_lossy(&output.unwrap().stdout).into_owned()
 }
 
-/// Whether a client of this host can write to all three shards.
+/// Whether a client on this host can write to all three shards.
 fn writes(scene: &Scene<Cluster>, host: usize) -> bool {
     let set =
         |key: &&str| cli(scene, &format!("-c -h {} set {key} 1", scene.net.address(host))).trim() == "OK";
@@ -105,7 +105,7 @@ fn valkey_loses_a_region_and_then_the_majority() {
 }
 
 #[test]
-fn a_master_without_a_replica_takes_the_cluster_with_it() {
+fn losing_a_master_without_a_replica_fails_the_cluster() {
     let Some(server) = find("redis-server", "redis-server", &[]) else { return };
     let Some(mut scene) = scene("redis-bare", Cluster { server, nodes: 1, kind: "redis_cluster:" }) else {
         return;

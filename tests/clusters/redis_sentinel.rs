@@ -21,9 +21,9 @@ fn scene(name: &str, hosts: usize, more: &'static str) -> Option<Scene<Redis>> {
     Some(scene)
 }
 
-/// The master is cut off from the other members but not from its clients: it still takes writes.
+/// The master is cut off from the other members but not from its clients: it still accepts writes.
 #[test]
-fn a_master_that_is_left_behind_is_the_split_brain_of_its_own_region() {
+fn a_cut_off_master_is_a_split_brain_in_its_own_region() {
     let Some(mut scene) = scene("redis", 3, "") else { return };
     scene.cut_off(0);
     scene.until_region(0, "no_quorum");
@@ -78,7 +78,7 @@ fn members_that_stop_and_sentinels_that_die() {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn parted_with_the_daemon_on_either_side() {
+fn partitioned_with_the_daemon_on_either_side() {
     let Some(scene) = scene("redis-parted", 5, "") else { return };
     // A Sentinel that returns may make the new master a replica of the old one. Then there is no master until
     // the other Sentinels notice and elect one.

@@ -49,7 +49,7 @@ pub fn complete(text: &str) -> String {
     missing.map(|(key, value)| format!("{key}: {value}\n")).collect::<String>() + text
 }
 
-/// The daemon asks resolvers for the DS records of signed zones, and no test may ask those of the system.
+/// The daemon asks resolvers for the DS records of signed zones, and no test may query the system's resolvers.
 fn without_system_resolver(config: &str) -> String {
     const RESOLVERS: &str = "resolvers: [\"127.0.0.1:9\"]";
     if !config.contains("dnssec:") || config.contains("resolvers:") {
@@ -124,7 +124,8 @@ impl Daemon {
             let ready = || self.try_get("/readyz").is_some_and(|(code, _)| code == 200);
             !self.event("daemon.serving").is_null() && (self.http.is_none() || ready())
         });
-        // On a busy machine DNS can be served a moment before the control socket is bound. Some tests have it elsewhere.
+        // On a busy machine DNS can be served a moment before the control socket is bound. Some tests bind the socket
+        // elsewhere.
         let started = super::now();
         while UnixStream::connect(self.control()).is_err() && super::now() - started < Duration::from_secs(1)
         {
@@ -186,7 +187,7 @@ impl Daemon {
         self.program().signal(Signal::CONT);
     }
 
-    /// Waits until the daemon exits by itself; returns whether it exited with success.
+    /// Waits until the daemon exits without a signal; returns whether it exited with success.
     pub fn ends_well(&mut self) -> bool {
         let mut program = self.program.take().unwrap();
         program.wait();
@@ -314,7 +315,7 @@ impl Daemon {
 }
 
 impl Drop for Daemon {
-    /// A test that fails once in a hundred runs can only be diagnosed from what it prints.
+    /// A test that fails once in a hundred runs can only be diagnosed from its output.
     #[allow(clippy::print_stderr, reason = "the test harness captures it")]
     fn drop(&mut self) {
         if std::thread::panicking() {

@@ -200,8 +200,8 @@ impl Etcd {
         self.scratch.path().join(format!("m{n}"))
     }
 
-    /// A command that mounts a member's own file system, which no other program sees and which goes with the member,
-    /// and then becomes etcd.
+    /// A command that mounts a private file system for a member, which lasts as long as the member, and then executes
+    /// etcd.
     fn on_disk(&self, n: usize) -> Command {
         let (directory, image) = (self.directory(n), self.scratch.path().join(format!("m{n}.img")));
         if !image.exists() {
@@ -216,12 +216,11 @@ impl Etcd {
         command
     }
 
-    /// Holds up everything that a member writes to its disk for this long, while its process goes on. Returns after
-    /// that.
+    /// Blocks a member's disk writes for this long, while its process keeps running. Returns afterwards.
     pub fn hold_disk(&self, n: usize, span: Duration) {
         let pid = self.members[n].program.as_ref().unwrap().pid();
         let directory = format!("/proc/{pid}/root{}", self.directory(n).display());
-        // One shell does both, so that the disk goes on even if the test ends meanwhile.
+        // One shell freezes and thaws, so that the disk is thawed even if the test ends meanwhile.
         let hold = "/sbin/fsfreeze -f \"$1\" && sleep \"$2\"; /sbin/fsfreeze -u \"$1\"";
         let span = span.as_secs_f32().to_string();
         let held = Command::new("/bin/sh").args(["-c", hold, "sh", &directory, &span]).status().unwrap();
@@ -239,7 +238,7 @@ impl Etcd {
         });
     }
 
-    /// Runs `etcdctl` against one member. Returns whether it succeeded, and what it says.
+    /// Runs `etcdctl` against one member. Returns whether it succeeded, and its output.
     pub fn ctl(&self, n: usize, arguments: &[&str]) -> (bool, String) {
         let mut command = self.etcdctl(n);
         let output = self.members[n].host.run(|| command.args(arguments).output()).unwrap();

@@ -12,7 +12,7 @@ const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
 /// The user that the server runs as; its package creates it.
 const USER: &str = "mysql";
 /// SQL for the first start, one statement per line as the server's bootstrap mode reads it. The monitoring
-/// role has no special rights; founding the cluster anew takes one.
+/// role has no special privileges; bootstrapping the cluster again requires one.
 const USERS: &str = "FLUSH PRIVILEGES;\nCREATE USER watch@'%' IDENTIFIED BY 'w4tch';\n\
      CREATE USER founder@'%' IDENTIFIED BY 'w4tch';\nGRANT SUPER ON *.* TO founder@'%';\nCREATE DATABASE shop;\n\
      CREATE TABLE shop.stock (id INT PRIMARY KEY, n BIGINT);\nINSERT INTO shop.stock VALUES (1, 0);\n";
@@ -23,7 +23,7 @@ pub struct Galera {
     arbitrator: Option<PathBuf>,
     /// Number of hosts with data. If the scene has one more host, an arbitrator runs on it.
     members: usize,
-    /// Whether no member has been started yet, so that the next one must found the cluster.
+    /// Whether no member has been started yet, so that the next one must bootstrap the cluster.
     first: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Plain HTTP requests for tests that ask again and again: starting `curl` each time would cost more than the server.
+//! Plain HTTP requests for tests that poll: starting `curl` each time would cost more than the server.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

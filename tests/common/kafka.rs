@@ -67,13 +67,13 @@ impl Kafka {
         });
     }
 
-    /// Where a node takes requests.
+    /// The address at which a node accepts requests.
     pub fn address(&self, n: usize) -> String {
         let Node { host, port, .. } = &self.nodes[n];
         format!("{}:{port}", host.address)
     }
 
-    /// A virtual machine for a short life, which an optimising compiler would only make longer.
+    /// A JVM tuned for a short run, which the optimising compiler would only slow down.
     fn jvm(&self) -> Command {
         let mut command = Command::new(&self.java);
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
@@ -89,7 +89,7 @@ impl Kafka {
             (self.address(n), |node: &Node| format!("{}:{}", node.host.address, node.controllers));
         let voters = self.nodes.iter().enumerate();
         let voters: Vec<_> = voters.map(|(n, node)| format!("{n}@{}", controller(node))).collect();
-        // The defaults; alone on loopback, a node that is killed shall soon be back.
+        // Kafka's default, except for a single node on loopback, which must recover quickly after a kill.
         let heartbeat = if self.nodes[n].port == PORT { 2000 } else { 200 };
         let text = format!(
             "process.roles=broker,controller

@@ -113,7 +113,7 @@ impl Kubernetes {
         self.kubeconfig(TOKEN)
     }
 
-    /// Sends a request, and returns whatever is said.
+    /// Sends a request, and returns the response, whatever its status.
     pub fn curl(&self, method: &str, path: &str, body: &str) -> String {
         let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let mut curl = Command::new("curl");
@@ -174,7 +174,7 @@ impl Kubernetes {
         self.ask("POST", "/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers", &body);
     }
 
-    /// Says where an object's load balancer is, as its controller would.
+    /// Sets the address of an object's load balancer, as its controller would.
     pub fn expose(&self, path: &str, status: &Value) {
         self.ask("PATCH", &format!("{path}/status"), &json!({"status": status}));
     }
@@ -184,12 +184,12 @@ impl Kubernetes {
         self.programs[1].kill();
     }
 
-    /// How many pods a workload shall have.
+    /// The desired number of pods of a workload.
     pub fn pods(&self, path: &str) -> u64 {
         self.get(&format!("/apis/apps/v1/namespaces/shop/{path}"))["spec"]["replicas"].as_u64().unwrap()
     }
 
-    /// Has all pods run, as if there were a node for them.
+    /// Marks all pods as running, as if there were a node for them.
     pub fn run_pods(&self) {
         let list = self.get("/api/v1/namespaces/shop/pods");
         for pod in list["items"].as_array().unwrap() {

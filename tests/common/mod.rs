@@ -45,7 +45,7 @@ use pointsman_base::SourceText;
 use pointsman_config::{Config, Environment};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-/// Parses a configuration; if it has mistakes the test fails and shows them.
+/// Parses a configuration; if it has errors the test fails and shows them.
 pub fn config(text: &str) -> Arc<Config> {
     let around = Environment {
         directory: std::env::temp_dir(),
@@ -163,7 +163,7 @@ impl Program {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, signal).unwrap_or_else(|why| panic!("{}: {why}", self.name));
         if signal == Signal::STOP {
-            // One thread gets the signal and stops the others, which go on serving until that one is scheduled.
+            // One thread receives the signal and stops the others, which keep serving until that thread is scheduled.
             let options = WaitIdOptions::STOPPED
                 | WaitIdOptions::EXITED
                 | WaitIdOptions::NOHANG
@@ -188,7 +188,7 @@ impl Program {
         self.child.try_wait().unwrap().is_some_and(|status| status.success())
     }
 
-    /// Waits until the program exits by itself.
+    /// Waits until the program exits.
     pub fn wait(&mut self) {
         until("the program to end", Duration::from_secs(30), || self.has_ended());
     }

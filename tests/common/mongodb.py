@@ -32,7 +32,7 @@ def hello(state, command, horizon):
     role = mine["role"]
     answer = {"topologyVersion": {"processId": ObjectId(), "counter": Int64(6)}}
     if role == "REMOVED":
-        # Some versions go on telling the set's name (`HelloResponse::appendToBuilder`).
+        # Some versions still report the set's name (`HelloResponse::appendToBuilder`).
         if mine.get("names_set"):
             answer["setName"] = state.get("set", "rs0")
         answer.update(isWritablePrimary=False, secondary=False, info="Does not have a valid replica set config",
@@ -179,7 +179,7 @@ class Member(socketserver.BaseRequestHandler):
             return {"ok": 0.0, "errmsg": why.words, "code": why.code, "codeName": why.name}
 
     def log_in(self, name, command):
-        # An arbiter has no users, and who is being brought up to date not all.
+        # An arbiter has no users, and a member in recovery may not have all of them.
         if me(told())["role"] not in ("PRIMARY", "SECONDARY"):
             raise Refused(18, "AuthenticationFailed", "Authentication failed.")
         if name == "authenticate":
@@ -196,7 +196,7 @@ class Member(socketserver.BaseRequestHandler):
             answer, done = self.scram.first, False
         elif said:
             answer, self.known = self.scram.last(said), True
-            # Servers before 4.4 know nothing of the short form.
+            # Servers before 4.4 do not support the short form.
             done = bool(self.short) and not told().get("long_login")
         else:
             answer, done = "", True

@@ -69,7 +69,7 @@ def serve():
     create = IAMRequest._create_aws_request
 
     def create_without_data(request):
-        # moto takes the parameters of a GET for its body, and would refuse the signatures of AWS's own tools.
+        # moto treats the parameters of a GET as its body, and would refuse the signatures of AWS's own tools.
         request._data = None
         return create(request)
 

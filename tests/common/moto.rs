@@ -30,7 +30,7 @@ impl Moto {
         let programs = cache().join("moto/bin");
         find("moto_server", "moto (run tests/install-tools.sh)", &[programs.to_str()?])?;
         let (scratch, python) = (Scratch::new("moto"), programs.join("python"));
-        // Under its own name it would be what it imports as `moto`.
+        // Under its own name, the script would shadow the `moto` package that it imports.
         let script = scratch.path().join("aws.py");
         std::fs::write(&script, include_str!("moto.py")).unwrap();
         let port = ports::free();

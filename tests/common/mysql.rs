@@ -55,7 +55,7 @@ impl Mysql {
         client.output().unwrap()
     }
 
-    /// Founds the group or joins it, with as many attempts as it takes: the group must expel a member that
+    /// Bootstraps the group or joins it, with as many attempts as it takes: the group must expel a member that
     /// died before it can rejoin.
     pub fn join(&self, host: usize, found: bool) {
         until("the server to answer", Duration::from_secs(60), || {

@@ -1,7 +1,8 @@
 //! Real MariaDB or MySQL servers with one writer, and replicas that follow it by GTID.
 //!
 //! Users on every server: `root` (over the socket, for the tests themselves), `replica` (password `copy`), `pointsman`
-//! (password `points`, exactly the rights that the manual asks for), `shop` (password `apples`, writes to `shop.orders`).
+//! (password `points`, exactly the privileges that the manual asks for), `shop` (password `apples`, writes to
+//! `shop.orders`).
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -268,7 +269,7 @@ impl Server {
         client.args(["--no-defaults", "-uroot", "-Nse", sql, "--connect-timeout=5", "-S"]);
         client.arg(self.data.join("s"));
         if matches!(self.kind, Kind::Mariadb) {
-            // Reading the system's certificates would take most of its time.
+            // Reading the system's certificates would take most of the client's run time.
             client.arg("--skip-ssl");
         }
         client
@@ -302,7 +303,7 @@ impl Server {
         self.sql("SELECT @@global.read_only") == "0"
     }
 
-    /// Notes of all orders.
+    /// The column `note` of all rows in `shop.orders`.
     pub fn notes(&self) -> std::collections::BTreeSet<String> {
         self.sql("SELECT note FROM shop.orders").lines().map(str::to_owned).collect()
     }

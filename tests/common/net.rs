@@ -27,7 +27,7 @@ impl Host {
         Self { address: "127.0.0.1".to_owned(), namespace: None }
     }
 
-    /// Moves this thread to the host for good.
+    /// Moves this thread to the host permanently.
     pub fn enter(&self) {
         self.namespace.iter().for_each(|namespace| enter(namespace));
     }

@@ -1,4 +1,4 @@
-//! Partitions a cluster into a minority with the leader and a majority that goes on without it, and checks
+//! Partitions a cluster into a minority with the leader and a majority that continues without it, and checks
 //! what the daemon reports while it reaches both sides, or only one.
 
 use std::time::Duration;
@@ -13,7 +13,7 @@ const LASTING: Duration = Duration::from_secs(6);
 
 /// Cuts off the leader, together with as many others as the group can spare, three times: the daemon, on the last
 /// host, reaches every host, then only the majority, then only the leader's side. `goes_on` is the group's standing
-/// without the minority; `mend` does for the minority what the system requires after a partition.
+/// without the minority; `mend` performs the recovery that the system requires of the minority after a partition.
 #[track_caller]
 pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut mend: impl FnMut(&[usize])) {
     let watcher = net.watcher();
@@ -22,7 +22,7 @@ pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut mend: impl Fn
         ("in between", goes_on, "no_quorum", serves),
         // The daemon knows nothing of the regions that it cannot reach.
         ("with the majority", goes_on, "unknown", serves),
-        // The daemon cannot know whether the majority, which it does not reach, goes on without the minority.
+        // The daemon cannot know whether the majority, which it does not reach, continues without the minority.
         ("with the minority", "unknown", "no_quorum", "unknown"),
     ];
     let all_well = || until_it_stands(daemon, "quorum", &vec!["healthy"; watcher]);
@@ -49,8 +49,8 @@ pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut mend: impl Fn
     }
 }
 
-/// Waits until the only group and all regions have these states, and keep them. A majority goes on all the
-/// time, so the group as a whole must never be reported lost.
+/// Waits until the only group and all regions have these states, and keep them. A majority is always working, so the
+/// group as a whole must never be reported lost.
 #[track_caller]
 fn until_it_stands(daemon: &Daemon, group: &str, regions: &[&str]) {
     let wanted = format!("{group}: {}", regions.join(" "));

@@ -160,7 +160,7 @@ impl Region {
         self.etcd = Some(Program::start(&mut etcd, "etcd", &self.scratch.path().join("etcd.log")));
     }
 
-    /// Kills the store, without which nobody may lead.
+    /// Kills the store, without which no server can be the leader.
     pub fn kill_store(&mut self) {
         self.etcd = None;
     }

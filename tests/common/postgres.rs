@@ -1,8 +1,8 @@
 //! Real PostgreSQL servers: a primary, and standbys that stream from it.
 //!
-//! Roles in every cluster: `postgres` (superuser, no password, for the tests themselves), `repl`
-//! (replication), `pointsman` (password `points`, exactly the rights that the manual asks for), `app`
-//! (password `apples`, owns table `orders`), `web` (no password).
+//! Roles in every cluster: `postgres` (superuser, no password, for the tests themselves), `repl` (replication),
+//! `pointsman` (password `points`, exactly the privileges that the manual asks for), `app` (password `apples`, owns
+//! table `orders`), `web` (no password).
 
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
@@ -200,7 +200,7 @@ impl Postgres {
             .args(["-R", "--no-sync", "--source-server"])
             .arg(primary.superuser());
         self.host.run(|| run(&mut rewind, &self.scratch.path().join("rewind.log")));
-        // It may need more of the log before it answers, which the superuser may not stream.
+        // The server may need more WAL before it accepts connections, and the superuser is not allowed to stream it.
         let source = format!("primary_conninfo = '{} user=repl'\n", primary.place());
         let settings = self.data.join("postgresql.auto.conf");
         std::fs::write(&settings, std::fs::read_to_string(&settings).unwrap() + &source).unwrap();

@@ -43,7 +43,7 @@ impl Drop for Node {
 
 impl Rabbitmq {
     /// Starts a node on each of the first hosts, and waits until they form one cluster with the queue
-    /// `pointsman`. `None`: a program is missing, and was named.
+    /// `pointsman`. `None`: a program is missing, and the reason was printed.
     pub fn start(net: &Net, size: usize) -> Option<Self> {
         let server = find("rabbitmq-server", "rabbitmq-server", &[BIN])?;
         let server =

@@ -24,7 +24,7 @@ pub const ELASTICSEARCH: Search = Search { name: "elasticsearch", version: "7.17
 
 impl Search {
     /// Builds the command that starts a node; it names all the nodes that form the cluster at its first
-    /// start. `None`: something is missing, and was named.
+    /// start. `None`: something is missing, and the reason was printed.
     pub fn launch(self) -> Option<Launch> {
         let java = find("java", "default-jre-headless", &[])?;
         let home = self.home()?;

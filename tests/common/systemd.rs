@@ -14,7 +14,8 @@ pub struct Systemd {
 }
 
 impl Systemd {
-    /// Waits until no other test needs one. Two managers would share their control groups, and kill each other's services.
+    /// Waits until no other test uses systemd. Two managers would share their control groups, and kill each other's
+    /// services.
     pub fn turn() -> MutexGuard<'static, ()> {
         static TURN: Mutex<()> = Mutex::new(());
         TURN.lock().unwrap_or_else(PoisonError::into_inner)
@@ -29,7 +30,7 @@ impl Systemd {
         for (name, text) in units {
             std::fs::write(home.join(name), text).unwrap();
         }
-        // It asks for this directory to find out whether the machine runs systemd; no other process sees it.
+        // systemd checks for this directory to find out whether the machine runs systemd; no other process sees it.
         let script = "mount -t tmpfs tmpfs /run/systemd && mkdir /run/systemd/system && exec \"$0\" --user";
         let mut command = Command::new("/usr/bin/unshare");
         command.args(["--mount", "/bin/sh", "-c", script]).arg(systemd);
@@ -43,7 +44,7 @@ impl Systemd {
         Some(started)
     }
 
-    /// Runs `systemctl`; returns whether it succeeded, and what it said.
+    /// Runs `systemctl`; returns whether it succeeded, and its output.
     pub fn ctl(&self, arguments: &[&str]) -> (bool, String) {
         let mut command = Command::new("/usr/bin/nsenter");
         command.args(["--mount", &format!("--target={}", self.program.pid()), "systemctl", "--user"]);

@@ -57,7 +57,7 @@ impl Unbound {
         )
     }
 
-    /// Freezes it, so that nobody gets an answer, or lets it go on.
+    /// Freezes Unbound, so that it answers no query, or resumes it.
     pub fn signal(&self, signal: Signal) {
         self.program.signal(signal);
     }

@@ -19,7 +19,7 @@ use pointsman_zone as zone;
 
 /// Longest answer over UDP, even if the client accepts more.
 const UDP_MAX: usize = 1232;
-/// Most names and types queried in a generated zone.
+/// Maximum number of names and types queried in a generated zone.
 const ASKED_MAX: usize = 64;
 
 /// A message from the network. The first byte chooses the transport, the size limit and the table to answer from.
@@ -158,7 +158,7 @@ pub fn tsig(input: &[u8]) {
     }
     let mut signed = input.to_vec();
     Signer::of_request(&key).sign(&mut signed, SIGNED_AT);
-    // Bytes after the last record of a message cannot be told from the signature.
+    // Bytes after the last record of a message are indistinguishable from the signature.
     if let Checked::Good(signature) = check(&signed, &keys, SIGNED_AT) {
         assert_eq!(signature.request, input);
         // The signature does not cover the message id, which forwarders may change (RFC 8945 §5.3.1).

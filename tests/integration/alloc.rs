@@ -24,7 +24,7 @@ thread_local! {
 }
 
 fn count(octets: usize) {
-    // Thread-local values are gone while a thread ends; nothing is measured then.
+    // Thread-local values are unavailable while a thread exits, so nothing is measured then.
     let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
     let _ = OCTETS.try_with(|count| count.set(count.get() + octets as u64));
 }

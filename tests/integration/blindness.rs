@@ -1,6 +1,6 @@
-//! Thousands of random correlated failures on virtual time: how often a site rightly takes itself for blind,
-//! and which regions it withdraws wrongly. Prints the table of docs/sensing.md: `cargo test --test
-//! integration blindness -- --nocapture`.
+//! Thousands of random correlated failures on virtual time: how often a site correctly detects that its own network has
+//! failed (is blind), and which regions it withdraws wrongly. Prints the table of docs/development/testing.md:
+//! `cargo test --test integration blindness -- --nocapture`.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test, and a table for people")]
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -68,7 +68,7 @@ impl Failure {
         }
     }
 
-    /// Whether the fault lies with the site itself, and not with the regions that seem silent.
+    /// Whether the fault is in the site's own network, and not in the regions that do not respond.
     fn is_ours(self) -> bool {
         matches!(self, UplinkLost | HalfTheUplinkLost | UplinkFlaps | ResolverDead)
     }
@@ -76,7 +76,7 @@ impl Failure {
 
 /// A configuration with this number of regions, with or without anchors. Each region has two checks by
 /// address and a slower one by name. The last `told` regions are checked only by a local program; then the
-/// other regions have a quicker program beside their probes.
+/// other regions have a faster program in addition to their probes.
 fn setup(regions: usize, told: usize, anchors: bool) -> Config {
     let mut text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: [\"127.0.0.1:53\"]}\n\
         defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\n"
@@ -112,11 +112,11 @@ fn setup(regions: usize, told: usize, anchors: bool) -> Config {
 /// Result of one run.
 #[derive(Default)]
 struct Outcome {
-    /// Whether the site took itself for blind at any time.
+    /// Whether the site was blind at any time.
     blind: bool,
     /// Number of regions that were withdrawn although they were healthy.
     wrongly: u32,
-    /// Number of regions that were down for minutes and not withdrawn, while the site did not take itself for blind.
+    /// Number of regions that were down for minutes and not withdrawn, while the site was not blind.
     missed: u32,
     /// Time from the failure to the first withdrawal of a region that is down.
     withdrawn_after: Option<Duration>,
@@ -235,7 +235,7 @@ struct Sum {
 }
 
 #[test]
-fn blind_when_it_is_ours_and_not_when_it_is_theirs() {
+fn a_site_is_blind_only_when_its_own_network_fails() {
     let mut table = String::from(
         "| setup | failure | runs | blind | regions wrongly withdrawn | down and not withdrawn | slowest withdrawal |\n\
          |---|---|---|---|---|---|---|\n",
@@ -256,7 +256,7 @@ fn blind_when_it_is_ours_and_not_when_it_is_theirs() {
         let config = setup(regions, told, anchors);
         let mut sums: BTreeMap<Failure, Sum> = BTreeMap::new();
         for failure in ALL {
-            // With two regions, two down are all of them; with one region, half cannot be lost.
+            // With two regions, "two down" means all regions; with one region, half of the regions cannot be lost.
             let needed = match failure {
                 TwoRegionsDown => 3,
                 HalfTheUplinkLost if !anchors => 2,
@@ -293,8 +293,8 @@ fn blind_when_it_is_ours_and_not_when_it_is_theirs() {
         let blind = |ours: bool| -> u32 {
             sums.iter().filter(|(failure, _)| failure.is_ours() == ours).map(|(_, sum)| sum.blind).sum()
         };
-        // Without anchors, all regions down cannot be told from a lost uplink. The site then holds its
-        // answers, which is right in both cases.
+        // Without anchors, an outage of all regions is indistinguishable from a lost uplink. The site then freezes its
+        // answers, which is correct in both cases.
         let same = if anchors { 0 } else { sums.get(&AllRegionsDown).map_or(0, |sum| sum.blind) };
         let precision = f64::from(blind(true)) / f64::from(blind(true) + blind(false) - same).max(1.0);
         let recall = |failure: Failure| {
@@ -318,7 +318,8 @@ fn blind_when_it_is_ours_and_not_when_it_is_theirs() {
         for (failure, sum) in &sums {
             assert_eq!(sum.stuck, 0, "{name}: {failure:?}: blind for ever");
             let may_be_wrong = match failure {
-                // Without anchors, half an uplink lost cannot be told from half of the regions down.
+                // Without anchors, losing half of the uplink is indistinguishable from an outage of half of the
+                // regions.
                 HalfTheUplinkLost => true,
                 PacketLoss => true,
                 _ => false,
@@ -341,7 +342,7 @@ fn blind_when_it_is_ours_and_not_when_it_is_theirs() {
 }
 
 #[test]
-fn a_blind_site_says_so_and_holds_its_answers() {
+fn a_blind_site_reports_it_and_freezes_its_answers() {
     let regions = ["eu", "us"].map(|name| {
         let at = if name == "eu" { 1 } else { 2 };
         format!("  {name}: {{layers: {{reach: [{{tcp: {{address: '192.0.2.{at}:80'}}}}]}}}}\n")

@@ -94,7 +94,7 @@ fn short(record: &Record) -> String {
 const NEGATIVE: &str = "example.com. 30 SOA ns1. hostmaster. 1 3600 600 1209600 30";
 
 #[test]
-fn answers_what_is_there() {
+fn answers_with_existing_records() {
     let mut zoo = Engine::zoo();
     for (name, rtype, expected) in [
         ("host.example.com", RecordType::A, "NOERROR aa | host. 300 A 192.0.2.1 |  |"),
@@ -138,7 +138,7 @@ fn answers_what_is_there() {
 
 /// RFC 9460 §4.1: the reply includes the records of the binding's target.
 #[test]
-fn a_service_binding_brings_the_records_of_its_target() {
+fn a_service_binding_includes_the_records_of_its_target() {
     let mut engine = Engine::of(
         "@ HTTPS 0 web\n@ A 192.0.2.9\nweb HTTPS 1 . alpn=h2\nweb A 192.0.2.1\nweb AAAA 2001:db8::1\nweb TXT no\n\
          _dns SVCB 1 web alpn=dot\nweb SVCB 2 host port=1\nhost A 192.0.2.2\n\
@@ -174,7 +174,7 @@ fn a_service_binding_brings_the_records_of_its_target() {
 }
 
 #[test]
-fn what_stands_beside_a_service_binding_gives_way() {
+fn additional_records_of_a_service_binding_are_dropped_if_they_do_not_fit() {
     let long = "x".repeat(200);
     let more: String = (0..3).map(|n| format!("web HTTPS {n} t{n} dohpath=/{long}{{?dns}}\n")).collect();
     let mut engine =
@@ -190,7 +190,7 @@ fn what_stands_beside_a_service_binding_gives_way() {
 
 /// The additional addresses are those of the region that the binding comes from.
 #[test]
-fn a_service_binding_of_a_service_brings_its_addresses() {
+fn a_service_binding_of_a_service_includes_its_addresses() {
     let services = "  shop:
     names: [www.example.com]
     policy: {failover: [eu, us]}
@@ -213,7 +213,7 @@ fn a_service_binding_of_a_service_brings_its_addresses() {
 /// Addresses chosen for one client are left out of the additional section, because a resolver would keep them
 /// for all of its clients (RFC 9460 §4.4).
 #[test]
-fn what_is_chosen_for_a_client_does_not_stand_beside_a_service_binding() {
+fn client_specific_addresses_are_not_added_to_a_service_binding() {
     let mut engine = Engine::new(zoo::led_beside("steer HTTPS 0 led\n"));
     let mut query = ask(1, &Name::parse("steer.example.com").unwrap(), RecordType::HTTPS, Some(1232));
     let addresses =
@@ -224,7 +224,7 @@ fn what_is_chosen_for_a_client_does_not_stand_beside_a_service_binding() {
 }
 
 #[test]
-fn says_no_for_as_long_as_the_soa_says() {
+fn negative_answers_take_their_ttl_from_the_soa() {
     let mut zoo = Engine::zoo();
     for (name, rtype, rcode) in [
         ("nothing.example.com", RecordType::A, "NXDOMAIN"),
@@ -255,7 +255,7 @@ fn wildcards_answer_for_the_name_that_was_asked() {
 }
 
 #[test]
-fn follows_cnames_as_far_as_our_zones_go() {
+fn follows_cnames_within_the_served_zones() {
     let mut zoo = Engine::zoo();
     for (name, rtype, expected) in [
         (
@@ -314,7 +314,7 @@ fn a_chain_may_end_below_a_delegation() {
 }
 
 #[test]
-fn dname_redirects_what_lies_below() {
+fn dname_redirects_the_names_below_it() {
     let mut zoo = Engine::zoo();
     for (name, rtype, expected) in [
         (
@@ -352,7 +352,7 @@ fn a_dname_can_make_a_name_too_long() {
 }
 
 #[test]
-fn a_set_stands_in_a_message_once() {
+fn a_record_set_appears_only_once_in_a_message() {
     // Each substitution makes the name longer and leads to the same DNAME again.
     let message = Engine::of("d DNAME a.d").ask("q.d.example.com", RecordType::A);
     let dnames = message.sections[0].iter().filter(|record| record.rtype == RecordType::DNAME).count();
@@ -387,7 +387,7 @@ fn refers_to_the_servers_of_a_child() {
 }
 
 #[test]
-fn glue_that_does_not_fit_is_missed() {
+fn required_glue_that_does_not_fit_sets_tc() {
     // RFC 9471 §3.1: all addresses of name servers below the cut must be included, or TC is set.
     let servers: String = (0..12)
         .map(|n| format!("lab NS ns{n}.lab\nns{n}.lab AAAA 2001:db8::{n}\nns{n}.lab A 192.0.2.{n}\n"))
@@ -400,7 +400,7 @@ fn glue_that_does_not_fit_is_missed() {
     let message = engine.message(&query, Transport::Tcp);
     assert!(!message.flag_words().any(|word| word == "tc"));
     assert_eq!(message.sections[2].len(), 24);
-    // RFC 9471 §3.2: addresses of name servers beside the cut may be left out.
+    // RFC 9471 §3.2: addresses of name servers outside the child zone may be left out.
     let servers: String =
         (0..12).map(|n| format!("lab NS ns{n}\nns{n} AAAA 2001:db8::{n}\nns{n} A 192.0.2.{n}\n")).collect();
     let message = Engine::of(&servers).message(&query, Transport::Udp);
@@ -423,7 +423,7 @@ fn glue_inside_the_child_goes_first() {
 }
 
 #[test]
-fn a_child_of_ours_is_answered_and_its_ds_above() {
+fn a_served_child_zone_answers_and_its_parent_answers_ds() {
     let head = |ns: &str| format!("$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS {ns}\n");
     let above = zoo::zone(
         "example.com",
@@ -473,7 +473,7 @@ fn services_answer_with_their_own_ttl() {
 }
 
 #[test]
-fn one_region_at_a_time_and_never_a_mixture() {
+fn an_answer_never_mixes_regions() {
     let mut zoo = Engine::zoo();
     let mut seen = [0; 2];
     for _ in 0..1000 {
@@ -491,7 +491,7 @@ fn one_region_at_a_time_and_never_a_mixture() {
 }
 
 #[test]
-fn addresses_take_turns() {
+fn addresses_rotate() {
     let mut zoo = Engine::zoo();
     for name in ["many.example.com", "together.example.com"] {
         let firsts: std::collections::HashSet<_> =
@@ -526,7 +526,7 @@ fn any_gets_one_set() {
 
 /// When a service answers nothing, the zone's own records at its name are still served.
 #[test]
-fn what_stands_beside_a_service_is_there_when_all_is_down() {
+fn zone_records_at_a_service_name_are_served_when_all_regions_are_down() {
     let service =
         "  s: {names: [host2.example.com], policy: {failover: [eu]}, answers: {eu: {a: [192.0.2.9]}}}\n";
     for (pick, nothing) in [
@@ -545,7 +545,7 @@ fn what_stands_beside_a_service_is_there_when_all_is_down() {
 /// If several records have the same target, its addresses are included once. Addresses of targets in a
 /// delegated zone, or hidden by a DNAME, are not included.
 #[test]
-fn addresses_of_targets_are_told_once_and_only_ours() {
+fn target_addresses_are_added_once_and_only_if_authoritative() {
     let hidden = "hidden.lab A 192.0.2.98\nhidden.old A 192.0.2.99\n";
     let targets = "0 0 1 host, 0 0 2 host, 0 0 3 hidden.lab, 0 0 4 hidden.old, 0 0 5 mail";
     let records: String = targets.split(", ").map(|target| format!("srv SRV {target}\n")).collect();
@@ -563,7 +563,7 @@ fn addresses_of_targets_are_told_once_and_only_ours() {
 }
 
 #[test]
-fn refuses_what_is_not_ours_to_answer() {
+fn refuses_queries_it_is_not_authoritative_for() {
     let mut zoo = Engine::zoo();
     assert_eq!(zoo.line("example.org", RecordType::A), "REFUSED  |  |  |".trim_end());
     assert_eq!(zoo.line(".", RecordType::NS), "REFUSED  |  |  |".trim_end());
@@ -590,7 +590,7 @@ fn refuses_what_is_not_ours_to_answer() {
 }
 
 #[test]
-fn gives_back_what_was_asked() {
+fn the_reply_echoes_the_question() {
     let mut zoo = Engine::zoo();
     let mut query = ask(0xbeef, &Name::parse("host.example.com").unwrap(), RecordType::A, None);
     query[13..17].copy_from_slice(b"HoSt");
@@ -605,7 +605,7 @@ fn gives_back_what_was_asked() {
 }
 
 #[test]
-fn edns_as_the_rfcs_want_it() {
+fn edns_follows_the_rfcs() {
     let mut zoo = Engine::zoo();
     let name = Name::parse("host.example.com").unwrap();
     let mut query = ask(1, &name, RecordType::A, Some(4096));
@@ -632,7 +632,7 @@ fn edns_as_the_rfcs_want_it() {
 }
 
 #[test]
-fn the_network_a_resolver_asks_for_goes_back() {
+fn the_client_subnet_option_is_echoed() {
     let mut zoo = Engine::zoo();
     let mut query = ask(1, &Name::parse("host.example.com").unwrap(), RecordType::A, Some(1232));
     let len = query.len();
@@ -650,7 +650,7 @@ fn the_network_a_resolver_asks_for_goes_back() {
 }
 
 #[test]
-fn answers_are_padded_where_nobody_reads_along() {
+fn answers_are_padded_on_encrypted_transports() {
     let mut zoo = Engine::zoo();
     for (name, rtype, blocks) in [("host", RecordType::A, 1), ("big", RecordType::TXT, 3)] {
         let name = Name::parse(&format!("{name}.example.com")).unwrap();
@@ -671,7 +671,7 @@ fn answers_are_padded_where_nobody_reads_along() {
 }
 
 #[test]
-fn malformed_messages_get_what_they_deserve() {
+fn malformed_messages_get_an_error_or_no_reply() {
     let mut zoo = Engine::zoo();
     let query = ask(0x1234, &Name::parse("host.example.com").unwrap(), RecordType::A, None);
     assert_eq!(zoo.octets(&query[..11], Transport::Udp), None);
@@ -696,7 +696,7 @@ fn malformed_messages_get_what_they_deserve() {
 }
 
 #[test]
-fn what_does_not_fit_is_left_out_whole() {
+fn record_sets_that_do_not_fit_are_omitted_entirely() {
     let mut zoo = Engine::zoo();
     let name = Name::parse("big.example.com").unwrap();
     for (payload, transport, complete) in [
@@ -743,7 +743,7 @@ fn an_answer_fits_to_the_octet() {
 }
 
 #[test]
-fn optional_addresses_go_first_when_room_is_short() {
+fn optional_addresses_are_dropped_first_when_space_is_short() {
     let text: String = (0..14)
         .map(|n| format!("@ MX {n} mail{n}\nmail{n} A 192.0.2.{n}\nmail{n} AAAA 2001:db8::{n}\n"))
         .collect();
@@ -756,7 +756,7 @@ fn optional_addresses_go_first_when_room_is_short() {
 }
 
 #[test]
-fn a_negative_answer_that_does_not_fit_says_so() {
+fn a_negative_answer_that_does_not_fit_sets_tc() {
     let long = |letter: &str| [letter.repeat(63), letter.repeat(63), letter.repeat(63)].join(".");
     let zone = format!("$TTL 300\n@ SOA {}.a. {}.b. 1 2 3 4 60\n@ NS ns.elsewhere.\n", long("m"), long("r"));
     let (image, _) = Image::with_services(&[zoo::zone("example.com", &zone)], &Named::default()).unwrap();
@@ -769,7 +769,7 @@ fn a_negative_answer_that_does_not_fit_says_so() {
 }
 
 #[test]
-fn a_buffer_too_small_for_anything_is_no_answer() {
+fn a_buffer_that_is_too_small_yields_no_reply() {
     let mut zoo = Engine::zoo();
     let query = ask(1, &Name::parse("host.example.com").unwrap(), RecordType::A, Some(512));
     let asker = Asker { client: CLIENT, transport: Transport::Udp };
@@ -807,7 +807,7 @@ fn check_answer(
     prop_assert!(len <= usize::from(limit));
     let reply = &out[..len];
     let message = Message::read(reply).map_err(TestCaseError::fail)?;
-    // An independent parser reads the same from it.
+    // An independent parser must read the same reply.
     let theirs = hickory_proto::op::Message::from_vec(reply)
         .map_err(|why| TestCaseError::fail(format!("{why}: {reply:x?}")))?;
     prop_assert_eq!(theirs.answers.len(), message.sections[0].len());

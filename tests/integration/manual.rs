@@ -72,7 +72,7 @@ fn run(arguments: &[String]) -> Output {
 }
 
 #[test]
-fn commands_are_understood() {
+fn commands_are_accepted() {
     let (mut tried, mut wrong) = (0, String::new());
     for (page, text) in pages() {
         // This page is generated from the parser, and its usage lines are not commands.
@@ -223,7 +223,7 @@ fn configurations_load() {
     assert!(wrong.is_empty(), "{wrong}");
 }
 
-/// The texts in quotes that follow right after these words in the source code.
+/// The quoted strings that directly follow this text in the source code.
 fn quoted_after(word: &str) -> BTreeSet<String> {
     fn read(folder: &Path, all: &mut String) {
         for entry in std::fs::read_dir(folder).unwrap() {

@@ -1,5 +1,5 @@
-//! Makes the usual mistakes at every key of the reference files, and checks that each is reported at its
-//! place, in words that an operator knows.
+//! Introduces common errors at every key of the reference files, and checks that each error is reported at its
+//! location, in terms that an operator knows.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::path::{Path, PathBuf};
@@ -13,14 +13,14 @@ use pointsman_workflow as workflow;
 
 use pointsman_test_support::every;
 
-/// A text with one mistake in it, and the line of the mistake.
+/// A text with one error in it, and the line of the error.
 struct Changed {
     text: String,
     line: usize,
     what: &'static str,
 }
 
-/// Collects every mistake that can be made in a file.
+/// Collects every error that can be introduced into a file.
 struct Changes<'t> {
     source: &'t Arc<SourceText>,
     all: Vec<Changed>,
@@ -65,7 +65,7 @@ impl Changes<'_> {
         }
         match &value.value {
             Value::Map(_) | Value::List(_) => {
-                // The place of a mapping or a list is only its opening bracket.
+                // The span of a mapping or a list covers only its opening bracket.
                 if let Some(end) = closes(&self.source.text()[at.start..]) {
                     self.replace(at.start..at.start + end, "nonsense", "a text for a mapping or a list");
                 }
@@ -97,7 +97,7 @@ fn closes(text: &str) -> Option<usize> {
         .filter(|end| *end > 1)
 }
 
-/// Proper names with capitals inside them, which are no type names.
+/// Proper names with inner capitals, which must not be taken for type names.
 const NAMES: [&str; 18] = [
     "IPv4",
     "IPv6",
@@ -146,7 +146,7 @@ const JARGON: [&str; 24] = [
     "scalar",
 ];
 
-/// A type name or other programmer's word in a message, outside of its quotes from the operator's own text.
+/// A type name or other programmer's term in a message, outside its quotations from the operator's own text.
 fn jargon(message: &str) -> Option<&str> {
     let own = message.split('`').step_by(2);
     let mut words = own.flat_map(|part| part.split(|c: char| !c.is_alphanumeric()));
@@ -157,12 +157,12 @@ fn jargon(message: &str) -> Option<&str> {
     })
 }
 
-/// Reads each text with its mistake; returns a line for each message that is wrong or missing.
+/// Parses each text with its error; returns a line for each message that is wrong or missing.
 fn complaints(source: &Arc<SourceText>, read: impl Fn(&Arc<SourceText>) -> Diagnostics) -> Vec<String> {
     let changes = Changes::of(source);
     assert!(changes.len() > 50, "{}", changes.len());
     let mut complaints = Vec::new();
-    // Each mistake takes a reading of the whole file, so that only some are tried here; `make test-long` tries all.
+    // Each error requires parsing the whole file, so only a sample is tried here; `make test-long` tries all.
     let picked = every(20, source.name());
     let some = changes.into_iter().enumerate().filter(|(nth, _)| picked(*nth));
     for (_, Changed { text, line, what }) in some {
@@ -204,7 +204,7 @@ fn all_or_first(complaints: &[String]) {
 }
 
 #[test]
-fn are_told_in_configurations() {
+fn errors_in_configurations_are_reported() {
     let around = Environment {
         directory: "/etc/pointsman".into(),
         state: None,
@@ -223,7 +223,7 @@ fn are_told_in_configurations() {
 }
 
 #[test]
-fn natural_guesses_get_their_fix_and_secrets_are_not_repeated() {
+fn common_wrong_guesses_get_a_hint_and_secrets_are_not_echoed() {
     let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 2, site: None };
     let zone = |more: &str| format!("zones: [{{name: example.com, file: z, {more}}}]");
     let www = |more: &str, answer: &str| {
@@ -265,7 +265,7 @@ fn natural_guesses_get_their_fix_and_secrets_are_not_repeated() {
 }
 
 #[test]
-fn are_told_in_workflows() {
+fn errors_in_workflows_are_reported() {
     let (setup, _) = sys::load(&root().join("config/reference.yaml")).unwrap();
     // The workflow that only shows a drill has no keys that the others lack.
     for use_ in setup.config.workflows.iter().filter(|use_| use_.schedules.is_empty()) {

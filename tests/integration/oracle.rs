@@ -35,8 +35,8 @@ enum Difference {
     ReferralIsAuthoritative,
     /// Answers a query for NS at or below a cut. RFC 1034 §4.3.2 step 3b requires a referral.
     ReferralInAnswer,
-    /// Uses the deepest of nested cuts. RFC 1034 §4.3.2 step 3 searches from the top: what lies below a cut
-    /// is not in the zone (§4.2.1).
+    /// Uses the deepest of nested cuts. RFC 1034 §4.3.2 step 3 searches from the top: names below a cut are not in the
+    /// zone (§4.2.1).
     DeepestCutWins,
     /// Answers from any wildcard further up, even for names that exist. RFC 4592 §3.3.1: only the wildcard at
     /// the closest encloser answers.
@@ -377,7 +377,7 @@ pub fn line() -> impl Strategy<Value = (String, String)> {
     (name(), data)
 }
 
-/// Zone text that can be loaded: a CNAME has no other records beside it, and no wildcard is delegated.
+/// Zone text that can be loaded: a CNAME has no other records at its name, and no wildcard is delegated.
 pub fn zone_text(lines: Vec<(String, String)>) -> String {
     let mut text = format!("$TTL {TTL}\n@ SOA ns.far.away. h 1 2 3 4 {NEGATIVE_TTL}\n@ NS ns.far.away.\n");
     let mut kept: Vec<(String, String)> = vec![(APEX.to_owned(), "SOA".to_owned())];

@@ -1,4 +1,4 @@
-//! What sites share about the databases that they watch, when the lead changes.
+//! The state that sites share about the monitored databases, across a change of leadership.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use pointsman_sim::World;
 use pointsman_sys as sys;
 use pointsman_workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, Outcome, PROMOTION};
 
-/// Two daemons that share a store which takes every write at once.
+/// Two daemons that share a store, which accepts every write immediately.
 struct Sites {
     setup: Arc<Setup>,
     daemons: [Daemon; 2],

@@ -193,8 +193,7 @@ fn state(config: &Config, rng: &mut Rng) -> State {
     });
     let members = config.regions.ids().map(|region| {
         let out = || Membership::Out { had_place: rng_bool(region), fit_since: None, released: false };
-        // A region that is not eligible has lost its place among those that serve; an eligible one may still
-        // be waiting for it.
+        // An ineligible region has stopped serving; an eligible region may still be waiting to serve again.
         let keeps = eligibility[region].fit() && rng.u8(..4) > 0;
         (region, if keeps { Membership::In } else { out() })
     });
@@ -318,7 +317,7 @@ fn no_policy_ever_leaves_a_name_empty() {
 }
 
 #[test]
-fn a_decision_holds_for_as_many_clients_as_it_says() {
+fn a_decision_is_the_same_for_all_clients_in_its_scope() {
     let mut rng = Rng::with_seed(2);
     let (mut checked, mut by_scope) = (0, BTreeMap::<u8, u32>::new());
     for _ in 0..12 {
@@ -496,7 +495,7 @@ const US: &str = "216.160.83.56";
 const CN: &str = "175.16.199.1";
 
 #[test]
-fn clients_are_led_by_where_they_are() {
+fn clients_are_routed_by_location() {
     let services = format!(
         "  s: {{names: [s.example.com], answers: {FIVE}, policy: {{geo: {{rules: [{{continents: [EU], to: {{failover: [eu, af]}}}}, \
          {{countries: [SE], to: sa}}, {{continents: [NA], to: us}}], default: ap}}}}}}\n"
@@ -506,7 +505,7 @@ fn clients_are_led_by_where_they_are() {
     for (client, expected) in [(GB, 1), (SE, 4), (US, 2), (CN, 3), ("127.0.0.1", 3), ("2a02:d300::1", 1)] {
         assert_eq!(bench.asked_for(client, None), (expected, None), "{client}");
     }
-    // If no region of a rule is eligible, the next rule that matches applies, and at last the default.
+    // If no region of a rule is eligible, the next rule that matches applies, and finally the default.
     let mut bench = Bench::new(&services, &["sa", "us"]);
     for (client, expected) in [(GB, 1), (SE, 1), (US, 3), (CN, 3)] {
         assert_eq!(bench.asked_for(client, None), (expected, None), "{client}");
@@ -546,7 +545,7 @@ fn a_region_of_weight_0_serves_when_nothing_else_does() {
 }
 
 #[test]
-fn resolvers_are_told_for_whom_an_answer_holds() {
+fn answers_carry_the_client_subnet_scope() {
     let policy = "{geo: {rules: [{countries: [GB], to: eu}], default: us}}";
     let services = |rest: &str| {
         format!(
@@ -562,7 +561,7 @@ fn resolvers_are_told_for_whom_an_answer_holds() {
     let (region, other) = bench.asked_for(GB, Some("216.160.83.0/24"));
     assert_eq!(region, 2);
     assert!((1..=24).contains(&other.unwrap()));
-    // RFC 7871 §7.1.2: a source prefix length of 0 tells nothing about the client, so the resolver's own
+    // RFC 7871 §7.1.2: a source prefix length of 0 reveals nothing about the client, so the resolver's own
     // location counts.
     assert_eq!(bench.asked_for(GB, Some("0.0.0.0/0")), (1, Some(0)));
     // A query without the option gets a reply without it.
@@ -585,7 +584,7 @@ fn resolvers_are_told_for_whom_an_answer_holds() {
 /// A flip changes answers, but not their scopes: the networks for which resolvers cache answers must not
 /// overlap partly.
 #[test]
-fn a_flip_leaves_the_scopes_as_they_are() {
+fn a_flip_does_not_change_scopes() {
     let services = format!(
         "  s: {{names: [s.example.com], answers: {FIVE}, policy: {{geo: {{rules: [{{countries: [GB], to: eu}}, \
          {{countries: [SE], to: sa}}], default: {{failover: [us, ap, af]}}}}}}}}\n"
@@ -602,7 +601,7 @@ fn a_flip_leaves_the_scopes_as_they_are() {
 /// The same for sticky clients: the scope covers the part of the address that `sticky` uses, even while only
 /// one region is left.
 #[test]
-fn a_flip_leaves_the_scopes_of_sticky_clients_as_they_are() {
+fn a_flip_does_not_change_the_scopes_of_sticky_clients() {
     let (networks, _) = parse_networks(&SourceText::new("networks", "10.0.0.0/8 inside\n")).unwrap();
     let world = World::build([networks]).unwrap();
     let answers = "{eu: {a: [192.0.2.1]}, us: {a: [192.0.2.2]}, ap: {a: [192.0.2.3]}}";
@@ -685,7 +684,7 @@ fn several_regions_answer_together() {
             assert_eq!(answered, BTreeSet::from(expected), "{policy} for {client} without {lost:?}");
         }
     }
-    // By weight: three of five, and each as often as its weight says.
+    // Weighted: three of five regions, each in proportion to its weight.
     let services = format!(
         "  s: {{names: [s.example.com], answers: {FIVE}, policy: {{several: {{count: 3, of: {{weighted: \
          {{eu: 4, us: 4, ap: 2, sa: 1, af: 1}}}}}}}}}}\n"
@@ -765,7 +764,7 @@ fn a_service_gives_records_of_other_types() {
     assert_eq!(bench.ask("s.example.com", RecordType::AAAA, 0), [] as [&str; 0]);
     let message = bench.send("127.0.0.1", "s.example.com", RecordType::AAAA, None);
     assert_eq!((message.sections[1][0].rtype, message.sections[1][0].ttl), (RecordType::SOA, 20));
-    // A service at the zone's apex, beside the zone's own records.
+    // A service at the zone's apex, together with the zone's own records.
     assert_eq!(bench.ask("example.com", RecordType::A, 0), ["example.com. A 192.0.2.1"]);
     assert_eq!(bench.ask("example.com", RecordType::TXT, 0), ["example.com. TXT \"v=one two; three\""]);
     assert_eq!(bench.ask("example.com", RecordType::NS, 0), ["example.com. NS ns1.example.com."]);
@@ -793,10 +792,10 @@ fn a_service_gives_records_of_other_types() {
     }
 }
 
-// ── mistakes in the configuration ──
+// ── configuration errors ──
 
 #[test]
-fn mistakes_have_a_place_and_a_cure() {
+fn errors_have_a_location_and_a_hint() {
     let of = |policy: &str| service(policy, "").err().unwrap_or_default();
     let deep = (0..9).fold("eu".to_owned(), |inner, _| format!("{{failover: [{inner}]}}"));
     for (policy, says, cure) in [
@@ -868,7 +867,7 @@ fn mistakes_have_a_place_and_a_cure() {
     ] {
         assert!(answers(given).contains(says), "{given}: {}", answers(given));
     }
-    // Mistakes that show only in combination with the zone.
+    // Errors that appear only in combination with the zone.
     let apex =
         read(&format!("{HEAD}  s: {{names: [example.com], policy: eu, answers: {{eu: {{cname: a.b.}}}}}}\n"))
             .unwrap();

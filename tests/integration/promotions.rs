@@ -1,7 +1,7 @@
 //! Drives the model of `sim::database` through the rules for moving a writer, one run for each seed.
 //!
-//! `make simulate-promotions SEEDS=100000` tries many seeds. A seed that breaks a rule is printed with its story.
-//! `make simulate-promotions SEED=17 SEEDS=1` runs one.
+//! `make simulate-promotions SEEDS=100000` tries many seeds. A seed that breaks a rule is printed with its event
+//! history. `make simulate-promotions SEED=17 SEEDS=1` runs one.
 #![allow(clippy::print_stderr, reason = "a failing seed prints its story")]
 
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use pointsman_test_support::times;
 
 /// How many seeds run by default.
 const SEEDS: u32 = 1500;
-/// Most stories that one run prints.
+/// Maximum number of event histories that one run prints.
 const STORIES_MAX: usize = 3;
 
-/// What the default seeds must reach. A model in which nothing happens would keep every rule.
+/// Situations that the default seeds must reach. A model in which nothing happens would satisfy every rule.
 const EXPECTED: &[&str] = &[
     "verdict: go",
     "verdict: already",
@@ -82,7 +82,7 @@ fn no_commit_is_lost_unannounced() {
 }
 
 #[test]
-fn a_story_does_not_change_the_run() {
+fn recording_the_history_does_not_change_the_run() {
     for seed in 1..20 {
         let (told, silent) = (run(seed, true), run(seed, false));
         assert!(!told.story.is_empty());

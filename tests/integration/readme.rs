@@ -71,7 +71,7 @@ fn links_lead_to_files_and_headings() {
 }
 
 #[test]
-fn the_files_to_touch_for_something_new_are_there() {
+fn the_files_listed_for_extensions_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = "docs/development/extending.md";
     let text = std::fs::read_to_string(root.join(page)).unwrap();

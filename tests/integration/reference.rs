@@ -231,9 +231,9 @@ fn every_key_and_kind_is_shown() {
         let (shapes, found) = (shapes(shape_file), Found::of(reference));
         assert!(shapes.len() >= least, "{shape_file}: only {} shapes were understood", shapes.len());
         for shape in &shapes {
-            // The versionless workflow format is only described in words, since one file cannot show both. So
-            // is a certificate, because there is no certificate file to name.
-            // Nor can a file for one site set how many sites must agree.
+            // The versionless workflow format is only described in prose, since one file cannot show both formats. The
+            // same goes for a certificate, because there is no certificate file to name. A file for one site also
+            // cannot set how many sites must agree.
             if !["Article", "ArticleStage", "Certificate", "Evidence"].contains(&shape.name.as_str()) {
                 missing.extend(found.missing(shape).into_iter().map(|what| format!("{reference}: {what}")));
             }
@@ -246,7 +246,7 @@ fn every_key_and_kind_is_shown() {
 }
 
 #[test]
-fn every_word_is_said() {
+fn every_enum_value_is_shown() {
     for (file, name, reference) in WORDS {
         let shapes = shapes(file);
         let shape = shapes.iter().find(|shape| shape.name == name).unwrap();
@@ -259,7 +259,7 @@ fn every_word_is_said() {
 }
 
 #[test]
-fn they_fit_a_terminal() {
+fn the_references_fit_a_terminal() {
     for path in [CONFIG, WORKFLOW] {
         for (at, line) in text(path).lines().enumerate() {
             let columns = line.chars().count();
@@ -269,7 +269,7 @@ fn they_fit_a_terminal() {
 }
 
 #[test]
-fn a_key_that_is_not_shown_is_told() {
+fn a_key_that_is_not_shown_is_reported() {
     let shape = |words: &[&str], closed| Shape {
         name: "Tcp".into(),
         is_enum: false,

@@ -50,13 +50,13 @@ fn work(name: &str, services: usize, regions: usize) -> u64 {
 }
 
 #[test]
-fn more_services_take_as_much_more() {
+fn work_grows_linearly_with_services() {
     let (few, many) = (work("services", 200, 4), work("services", 2000, 4));
     assert!(many < few * 15, "{few} octets for 200 services, {many} for 2000");
 }
 
 #[test]
-fn more_regions_take_as_much_more() {
+fn work_grows_linearly_with_regions() {
     let (few, many) = (work("regions", 400, 20), work("regions", 400, 200));
     assert!(many < few * 4, "{few} octets for 20 regions, {many} for 200");
 }

@@ -1,4 +1,4 @@
-//! Views: what a client gets whose network has a view of the zone.
+//! Views: the answers for a client whose network has its own view of the zone.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::collections::BTreeSet;
@@ -78,11 +78,11 @@ fn clients_get_the_records_of_their_view() {
         (ANYBODY, "host.example.com", RecordType::A, "NOERROR A 192.0.2.1"),
         (OFFICE, "host.example.com", RecordType::A, "NOERROR A 10.0.0.1"),
         (LAB, "host.example.com", RecordType::A, "NOERROR A 10.9.0.9"),
-        // What the view leaves alone is the same.
+        // Records that the view does not override are unchanged.
         (OFFICE, "HOST.example.com", RecordType::TXT, "NOERROR TXT \"a host\""),
         (OFFICE, "many.example.com", RecordType::AAAA, "NOERROR "),
         (OFFICE, "example.com", RecordType::MX, "NOERROR MX 5 mail.example.com."),
-        // A CNAME gives way to the view's records.
+        // The view's records replace a CNAME.
         (ANYBODY, "alias.example.com", RecordType::A, "NOERROR A 192.0.2.1, CNAME host.example.com."),
         (OFFICE, "alias.example.com", RecordType::A, "NOERROR A 10.0.0.2"),
         (OFFICE, "chain.example.com", RecordType::A, "NOERROR A 10.0.0.2, CNAME alias.example.com."),
@@ -106,7 +106,7 @@ fn clients_get_the_records_of_their_view() {
     assert!(mail.sections[2].iter().any(|record| record.to_string().contains("10.0.0.25")), "{mail}");
     let referral = reply(&table, OFFICE, &Name::parse("a.lab.dev.example.com").unwrap(), RecordType::A);
     assert!(referral.sections[2].iter().any(|record| record.to_string().contains("10.0.0.6")), "{referral}");
-    // Anybody can claim a subnet, so it opens no view.
+    // Any client can claim any subnet, so the subnet option does not select a view.
     let mut query = ask(1, &Name::parse("host.example.com").unwrap(), RecordType::A, Some(1232));
     zoo::add_subnet(&mut query, &"10.1.2.0/24".parse().unwrap());
     let asker = Asker { client: ANYBODY.parse().unwrap(), transport: Transport::Tcp };
@@ -119,7 +119,7 @@ fn clients_get_the_records_of_their_view() {
 }
 
 #[test]
-fn what_a_view_cannot_have_is_refused_with_a_cure() {
+fn invalid_views_are_refused_with_a_hint() {
     let parse = |text: &str| {
         let mut no_files = |_: &std::path::Path| Err("no files here".to_owned());
         let apex = Name::parse("x.test").unwrap();
@@ -137,7 +137,7 @@ fn what_a_view_cannot_have_is_refused_with_a_cure() {
     assert!(parse("www CNAME lb.test.").is_ok());
 }
 
-/// The zone that a view amounts to.
+/// The zone that is equivalent to a view.
 fn merged(common: &Zone, view: &Zone) -> Zone {
     let replaces = |owner: &[u8], rtype: RecordType| {
         let Some(there) = view.find(owner) else { return false };
@@ -154,7 +154,7 @@ fn merged(common: &Zone, view: &Zone) -> Zone {
     zone::restore(common.apex(), records.into_iter())
 }
 
-/// A view is answered like a zone in which its records stand in place of the common ones.
+/// A view is answered like a zone in which the view's records replace the common ones.
 #[test]
 fn a_view_is_answered_like_a_zone_of_its_own() {
     let config = Config { cases: times(600), failure_persistence: None, ..Config::default() };
@@ -163,7 +163,7 @@ fn a_view_is_answered_like_a_zone_of_its_own() {
     let questions = prop::collection::vec((name(), rtype()), 16);
     let viewers = viewers();
     let run = TestRunner::new(config).run(&(zones, views, questions), |(text, lines, questions)| {
-        // The generator's rules make a whole zone; its first three lines are what a view does not have.
+        // The generator makes a whole zone; a view must not have its first three lines.
         let inside: String = zone_text(lines).lines().skip(3).map(|line| format!("{line}\n")).collect();
         let common = zoo::zone("z", &text);
         let view = view("z", "office", &inside);

@@ -129,7 +129,7 @@ impl<'a> Cluster<'a> {
     fn start_guard(&mut self, region: usize) {
         if self.layout.guards {
             let log = self.story.log(&format!("guard-{}", REGIONS[region]));
-            // The servers start before the sites, which could vouch for the store.
+            // The servers start before the sites, so no site can confirm the store's state to the guard yet.
             Guard::allow_start(region, &self.sites.configuration());
             self.guards.push(Guard::start(&self.servers[region], &self.sites.configuration(), log));
         }

@@ -75,7 +75,7 @@ impl Guard {
         assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     }
 
-    /// How often the guard has had its server stopped.
+    /// How often the guard has stopped its server.
     pub fn stops(&self) -> usize {
         self.stops.load(Ordering::Relaxed)
     }

@@ -139,8 +139,8 @@ pub fn check_loss(
         if layout.product == Product::SpanningPatroni {
             continue;
         }
-        // No promotion has replaced a writer that the test has made. An alert or a count covers its commits. Its guard
-        // stops it before the daemon can see them.
+        // No promotion replaces a writer that the test itself has created. Its commits are covered by an alert or a
+        // count, or its guard stopped it before the daemon could see them.
         let was_noticed = messages.iter().any(|message| names_two_writers(message))
             || counted(messages) >= own.len()
             || has_lower_bound(messages)

@@ -1,5 +1,5 @@
 //! Random faults against real PostgreSQL, Patroni and MariaDB, with applications that record every acknowledged commit.
-//! The test drives the shipped binary only from outside. docs/testing.md describes the method.
+//! The test drives the shipped binary only from outside. docs/development/testing.md describes the method.
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -41,7 +41,7 @@ use cluster::{Cluster, Models};
 use layout::Layout;
 use story::{Story, now};
 
-/// Most rounds that one cluster is used for.
+/// Maximum number of rounds on one cluster.
 const ROUNDS_PER_CLUSTER: u64 = 6;
 
 /// State that the parallel clusters share.

@@ -20,7 +20,7 @@ const STORAGE: [&str; 6] = [
     "--innodb-flush-log-at-trx-commit=2",
 ];
 
-/// The settings that docs/databases.md asks for, and a short timeout for a silent writer.
+/// The settings that docs/reference/databases.md asks for, and a short timeout for an unresponsive writer.
 const REPLICATION: [&str; 6] = [
     "--read-only=ON",
     "--log-bin=binlog",
@@ -30,7 +30,7 @@ const REPLICATION: [&str; 6] = [
     "--slave-net-timeout=4",
 ];
 
-/// The application's table, and the privileges that docs/databases.md asks for.
+/// The application's table, and the privileges that docs/reference/databases.md asks for.
 const SCHEMA: &str = "FLUSH PRIVILEGES;
 CREATE USER root@'%', repl@'%', pointsman@'%', app@'%';
 GRANT ALL ON *.* TO root@'%';

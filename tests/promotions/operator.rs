@@ -16,7 +16,7 @@ use crate::story::{now, within};
 const STABLE: f64 = 0.9;
 /// Seconds that the daemon gets to fix a bad state, or to print a command for it.
 const GRACE: f64 = 40.0;
-/// Most commands that the operator runs.
+/// Maximum number of commands that the operator runs.
 const COMMANDS_MAX: usize = 12;
 
 /// Something that Pointsman tells the operator to run.
@@ -43,7 +43,7 @@ fn choices(execution: &Value) -> Vec<String> {
     offered.flat_map(|command| commands_in(text(command))).collect()
 }
 
-/// What a paused execution wants to have decided.
+/// The question that a paused execution asks.
 fn question(execution: &Value) -> String {
     list(&execution["decisions"]).iter().map(|decision| text(&decision["what"])).collect()
 }

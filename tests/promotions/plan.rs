@@ -13,7 +13,7 @@ pub enum Fault {
     Freeze,
     /// Kills the server and starts it at once.
     Crash,
-    /// Stops the server in good order and starts it at once.
+    /// Stops the server cleanly and starts it at once.
     Restart,
     /// Cuts the region off and kills its server.
     LoseRegion,

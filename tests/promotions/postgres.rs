@@ -24,7 +24,7 @@ pub const SETTINGS: [(&str, &str); 13] = [
     ("log_min_error_statement", "panic"),
 ];
 
-/// The application's table, and the privileges that docs/databases.md asks for.
+/// The application's table, and the privileges that docs/reference/databases.md asks for.
 const SCHEMA: [&str; 10] = [
     "CREATE ROLE repl LOGIN REPLICATION",
     "CREATE ROLE app LOGIN",

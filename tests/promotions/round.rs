@@ -175,7 +175,7 @@ fn owed_to_running_server(cluster: &Cluster) -> Option<String> {
     list(&cluster.sites.get("/v1/obligations")).iter().find(runs).map(|open| format!("obligation {open}"))
 }
 
-/// The first thing that still stands in the way of the next failover.
+/// The first thing that still blocks the next failover.
 fn leftover(cluster: &Cluster) -> Option<String> {
     let status = cluster.sites.get("/v1/status");
     let is_unfit =

@@ -103,7 +103,7 @@ impl Server {
         self.end(Signal::KILL);
     }
 
-    /// Shuts the server down in good order.
+    /// Shuts the server down cleanly.
     pub fn stop(&self) {
         self.signal(Signal::CONT);
         self.end(if self.product == Product::Postgres { Signal::INT } else { Signal::TERM });

@@ -7,7 +7,7 @@ zones:
 defaults:
   check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}
 # Two regions, a datacenter of Cassandra in each. Clients read and write at LOCAL_QUORUM, so that
-# each region has all it needs in itself; what it writes reaches the other when it can.
+# each region is self-sufficient; its writes replicate to the other region asynchronously.
 clusters:
   carts:
     cassandra:

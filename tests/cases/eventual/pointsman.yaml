@@ -6,8 +6,8 @@ zones:
   - {name: gtm.example.com, file: ../../../zones/gtm.example.com.zone}
 defaults:
   check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}
-# Two regions, one store that takes writes in both and brings them together later. There is no
-# quorum to lose: a partition between the regions costs nobody an answer, and heals by itself.
+# Two regions, one store that accepts writes in both and merges them later. There is no
+# quorum to lose: a partition between the regions withdraws neither region, and heals automatically.
 regions:
   eu-west:
     layers:

@@ -52,7 +52,7 @@ async fn cassandra_by_roles_over_tls() {
     right.well(&right.ask().await);
     assert!(right.shown().contains("a request that takes a quorum passes"));
 
-    // A role that may only log in sees the ring, but cannot make the proving read.
+    // A role that may only log in sees the ring, but cannot run the quorum probe.
     let asked = at(&address, &login("blind")).ask().await;
     asked.is_unproven("has no SELECT permission");
     assert!(format!("{:?}", asked.views).contains("gossip_info"), "the word of beats is missed: {asked:#?}");

@@ -40,7 +40,7 @@ async fn consul_by_token_over_tls() {
         let answer = command.output().unwrap().stdout;
         serde_json::from_slice::<serde_json::Value>(&answer).unwrap_or_default()
     };
-    // Tokens with the rights that docs/systems.md names, and with one right less.
+    // Tokens with the permissions that docs/reference/systems.md lists, and with one permission missing.
     let token = |name: &str, rules: &str| {
         let mut secret = String::new();
         until("Consul to make a token", START, || {
@@ -63,8 +63,8 @@ async fn consul_by_token_over_tls() {
     with.until_well().await;
     let keeps = |text: &str| assert!(!text.contains(&right) && !text.contains(&half), "{text}");
 
-    // A deleted token: the leader that anybody may ask for is believed after a while. Then a token without
-    // the right to the key.
+    // A deleted token: the leader address, which needs no token, is trusted after a while. Then a token without
+    // permission for the key.
     house.write("token", WRONG);
     let asked = with.ask().await;
     let words = format!("{asked:?}");

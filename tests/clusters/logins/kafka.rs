@@ -78,7 +78,7 @@ auto.create.topics.enable=false
     };
     let topic = ["--create", "--if-not-exists", "--topic", "orders", "--partitions", "2"];
     until_done("org.apache.kafka.tools.TopicCommand", &topic);
-    // Exactly the rights that docs/systems.md names.
+    // Exactly the permissions that docs/reference/systems.md lists.
     let mut rights = vec!["--add", "--force", "--allow-principal", "User:pointsman"];
     rights.extend(["--allow-principal", "User:CN=client", "--operation", "Describe"]);
     until_done("kafka.admin.AclCommand", &[&rights[..], &["--cluster"]].concat());
@@ -91,7 +91,7 @@ auto.create.topics.enable=false
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
-async fn kafka_by_every_login() {
+async fn kafka_with_every_login_method() {
     let house = House::new("kafka-logins");
     let Some(broker) = start(&house) else { return };
     assert!(broker.program.pid() > 0);
@@ -129,7 +129,7 @@ async fn kafka_by_every_login() {
     door.ask().await.is_unknown("does not offer PLAIN, but SCRAM-SHA-256");
     at(broker.scram_only, &login("pointsman", "scram_sha_256")).until_well().await;
 
-    // A user without any rights, and one without rights on the topics, which are then not shown.
+    // A user without any permissions, and one without permissions on the topics, which are then not shown.
     at(broker.sasl, &login("newcomer", "scram_sha_512")).ask().await.is_unknown("denies us DescribeQuorum");
     at(broker.sasl, &login("half", "scram_sha_512")).ask().await.is_unknown("we may not `Describe` it");
     at(broker.sasl, &login("stranger", "scram_sha_512")).ask().await.is_unknown("does not let `stranger` in");

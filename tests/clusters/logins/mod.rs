@@ -1,9 +1,9 @@
 //! Every clustered system against real servers that require TLS and a login.
 //!
 //! With the right credentials every member is seen and the quorum is proved. With a wrong password, a missing
-//! right, an untrusted CA or a name that is not in the certificate, the state is unknown, and the message
-//! says what to do: a denied request says nothing about the system's health. Secrets are read from their
-//! files for every request, and appear in no output.
+//! permission, an untrusted CA or a name that is not in the certificate, the state is unknown, and the message says
+//! what to do: a denied request says nothing about the system's health. Secrets are read from their files for every
+//! request, and appear in no output.
 #![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
 
 mod cassandra;
@@ -102,24 +102,24 @@ impl House {
     }
 }
 
-/// A configured cluster, ready to be asked.
+/// A configured cluster, ready to be probed.
 struct Door<'a> {
     config: Arc<Config>,
     file: PathBuf,
     text: String,
     /// Connections and tokens, kept between requests as the daemon does.
     net: Net,
-    /// The network and host from which to ask, if the cluster is on a network of its own.
+    /// The network and host from which to probe, if the cluster is on a network of its own.
     from: Option<(&'a common::net::Net, usize)>,
 }
 
 impl<'a> Door<'a> {
-    /// The same cluster, asked from a host of a network.
+    /// The same cluster, probed from a host of a network.
     fn from(self, net: &'a common::net::Net, host: usize) -> Self {
         Self { from: Some((net, host)), ..self }
     }
 
-    /// Asks every member, and makes the proving request if the system has one.
+    /// Probes every member, and runs the quorum probe if the system has one.
     async fn ask(&self) -> Asked {
         let (config, net) = (Arc::clone(&self.config), self.net.clone());
         let asking = asked(config, net);
@@ -200,7 +200,7 @@ struct Asked {
 }
 
 impl Asked {
-    /// Whether every member answered, there is a quorum, and the proving request passed.
+    /// Whether every member answered, there is a quorum, and the quorum probe passed.
     fn is_well(&self) -> bool {
         self.views.iter().all(|view| matches!(view, NodeView::Answered(_)))
             && matches!(self.judgement.verdict, Standing::Quorum | Standing::Degraded)
@@ -224,7 +224,7 @@ impl Asked {
         assert!(self.judgement.reason.contains(why), "the verdict does not say `{why}`: {self:#?}");
     }
 
-    /// The members report a quorum. The proving request was denied: its message says why, and it does not
+    /// The members report a quorum. The quorum probe was denied: its message says why, and it does not
     /// change the verdict.
     #[track_caller]
     fn is_unproven(&self, why: &str) {

@@ -1,4 +1,4 @@
-//! NATS: TLS after the server's first message or before it, users with rights, and a token.
+//! NATS: TLS after the server's first message or before it, users with permissions, and a token.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,11 +15,11 @@ use crate::logins::{House, RIGHT, START, WRONG};
 struct Servers {
     _programs: Vec<Program>,
     watched: Vec<String>,
-    /// Client port of the first server. The servers have different ports, and the proving request uses this one.
+    /// Client port of the first server. The servers have different ports, and the quorum probe uses this one.
     client: u16,
 }
 
-/// `who` configures the users and their rights, `tls` the TLS settings.
+/// `who` configures the users and their permissions, `tls` the TLS settings.
 fn start(house: &House, program: &Path, who: &str, tls: &str) -> Servers {
     let routes = [(); 3].map(|()| ports::free());
     let clients = [(); 3].map(|()| ports::free());
@@ -49,7 +49,7 @@ fn start(house: &House, program: &Path, who: &str, tls: &str) -> Servers {
     Servers { _programs: programs, watched, client: clients[0] }
 }
 
-/// Makes a stream with three replicas over the client port, as a user with the right to do so.
+/// Makes a stream with three replicas over the client port, as a user with permission to do so.
 async fn make_stream(house: &House, port: u16, connect: &str, first: bool) {
     let files = TrustFiles { ca: Some(house.made.ca.clone()), identity: Some(house.made.client.clone()) };
     let to = HostPort { host: "127.0.0.1".to_owned(), port };

@@ -1,4 +1,4 @@
-//! RabbitMQ: the management API and AMQP over TLS with client certificates, users with tags and rights.
+//! RabbitMQ: the management API and AMQP over TLS with client certificates, users with tags and permissions.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -100,8 +100,8 @@ async fn rabbitmq_users_over_tls() {
         std::thread::sleep(Duration::from_millis(300));
         tell(&house, &curl, api, "queues/%2F/pointsman", queue)
     });
-    // Users with the rights that docs/systems.md names, without the right to write, without the virtual host,
-    // and without the tag.
+    // Users with the permissions that docs/reference/systems.md lists, without write permission, without the virtual
+    // host, and without the tag.
     for (user, tag, write) in [
         ("pointsman", "monitoring", Some("^amq\\\\.default$")),
         ("mute", "monitoring", Some("^$")),

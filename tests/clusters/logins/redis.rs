@@ -1,4 +1,4 @@
-//! Redis and Sentinel: TLS ports that require client certificates, and ACL users with the rights they need.
+//! Redis and Sentinel: TLS ports that require client certificates, and ACL users with the permissions they need.
 
 use std::path::Path;
 use std::process::Command;
@@ -34,7 +34,7 @@ async fn redis_users_over_tls() {
     let Some(server) = find("redis-server", "redis-server", &[]) else { return };
     let house = House::new("redis-logins");
     let [port, watched, renamed] = [(); 3].map(|()| ports::free());
-    // Users with the rights that docs/systems.md names, and with fewer.
+    // Users with the permissions that docs/reference/systems.md lists, and with fewer.
     let text = format!(
         "{}save \"\"\nuser default off\nuser sentinel on >{RIGHT} allchannels allkeys +@all\n\
          user pointsman on >{RIGHT} +info\nuser mute on >{RIGHT} +ping\n",

@@ -1,4 +1,4 @@
-//! OpenSearch with its security plugin: TLS with client certificates, and users with rights. API keys are
+//! OpenSearch with its security plugin: TLS with client certificates, and users with permissions. API keys are
 //! tested against a small fake server, because Elasticsearch's own security is not available here.
 
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::logins::{House, RIGHT, START, WRONG};
 /// Bcrypt hash of the right password.
 const HASH: &str = "$2b$04$abcdefghijklmnopqrstuuJ4f4yAH0PU6.D.swlkD7SSizesz.VFW";
 
-/// Users with the rights that docs/systems.md names, and with fewer; all have the same password.
+/// Users with the permissions that docs/reference/systems.md lists, and with fewer; all have the same password.
 fn rights(house: &House) {
     let user = |name: &str| format!("{name}: {{hash: \"{HASH}\"}}\n");
     let users: String = ["admin", "pointsman", "halfway", "newcomer"].map(user).concat();

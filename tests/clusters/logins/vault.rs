@@ -1,4 +1,4 @@
-//! Vault: a listener that requires a client certificate, and a token for the proving request.
+//! Vault: a listener that requires a client certificate, and a token for the quorum probe.
 
 use std::process::Command;
 use std::time::Duration;

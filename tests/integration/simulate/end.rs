@@ -1,4 +1,4 @@
-//! What sites must agree on when nothing has gone wrong for a while.
+//! The state that sites must agree on after a period without faults.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use pointsman_base::Mono;
 
 use super::site::Site;
 
-/// Most ended executions that are compared.
+/// Maximum number of finished executions that are compared.
 const ENDED_MAX: usize = 50;
 
-/// What is in force at a site, by subject, with the owner's name.
+/// The orders in effect at a site, by subject, with the owner's name.
 pub fn in_force(site: &Site) -> BTreeMap<String, String> {
     let Some(daemon) = &site.daemon else { return BTreeMap::new() };
     let config = &daemon.setup().config;
@@ -41,7 +41,7 @@ pub fn agreement(site: &Site, now: Mono) -> BTreeMap<String, String> {
     for owed in daemon.obligations(site.now(now)) {
         all.insert(format!("obligation {}", owed.id), owed.what);
     }
-    // A restart goes on from the same.
+    // The stored overrides must match too, because a restart resumes from them.
     for (key, value) in site.kept.state().iter().filter(|(key, _)| key.starts_with("override/")) {
         all.insert(format!("kept {key}"), value["owner"].as_str().unwrap_or_default().to_owned());
     }

@@ -20,7 +20,7 @@ pub const WORKFLOWS: [&str; 2] = ["move", "shift"];
 /// Number of configurations that a reload can switch to. The first one is used at the start and at the end.
 pub const VARIANTS: u8 = 6;
 
-/// What all sites share: regions, a cluster, services and workflows.
+/// The configuration that all sites share: regions, a cluster, services and workflows.
 #[derive(Clone, Debug)]
 pub struct Layout {
     pub sites: Vec<String>,
@@ -119,7 +119,7 @@ impl Layout {
 
     /// The files of the workflows, in the order of [`WORKFLOWS`].
     fn workflows(&self) -> [String; 2] {
-        // Nothing but the journal keeps this request from being sent twice.
+        // Only the journal prevents this request from being sent twice.
         let once = "{agent: http, needs: [], timeout: 20s, spec: {url: \"http://192.0.2.9/once\", observe: {url: \"http://192.0.2.9/was-it\"}}}";
         let first = match self.postgres {
             true => "{agent: database, needs: [], timeout: 20s, spec: {cluster: base, role: writer}}",

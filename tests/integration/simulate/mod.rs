@@ -1,5 +1,4 @@
-//! The whole daemon in simulation: several sites, the store in which they agree, and everything that can go wrong, all
-//! from one number.
+//! The whole daemon in simulation: several sites, their shared store, and random faults, all generated from one seed.
 //!
 //! ```text
 //!   seed ─► layout ──────────────┐            ┌─► rules: must hold at each moment
@@ -8,8 +7,8 @@
 //!                       ├─► targets, operator └─► end: must hold when all is quiet again
 //!                       └─► orders
 //! ```
-//! `make simulate SEEDS=100000` tries many seeds. If one breaks a rule, it is printed with the fewest troubles that
-//! break the rule, and with what has happened. `make simulate SEED=17 SEEDS=1` runs one.
+//! `make simulate SEEDS=100000` tries many seeds. If one breaks a rule, it is printed with the fewest faults that
+//! break the rule, and with their trace. `make simulate SEED=17 SEEDS=1` runs one.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
@@ -39,13 +38,13 @@ use pointsman_test_support::times;
 
 /// How many seeds the tests try.
 const SEEDS: u32 = 15;
-/// Seeds that have found defects, which are repaired. They run each time.
+/// Seeds that found defects which have been fixed. They are part of every run.
 const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
-/// Seeds that find defects which are not repaired yet, and the defect. They are skipped; once a defect is repaired, its
-/// seeds belong to [`FOUND`].
+/// Seeds that find unfixed defects, each with its defect. They are skipped; once a defect is fixed, move its seeds to
+/// [`FOUND`].
 const KNOWN: &[(u64, &str)] = &[];
 
-/// A seed, and what it stands for.
+/// A seed, and the case that is generated from it.
 struct Case {
     seed: u64,
     layout: Layout,
@@ -60,7 +59,7 @@ impl Case {
         Self { seed, layout, troubles }
     }
 
-    /// Runs it with some of its troubles. A panic of the daemon is a broken rule.
+    /// Runs the case with some of its faults. A panic of the daemon counts as a rule violation.
     fn run(&self, troubles: &[Timed], traces: bool) -> Report {
         let run = || run::run(self.seed, &self.layout, troubles, traces);
         catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|why| {
@@ -72,7 +71,7 @@ impl Case {
     }
 }
 
-/// Runs a seed. If a rule is broken, returns what there is to say.
+/// Runs a seed. If a rule is violated, returns the explanation.
 fn fails(seed: u64) -> Result<Report, String> {
     let case = Case::new(seed);
     let report = case.run(&case.troubles, false);
@@ -117,12 +116,12 @@ fn whatever_happens_the_rules_hold() {
         "{count} seeds: {started} workflows were started, {confirmed} orders confirmed, {restored} copies written back without loss, and {stalled} stalls shown"
     );
     assert!(failed.is_empty(), "{} of {count} seeds break a rule: {failed:?}", failed.len());
-    // A simulation in which nothing happens would keep every rule.
+    // A simulation in which nothing happens would satisfy every rule.
     assert!(count < 20 || (started > 0 && confirmed > 0 && restored > 0 && stalled > 0));
 }
 
 #[test]
-fn a_seed_always_gives_the_same() {
+fn a_seed_always_gives_the_same_result() {
     let case = Case::new(7);
     let trace = || case.run(&case.troubles, true).trace;
     assert_eq!(trace(), trace());

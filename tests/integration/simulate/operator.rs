@@ -1,4 +1,4 @@
-//! An operator who knows what is really so, and answers what workflows ask.
+//! An operator who knows the true state, and answers the questions of workflows.
 
 use pointsman_base::Now;
 use pointsman_decide::{Daemon, EvenIf, OrderKind};

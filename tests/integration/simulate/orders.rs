@@ -1,4 +1,4 @@
-//! The operators: what they order, what they were told, and what must be in force at the end.
+//! The operators: their orders, the replies that they got, and the orders that must be in effect at the end.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use pointsman_region::OverrideKind;
 
 use super::layout::{Layout, SERVICES, WORKFLOWS};
 
-/// What an operator orders, with spans in place of times.
+/// An operator's order, with durations instead of times.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Say {
     Override(OverrideKind, String, Duration),
@@ -86,7 +86,7 @@ impl Say {
         }
     }
 
-    /// What the order sets or ends; `None` if that is no lasting state.
+    /// The subject that the order sets or ends; `None` if the order changes no lasting state.
     fn subject(&self) -> Option<String> {
         match self {
             Self::Override(_, region, _) | Self::Release(region) => Some(format!("override of {region}")),
@@ -96,7 +96,7 @@ impl Say {
         }
     }
 
-    /// When the order ends by itself if it was given now; `None` if it ends something else.
+    /// The time until the order expires; `None` if it ends another order.
     fn lasts(&self) -> Option<Duration> {
         match self {
             Self::Override(_, _, span) | Self::Off(span) | Self::Dial(_, _, Some(span)) => Some(*span),
@@ -111,26 +111,26 @@ impl Say {
 struct Given {
     say: Say,
     at: Mono,
-    /// When it ends by itself; `None` if it ends something else.
+    /// When the order expires; `None` if it ends another order.
     until: Option<Mono>,
     answered: Option<(Mono, Result<String, String>)>,
-    /// It may be gone, and somebody was told so or has chosen that.
+    /// The order may be lost, because an operator was notified of the loss or chose it.
     excused: bool,
 }
 
 impl Given {
-    /// It surely came before another one.
+    /// Whether this order certainly came before the other one.
     fn precedes(&self, other: &Given) -> bool {
         self.is_confirmed() && !other.excused && self.answered.as_ref().is_some_and(|(at, _)| *at < other.at)
     }
 
-    /// It is in force at all sites, and written down.
+    /// Whether the order is in effect at all sites, and stored.
     fn is_confirmed(&self) -> bool {
         let said = self.answered.as_ref().and_then(|(_, said)| said.as_ref().ok());
         said.is_some_and(|said| !said.contains(" alone: ") && !said.contains("a restart forgets it"))
     }
 
-    /// It was promised to be kept, though perhaps at one site only.
+    /// Whether the reply promised to keep the order, though perhaps at one site only.
     fn is_promised(&self) -> bool {
         let said = self.answered.as_ref().and_then(|(_, said)| said.as_ref().ok());
         said.is_some_and(|said| !said.contains("a restart forgets it"))
@@ -148,7 +148,7 @@ pub struct Orders {
 }
 
 impl Orders {
-    /// Notes an order, and writes it in the operator's name `opN`, by which it is found again.
+    /// Records an order, and issues it under the operator name `opN`, which identifies it later.
     pub fn give(&mut self, say: &Say, even_if: bool, at: Mono, wall: Timestamp) -> (usize, Order) {
         let number = self.given.len();
         let until = say.lasts().map(|span| at + span);
@@ -166,7 +166,7 @@ impl Orders {
         }
     }
 
-    /// The channel was told of the loser of a conflict, which this text names first.
+    /// The channel was notified that an order lost a conflict. The notice names that order first.
     pub fn was_dropped(&mut self, notice: &str) {
         let loser = notice.split(' ').find_map(|word| word.strip_prefix("op")?.parse().ok());
         loser
@@ -180,7 +180,7 @@ impl Orders {
         self.given.values_mut().for_each(|given| given.excused = true);
     }
 
-    /// Whether an operator was told that this order is refused.
+    /// Whether the operator got a refusal for this order.
     pub fn was_refused(&self, owner: &str) -> Option<&str> {
         let number: usize = owner.strip_prefix("op")?.parse().ok()?;
         match &self.given.get(&number)?.answered {
@@ -194,15 +194,15 @@ impl Orders {
         self.given.values().filter(|given| given.is_confirmed()).count()
     }
 
-    /// Compares what is in force, by subject and owner, with what was ordered. Returns what cannot be explained.
-    /// `clocks_lied`: nobody can tell when an order ended.
+    /// Compares the orders in effect, by subject and owner, with the orders that were given. Returns the differences
+    /// that cannot be explained. `clocks_lied`: clocks were wrong, so expiry times are unknown.
     pub fn unexplained(
         &self,
         in_force: &BTreeMap<String, String>,
         now: Mono,
         clocks_lied: bool,
     ) -> Option<String> {
-        // Sites hear of an end a moment later.
+        // Sites learn of the end of an order with a short delay.
         let is_over = |given: &Given| {
             given.until.is_some_and(|until| until <= now || (clocks_lied && until < Mono(Duration::MAX)))
         };

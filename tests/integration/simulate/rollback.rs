@@ -14,27 +14,27 @@ use super::store::Store;
 const RULE: &str = "acknowledged state is never lost";
 const FILLING: &str = "state/store/filling";
 
-/// What a write to the store means.
+/// How a write to the store is classified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
     Ordinary,
-    /// It is part of a copy that is written back.
+    /// The write is part of a copy that is being written back.
     Fill,
-    /// It continues from a state that lacks earlier writes, and that is allowed.
+    /// The write continues from a state that lacks earlier writes, and that loss is allowed.
     Lossy,
-    /// It completes a copy that lacks earlier writes, and that is allowed.
+    /// The write completes a copy that lacks earlier writes, and that loss is allowed.
     LossyFill,
 }
 
 #[derive(Debug, Default)]
 pub struct Rollback {
-    /// The newest ordinary write, or complete copy, that the store has taken.
+    /// The newest ordinary write, or complete copy, that the store has accepted.
     newest: Option<Head>,
     /// The store lacks that write.
     is_behind: bool,
     /// The copy that is being written back.
     source: Option<Head>,
-    /// There are two histories, of which a site has the one that the store lacks.
+    /// There are two histories, and a site has the one that the store lacks.
     is_forked: bool,
     /// An operator has chosen a copy at some time.
     pub is_chosen: bool,
@@ -70,7 +70,7 @@ impl Rollback {
         }
     }
 
-    /// The store has taken a write of a site.
+    /// The store has accepted a write from a site.
     pub fn written(
         &mut self,
         nth: usize,
@@ -107,7 +107,7 @@ impl Rollback {
         Ok(if is_whole { Outcome::Fill } else { Outcome::LossyFill })
     }
 
-    /// At the end: a history that was given up without an operator.
+    /// Final check: a history that was abandoned without asking an operator.
     pub fn unasked(&self) -> Option<String> {
         (self.is_forked && !self.is_chosen)
             .then(|| "a site's newer copy is gone, and no operator was asked".to_owned())

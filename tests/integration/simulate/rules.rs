@@ -17,10 +17,11 @@ pub struct Broken {
     pub words: String,
 }
 
-/// How old a site's sight of a region may be when a workflow starts on it: a report lasts as long as its site's lease.
+/// Maximum age of a site's observation of a region when a workflow starts because of it: a report is valid for as long
+/// as its site's lease.
 const SIGHT_LASTS: Duration = Duration::from_secs(12);
 
-/// A service without an answer that its policy does not want.
+/// Finds a service that has no answer although its policy requires one.
 pub fn answers(daemon: &Daemon) -> Option<String> {
     let (config, traffic) = (&daemon.setup().config, daemon.traffic());
     config.services.iter().find_map(|(id, service)| {
@@ -43,18 +44,18 @@ pub fn answers(daemon: &Daemon) -> Option<String> {
 pub struct Rules {
     /// When each site last saw a region lost, by the site's and the region's name.
     lost: BTreeMap<(String, String), Mono>,
-    /// The records that announce calls: their index, and the epoch if the store has it.
+    /// The intent records, which announce calls: their index, and the epoch if the store has it.
     intents: BTreeMap<u64, Option<u64>>,
     flips: BTreeSet<(String, String, u64)>,
     /// Workflows that run, by the execution's number.
     open: BTreeMap<u64, String>,
     leaders: BTreeMap<u64, String>,
-    /// The last write of a leader that the store has taken.
+    /// The last write of a leader that the store has accepted.
     head: Head,
-    /// What secondary servers have got under each serial of the zone, from any site.
+    /// The zone contents that secondary servers received under each serial, from any site.
     versions: BTreeMap<u32, (Vec<u8>, Vec<u8>)>,
     pub started: usize,
-    /// The store has lost its content, so that numbers are given a second time.
+    /// The store has lost its content, so numbers are reused.
     pub lost_everything: bool,
     /// The operator who has started the newest workflow, if one has.
     pub by: Option<String>,
@@ -63,12 +64,12 @@ pub struct Rules {
 impl Rules {
     /// The sites continue from an older state, because no site had the newest or an operator chose so.
     pub fn lose_everything(&mut self) {
-        // A call whose announcement was durable may leave a moment later.
+        // A call whose intent was durable may still be sent a moment later.
         let Self { lost, started, intents, .. } = std::mem::take(self);
         *self = Self { lost, started, intents, lost_everything: true, ..Self::default() };
     }
 
-    /// Notes what a site sees.
+    /// Records a site's observations.
     pub fn look(&mut self, site: &str, daemon: &Daemon, now: Mono) {
         let regions = &daemon.setup().config.regions;
         for region in regions.ids() {
@@ -78,7 +79,7 @@ impl Rules {
         }
     }
 
-    /// A site says that it leads in this epoch.
+    /// A site claims leadership in this epoch.
     pub fn leads(&mut self, site: &str, epoch: u64) -> Result<(), Broken> {
         match self.leaders.insert(epoch, site.to_owned()) {
             Some(other) => {
@@ -93,7 +94,7 @@ impl Rules {
     pub fn zone(&mut self, site: &str, zone: &ZoneState) -> Result<(), Broken> {
         let version = (zone.soa.clone(), (*zone.dynamic).clone());
         let known = self.versions.entry(zone.serial.0).or_insert_with(|| version.clone());
-        // Sites that were away when the store lost its content do not know what the others have counted.
+        // Sites that were disconnected when the store lost its content do not know which serials the others used.
         if *known == version || self.lost_everything {
             return Ok(());
         }
@@ -101,7 +102,7 @@ impl Rules {
         Err(Broken { rule: "a serial has one content", words })
     }
 
-    /// A call leaves a site. Its announcement must be durable.
+    /// A site sends a call. The call's intent must be durable.
     pub fn call(&self, site: &str, call: &Call) -> Result<(), Broken> {
         let announced = self.intents.get(&call.token.index);
         match announced.is_some_and(|epoch| epoch.is_none_or(|epoch| epoch == call.token.epoch)) {
@@ -114,7 +115,7 @@ impl Rules {
         }
     }
 
-    /// The embedded store of the only site has taken a write.
+    /// The embedded store of the only site has accepted a write.
     pub fn embedded(&mut self, first: u64, write: &Write) -> Result<(), Broken> {
         for (index, entry) in (first..).zip(&write.entries) {
             if let Some(Ok(record)) = Record::read(entry.kind, &entry.body) {
@@ -124,7 +125,7 @@ impl Rules {
         Ok(())
     }
 
-    /// The store of all sites has taken a write, which its leader has decided on at some time.
+    /// The shared store has accepted a write, which the leader decided on at the given time.
     pub fn shared(&mut self, changes: &Changes, config: &Config, decided: Mono) -> Result<(), Broken> {
         let head = changes.iter().find(|(key, _)| key == "head").and_then(|(_, text)| text.as_deref());
         let head: Head = head.and_then(|head| serde_json::from_str(head).ok()).unwrap_or_default();
@@ -189,7 +190,7 @@ impl Rules {
         Ok(())
     }
 
-    /// A workflow starts by itself only if enough sites outside the region have seen it lost a moment ago.
+    /// A workflow starts automatically only if enough sites outside the region have recently seen the region lost.
     fn is_evident(&self, config: &Config, workflow: &str, region: &str, at: Mono) -> Result<(), Broken> {
         let id = config.regions.id(region);
         let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != id.as_ref());

@@ -1,4 +1,5 @@
-//! Moves the clock from event to event: between the sites, the store, the targets and the operators.
+//! Advances the clock from event to event, and passes messages between the sites, the store, the targets and the
+//! operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,12 +21,12 @@ use super::store::{Ask, LEASE, Store};
 use super::targets::Targets;
 use super::trouble::{TROUBLED, Timed, Trouble};
 
-/// After this time without trouble, all sites may be compared.
+/// After this time without faults, all sites may be compared.
 const QUIET: Duration = Duration::from_secs(12);
-/// After this time they must agree, and after the next one every workflow must have ended.
+/// After this time the sites must agree, and after the next constant's time every workflow must have ended.
 const AGREED: Duration = Duration::from_secs(40);
 const ENDED: Duration = Duration::from_secs(300);
-/// Most events of one run; a run with more is taken for an endless loop.
+/// Maximum number of events in one run; more count as an endless loop.
 const EVENTS_MAX: usize = 400_000;
 
 #[derive(Debug)]
@@ -34,11 +35,11 @@ enum Due {
     Ends(usize),
     /// Everything works from now on.
     Heals,
-    /// An operator looks whether a workflow waits for somebody.
+    /// An operator checks whether a workflow is waiting for a decision.
     Attends,
     /// All sites are compared.
     Compares,
-    /// A site hears something. The number is that of its process.
+    /// A site receives an input. The number identifies its process.
     Site(usize, u32, News),
     /// A request arrives at the store.
     Store(usize, u32, u64, Ask),
@@ -70,7 +71,7 @@ pub struct Run<'a> {
     queue: BTreeMap<(Mono, u64), Due>,
     planned: u64,
     store: Store,
-    /// Snapshots of the store, by the trouble that restores them.
+    /// Snapshots of the store, by the fault that restores them.
     snapshots: BTreeMap<usize, Store>,
     rollback: Rollback,
     stalls: Stalls,
@@ -91,7 +92,7 @@ pub struct Run<'a> {
     over: bool,
 }
 
-/// Runs a layout with these troubles. The same arguments always give the same report.
+/// Runs a layout with these faults. The same arguments always give the same report.
 pub fn run(seed: u64, layout: &Layout, troubles: &[Timed], traces: bool) -> Report {
     let mut rng = Rng::with_seed(seed);
     let sites = layout.sites.iter().enumerate();
@@ -222,7 +223,7 @@ impl Run<'_> {
         }
     }
 
-    // ── troubles ──
+    // ── faults ──
 
     fn begin(&mut self, nth: usize) {
         let Timed { trouble, .. } = &self.troubles[nth];
@@ -261,7 +262,7 @@ impl Run<'_> {
         self.show();
     }
 
-    /// Puts another store in place of the present one. Its connections end, with what was on its way over them.
+    /// Replaces the store. Its connections close, and the messages in flight on them are lost.
     fn restore(&mut self, snapshot: &Store) {
         self.store.restore(snapshot, self.now);
         self.rollback.went_back(&self.store);
@@ -283,7 +284,7 @@ impl Run<'_> {
         }
     }
 
-    /// Makes the world as the active troubles want it.
+    /// Applies the active faults to the simulated world.
     fn show(&mut self) {
         (self.refuses, self.store.is_full) = (false, false);
         self.targets.dead.clear();
@@ -340,7 +341,7 @@ impl Run<'_> {
         self.sites[site].kill(durable);
         self.stalls.forget(site);
         self.sites[site].paused = None;
-        // A call that is on its way arrives at once, or never.
+        // A call in flight arrives immediately, or never.
         let mut calls = Vec::new();
         self.queue.retain(|_, due| match due {
             Due::Lands(from, of, call) if (*from, *of) == (site, life) => {
@@ -428,7 +429,7 @@ impl Run<'_> {
         let runs = sites[0].iter().find(|(key, state)| key.starts_with("execution") && *state == "open");
         let explained = self.orders.unexplained(&in_force(&self.sites[0]), self.now, self.clocks_lied());
         let left = self.store.orders();
-        // What has just changed is on its way to the other sites.
+        // A recent change may not have reached the other sites yet.
         let unlike = differ.is_some() || explained.is_some() || leading != 1 || !left.is_empty();
         let lasts = std::mem::replace(&mut self.unlike, unlike) || !unlike;
         if quiet >= AGREED && lasts {
@@ -483,7 +484,7 @@ impl Run<'_> {
         self.collect(site);
     }
 
-    /// Passes on what a site has done.
+    /// Delivers a site's outputs.
     fn collect(&mut self, site: usize) {
         let out = std::mem::take(&mut self.sites[site].out);
         let (life, name) = (self.sites[site].life, self.sites[site].name.clone());
@@ -523,7 +524,8 @@ impl Run<'_> {
             let at = self.now
                 + match (there.links.0, self.rng.bool()) {
                     (true, _) => there.delay,
-                    // It is sent again until it arrives, though nobody waits for its answer any more.
+                    // The call is retransmitted until it arrives, although its sender has stopped waiting for the
+                    // answer.
                     (false, true) => Duration::from_millis(self.rng.u64(500..15_000)),
                     (false, false) => continue,
                 };
@@ -539,7 +541,7 @@ impl Run<'_> {
             });
             let kept = self.rules.call(&name, &call);
             self.check(kept);
-            // Now and then a call reaches its target only shortly before its time is over.
+            // Occasionally a call reaches its target only shortly before its timeout.
             let takes = match self.rng.u8(0..8) {
                 0 => call.timeout.mul_f64(self.rng.f64()),
                 _ => Duration::from_millis(self.rng.u64(1..800)),
@@ -597,7 +599,7 @@ impl Run<'_> {
         self.spread();
     }
 
-    /// Reports changes to the sites that watch, each of them once, and in their order.
+    /// Reports changes to the watching sites, each change once and in order.
     fn spread(&mut self) {
         for site in 0..self.sites.len() {
             let there = &self.sites[site];

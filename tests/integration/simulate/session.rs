@@ -1,4 +1,4 @@
-//! The connection of one site to the store, as `store/etcd/session.rs` keeps it: the same `Feed`, with messages on
+//! The connection of one site to the store, as `store/etcd/session.rs` implements it: the same `Feed`, with messages on
 //! virtual time in place of gRPC. A request that gets no answer may have been carried out.
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ enum Link {
     Up(Streams),
 }
 
-/// What a connection has under way.
+/// A connection's operations in progress.
 #[derive(Debug)]
 struct Streams {
     sent: Mono,
@@ -36,7 +36,7 @@ struct Streams {
     campaign: Option<u64>,
 }
 
-/// What the session wants done.
+/// The session's outputs.
 #[derive(Debug, Default)]
 pub struct Out {
     pub asks: Vec<(u64, Ask)>,
@@ -56,7 +56,7 @@ pub struct Session {
     link: Link,
     again: Mono,
     inbox: Vec<(SharedWork, Mono)>,
-    /// When each request is given up.
+    /// When each request times out.
     waits: BTreeMap<u64, Mono>,
     asked: u64,
     began: Mono,
@@ -88,7 +88,7 @@ impl Session {
         Some(self.connection).zip(self.feed.position().filter(|_| matches!(self.link, Link::Up(_))))
     }
 
-    /// Takes over what the daemon wants done at the store.
+    /// Accepts the daemon's work for the store.
     pub fn work(&mut self, work: SharedWork, now: Mono) {
         self.inbox.push((work, now));
         if matches!(self.link, Link::Up(_)) {
@@ -120,7 +120,7 @@ impl Session {
         self.asked
     }
 
-    /// Does what is due.
+    /// Performs the work that is due.
     pub fn poll(&mut self, now: Mono) {
         let late: Vec<u64> = self.waits.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
         for id in late {
@@ -161,7 +161,7 @@ impl Session {
         }
     }
 
-    /// Sends what may be sent now.
+    /// Sends the requests that may be sent now.
     fn send(&mut self, now: Mono) {
         let (Link::Up(streams), Some((lease, _))) = (&self.link, self.lease) else { return };
         if now < self.again {
@@ -190,7 +190,7 @@ impl Session {
         }
     }
 
-    /// Gives up the lead once the lease may have ended.
+    /// Gives up leadership once the lease may have expired.
     fn lapse(&mut self, why: &str, now: Mono) {
         if self.lease.is_some_and(|(_, until)| now >= until) {
             self.lease = None;
@@ -219,13 +219,13 @@ impl Session {
         }
     }
 
-    /// The connection must begin again and read everything.
+    /// The session must reconnect and read everything again.
     fn behind(&mut self, now: Mono) {
         self.forget("it has to read the store again");
         self.end(now);
     }
 
-    /// The store takes no writes from this process.
+    /// The store accepts no writes from this process.
     fn refused(&mut self, why: &str, now: Mono) {
         self.lease = None;
         self.lose(why);
@@ -253,7 +253,7 @@ impl Session {
         self.out.polls.push(retry);
     }
 
-    /// Takes in the answer to a request, unless it was given up.
+    /// Handles the answer to a request, unless the request has timed out.
     pub fn answer(&mut self, id: u64, answer: Result<Answer, String>, now: Mono) {
         if self.waits.remove(&id).is_none() {
             return;
@@ -325,7 +325,7 @@ impl Session {
         self.poll(now);
     }
 
-    /// Takes in changes that the store reports over a connection, in their order.
+    /// Handles changes that the store reports over a connection, in order.
     pub fn changed(&mut self, connection: u64, changes: &[KeyChange], now: Mono) {
         if self.watches_from().is_none_or(|(present, _)| present != connection) {
             return;

@@ -1,13 +1,13 @@
-//! Finds the fewest troubles that still break a rule.
+//! Finds the smallest set of faults that still violates a rule.
 
 use super::Case;
 use super::rules::Broken;
 use super::trouble::Timed;
 
-/// Most lines of a trace that are printed.
+/// Maximum number of trace lines that are printed.
 const LINES_MAX: usize = 400;
 
-/// Leaves out one trouble after the other for as long as the same rule is broken.
+/// Removes one fault after another for as long as the same rule is violated.
 fn shrink(case: &Case, rule: &str) -> Vec<Timed> {
     let breaks =
         |troubles: &[Timed]| case.run(troubles, false).broken.is_some_and(|broken| broken.rule == rule);
@@ -27,7 +27,7 @@ fn shrink(case: &Case, rule: &str) -> Vec<Timed> {
     }
 }
 
-/// The seed, the rule, the troubles that are needed, and what happens with them.
+/// The seed, the rule, the faults that are needed, and their trace.
 pub fn explain(case: &Case, broken: &Broken) -> String {
     let left = if std::env::var_os("SHRINK").is_some_and(|no| no == "no") {
         case.troubles.clone()

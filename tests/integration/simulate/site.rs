@@ -1,5 +1,5 @@
-//! One site: its daemon, driven as `control/run.rs` drives it, with its embedded store and its connection to the store
-//! of all sites.
+//! One site: its daemon, driven as `control/run.rs` drives it, with its embedded store and its connection to the shared
+//! store.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const SYNC_TAKES: Duration = Duration::from_millis(5);
 /// When the simulation begins, in seconds since 1970.
 const BEGIN: i64 = 1_800_000_000;
 
-/// What a site hears.
+/// An input to a site.
 #[derive(Debug)]
 pub enum News {
     Probe(Target),
@@ -33,7 +33,7 @@ pub enum News {
     /// The embedded store has the last write.
     Stored,
     Ended(Box<Call>, Box<Outcome>),
-    /// What the databases remember.
+    /// The databases' records of the last writer move.
     Memories(Vec<Memory>),
     /// The connection to the store has something to do.
     Poll,
@@ -42,11 +42,11 @@ pub enum News {
     Answer(u64, Result<Answer, String>),
     /// Changes that the store has reported over the connection with this number.
     Changed(u64, Vec<KeyChange>),
-    /// An operator's order, with its number among those that are remembered.
+    /// An operator's order, with its number among the recorded orders.
     Order(Option<usize>, Box<Order>),
 }
 
-/// What follows from it.
+/// A site's outputs.
 #[derive(Debug, Default)]
 pub struct Out {
     pub plans: Vec<(Mono, News)>,
@@ -55,10 +55,10 @@ pub struct Out {
     pub events: Vec<Event>,
     /// Answers to operators' orders.
     pub said: Vec<(usize, Result<String, String>)>,
-    /// Writes that the embedded store has taken, with the index of their first record.
+    /// Writes that the embedded store has accepted, with the index of their first record.
     pub written: Vec<(u64, Write)>,
     pub wants_memories: bool,
-    /// What the channel was told.
+    /// Notifications sent to the channel.
     pub notices: Vec<String>,
     /// The zone that secondary servers may fetch from now on.
     pub zone: Option<ZoneState>,
@@ -71,7 +71,7 @@ pub struct Site {
     pub session: Option<Session>,
     pub kept: Kept,
     pub setup: Arc<Setup>,
-    /// What its probes find.
+    /// The world as the site's probes see it.
     pub eyes: World,
     /// Regions that it cannot reach.
     pub cut: BTreeSet<String>,
@@ -80,11 +80,11 @@ pub struct Site {
     pub delay: Duration,
     /// How many seconds its wall clock is ahead.
     pub clock: i64,
-    /// Its embedded store takes no writes.
+    /// Its embedded store accepts no writes.
     pub disk_full: bool,
-    /// What waits while the process stands still; `None` if it runs.
+    /// Inputs that are queued while the process is paused; `None` if it runs.
     pub paused: Option<Vec<News>>,
-    /// Counts its processes.
+    /// Number of the site's current process.
     pub life: u32,
     pub out: Out,
     seed: u64,
@@ -146,7 +146,7 @@ impl Site {
         self.settle(mono, true);
     }
 
-    /// Ends the process at once. `durable`: the write that is under way is.
+    /// Kills the process. `durable`: whether the write in progress reaches the disk.
     pub fn kill(&mut self, durable: bool) {
         self.life += 1;
         (self.daemon, self.session) = (None, None);
@@ -171,7 +171,7 @@ impl Site {
         let probed =
             config.checks.ids().filter(|id| !matches!(config.checks[*id].kind, CheckKind::Cluster(_)));
         let targets = probed.map(Target::Check).chain(config.groups.ids().map(Target::Group));
-        // Spread, as the daemon does it.
+        // Stagger the probes, as the daemon does.
         for (nth, target) in (0..).zip(targets) {
             self.probe(target, mono + Duration::from_millis(10 * nth));
         }
@@ -182,7 +182,7 @@ impl Site {
         self.out.plans.push((at, News::Probe(target)));
     }
 
-    /// Takes over another configuration, unless that would strand a service.
+    /// Applies another configuration, unless that would strand a service.
     pub fn reload(&mut self, setup: Arc<Setup>, mono: Mono) {
         if Arc::ptr_eq(&setup, &self.setup) {
             return;
@@ -200,13 +200,13 @@ impl Site {
         }
     }
 
-    /// Takes in what it hears, and decides.
+    /// Handles an input, and runs the daemon's decisions.
     pub fn hear(&mut self, news: News, mono: Mono) {
         let now = self.now(mono);
         let (Some(daemon), session) = (&mut self.daemon, &mut self.session) else { return };
         let mut decides = true;
         match news {
-            // It was probed earlier than planned.
+            // The target was already probed ahead of schedule.
             News::Probe(target) if self.turns.get(&target).is_none_or(|turn| *turn > mono) => return,
             News::Probe(target) => {
                 let config = Arc::clone(&self.setup.config);

@@ -16,18 +16,18 @@ const NOTIFIED_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub struct Stalls {
-    /// Since when a site has seen clients of `ledger` in a lost region with nothing under way, by site and region,
-    /// and whether it has shown that.
+    /// Since when a site has seen clients of `ledger` in a lost region with no execution running, by site and region,
+    /// and whether its status has shown that.
     since: BTreeMap<(usize, String), (Mono, bool)>,
     /// When some site first saw a region lost.
     lost: BTreeMap<String, Mono>,
-    /// When the channel last heard of the workflow.
+    /// When the channel was last notified about the workflow.
     notified: Option<Mono>,
     pub shown: usize,
 }
 
 impl Stalls {
-    /// The site's process has ended or stands still.
+    /// The site's process has exited or is paused.
     pub fn forget(&mut self, site: usize) {
         self.since.retain(|(of, _), _| *of != site);
     }

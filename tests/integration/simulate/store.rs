@@ -1,4 +1,4 @@
-//! A model of the etcd cluster in which the sites agree: one request after the other, with leases and a history of all
+//! A model of the sites' shared etcd cluster: it serves requests one at a time, and has leases and a history of all
 //! changes.
 
 use std::collections::BTreeMap;
@@ -9,16 +9,16 @@ use pointsman_decide::{Attempt, Campaign, Changes, KeyChange};
 
 /// How long a lease lasts without being renewed, as the configuration says.
 pub const LEASE: Duration = Duration::from_secs(5);
-/// Etcd takes at most this many operations at once.
+/// Maximum number of operations in one etcd transaction.
 const OPERATIONS_MAX: usize = 128;
 const REQUEST_OCTETS_MAX: usize = 3 << 19;
 /// The error of a store that has reached its quota.
 pub const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
-/// A key, and what it was at some revision.
+/// A key, and its value at some revision.
 type Witness = (String, Option<KeyChange>);
 
-/// What a site asks of the store.
+/// A site's request to the store.
 #[derive(Clone, Debug)]
 pub enum Ask {
     /// Reads the content unless the store had these keys at this revision, uses this lease or gets a new one, and
@@ -75,9 +75,9 @@ pub struct Store {
     leases: BTreeMap<i64, Mono>,
     granted: i64,
     pub log: Vec<KeyChange>,
-    /// What a real etcd would refuse for ever.
+    /// A request that a real etcd would always refuse.
     pub wrong: Option<String>,
-    /// The newest write of a leader that was taken, for the rules to look at.
+    /// The newest accepted write of a leader, for the rules to check.
     pub taken: Option<(Changes, Mono)>,
 }
 
@@ -86,7 +86,7 @@ impl Store {
         self.keys.get(key).and_then(|value| value.text.as_deref())
     }
 
-    /// Orders and answers that nobody has taken away yet.
+    /// Orders and answers that have not been consumed yet.
     pub fn orders(&self) -> Vec<&String> {
         self.keys.keys().filter(|key| key.starts_with("orders/") || key.starts_with("answers/")).collect()
     }
@@ -106,7 +106,7 @@ impl Store {
         self.commit(&self.keys.keys().map(|key| (key.clone(), None)).collect::<Changes>(), 0);
     }
 
-    /// A copy of a site's running machine takes the site's name, and falls silent.
+    /// A clone of a site's running machine claims the site's name, and then stops responding.
     pub fn clone_site(&mut self, site: &str, now: Mono) {
         let key = format!("names/{site}");
         if let Some(instance) = self.text(&key).map(str::to_owned) {
@@ -121,14 +121,14 @@ impl Store {
         self.granted
     }
 
-    /// Whether a key was like this at a revision.
+    /// Whether a key had this value at a revision.
     fn had(&self, revision: u64, key: &str, expected: Option<&KeyChange>) -> bool {
         let then = self.log.iter().rev().find(|change| change.key == key && change.revision <= revision);
         (self.compacted..=self.revision).contains(&revision)
             && then.filter(|then| then.text.is_some()) == expected
     }
 
-    /// Removes what was bound to leases that have ended. Returns when the next one ends.
+    /// Removes the keys of expired leases. Returns when the next lease expires.
     pub fn expire(&mut self, now: Mono) -> Option<Mono> {
         let over: Vec<i64> = self.leases.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
         for lease in over {
@@ -140,7 +140,7 @@ impl Store {
         self.leases.values().min().copied()
     }
 
-    /// Carries out a request, or says why not.
+    /// Executes a request, or returns the reason for refusing it.
     pub fn take(&mut self, ask: Ask, now: Mono) -> Result<Answer, String> {
         self.expire(now);
         let lost = || "requested lease not found".to_owned();

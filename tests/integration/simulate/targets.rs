@@ -1,5 +1,5 @@
-//! What is really so: which regions live, which members of the cluster answer, where its writer is, and what calls have
-//! done. Each site sees it through its own network.
+//! The true state: which regions are up, which members of the cluster answer, where its writer is, and the effects of
+//! calls. Each site sees this state through its own network.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,8 @@ enum Role {
     Writer,
     Standby,
     Fenced,
-    /// It was the writer when its region was lost, and somebody has approved that another one is promoted.
+    /// The server was the writer when its region was lost, and an operator has approved the promotion of another
+    /// server.
     Forsaken,
 }
 
@@ -28,11 +29,11 @@ struct Server {
 pub struct Targets {
     /// Regions that are down.
     pub dead: BTreeSet<String>,
-    /// What single checks find.
+    /// Results of individual checks.
     pub checks: BTreeMap<String, String>,
     /// Members of the cluster that do not work, by region, each with its letter.
     pub members: BTreeMap<String, char>,
-    /// Counts what calls do, and lets them fail.
+    /// Counts the effects of calls, and injects their failures.
     pub world: World,
     servers: BTreeMap<String, Server>,
     regions: Vec<String>,
@@ -58,7 +59,7 @@ impl Targets {
         }
     }
 
-    /// Sets what a site finds that cannot reach the regions `cut`.
+    /// Sets the probe results of a site that cannot reach the regions `cut`.
     pub fn show(&self, config: &Config, cut: &BTreeSet<String>, eyes: &mut World) {
         for name in config.checks.names() {
             let region = name.split('/').next().unwrap_or_default();
@@ -103,14 +104,14 @@ impl Targets {
         }
     }
 
-    /// Somebody turns servers that are fenced into standbys.
+    /// An operator rebuilds fenced servers as standbys.
     pub fn rebuild(&mut self) {
         for server in self.servers.values_mut().filter(|server| server.role == Role::Fenced) {
             server.role = Role::Standby;
         }
     }
 
-    /// Whether the old writer of a cluster is surely gone, so that a promotion may be approved.
+    /// Whether the old writer of a cluster is certainly gone, so that a promotion may be approved.
     pub fn writer_is_dead(&self) -> bool {
         let mut writers = self.servers.iter().filter(|(_, server)| server.role == Role::Writer);
         writers.all(|(region, _)| self.dead.contains(region))
@@ -126,7 +127,7 @@ impl Targets {
         !self.dead.contains(region) && !cut.contains(region) && !self.members.contains_key(region)
     }
 
-    /// What the servers remember of the last move of the writer.
+    /// The servers' records of the last writer move.
     pub fn memories(&self, cut: &BTreeSet<String>) -> Vec<Memory> {
         let memory = |region: &String| Memory {
             cluster: "base".to_owned(),

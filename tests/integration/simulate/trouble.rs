@@ -1,4 +1,4 @@
-//! What goes wrong, from a seed: each trouble begins at some time and lasts for a while.
+//! The faults that a seed generates: each begins at some time and lasts for a while.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use fastrand::Rng;
 use super::layout::{Layout, VARIANTS};
 use super::orders::Say;
 
-/// The time in which troubles begin.
+/// The period in which faults begin.
 pub const TROUBLED: Duration = Duration::from_secs(150);
-/// The time before the first trouble, in which every region is measured and a site begins to lead.
+/// The time before the first fault, in which every region is measured and a site becomes the leader.
 const CALM: Duration = Duration::from_secs(15);
 /// The variants of the configuration that [`one`] chooses from. Seeds that have found defects depend on the number.
 const FIRST_VARIANTS: u8 = 3;
@@ -19,7 +19,7 @@ const FIRST_VARIANTS: u8 = 3;
 pub enum Trouble {
     /// A region is lost with everything in it.
     Region(String),
-    /// A check finds something else.
+    /// A check's result changes.
     Check(String, String),
     /// A member of the cluster does not work as it should; the letter is that of `sim::World`.
     Member(String, char),
@@ -29,13 +29,13 @@ pub enum Trouble {
     Store { site: usize, requests: bool, answers: bool },
     /// The store refuses everything.
     Refuses,
-    /// Messages between a site and the store take long.
+    /// Messages between a site and the store are delayed.
     Slow(usize, Duration),
-    /// Others have used the store, and it forgets its history, though not its content.
+    /// Other clients have used the store, and it compacts its history but keeps its content.
     Compacts,
     /// The store loses everything, as if a new one were put in its place.
     Empties,
-    /// A snapshot of the store is taken, and restored when this is over.
+    /// A snapshot of the store is taken, and restored when the fault ends.
     Restored,
     /// Somebody deletes all keys.
     Deleted,
@@ -45,23 +45,23 @@ pub enum Trouble {
     Cloned(usize),
     /// An operator at a site chooses a site's copy without waiting for the others.
     Chooses(usize, usize),
-    /// The disk of a site takes no writes.
+    /// The disk of a site accepts no writes.
     Disk(usize),
-    /// The site's process is killed, and started again when this is over.
+    /// The site's process is killed, and started again when the fault ends.
     Killed(usize),
-    /// The site's process stands still.
+    /// The site's process is paused.
     Paused(usize),
-    /// The site's wall clock is wrong by so many seconds.
+    /// The site's wall clock is wrong by this many seconds.
     Clock(usize, i64),
-    /// A site takes over another configuration.
+    /// A site applies another configuration.
     Reload(usize, u8),
-    /// Calls of a stage end so.
+    /// Calls of a stage end with these outcomes.
     Agents(String, Vec<String>),
-    /// An operator gives an order at a site. The flag: whatever stands against it.
+    /// An operator gives an order at a site. The flag says whether the order overrides all safety checks.
     Order(usize, Say, bool),
 }
 
-/// A trouble, when it begins, and how long it lasts.
+/// A fault, when it begins, and how long it lasts.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Timed {
     pub at: Duration,
@@ -86,7 +86,7 @@ impl fmt::Display for Timed {
     }
 }
 
-/// The troubles of a seed, in the order in which they begin.
+/// The faults of a seed, in the order in which they begin.
 pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
     let count = rng.usize(3..24);
     let mut all: Vec<Timed> = (0..count)

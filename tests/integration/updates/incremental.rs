@@ -96,7 +96,7 @@ fn reply(table: &Table, name: &Name, rtype: RecordType) -> String {
     Message::read(&out[..len]).unwrap().to_string()
 }
 
-/// What the clients of the view find.
+/// The answer that the view's clients get.
 fn in_view(image: &Image, name: &Name) -> String {
     match image.locate_for(&["office".into()], name.as_wire(), false) {
         Found::Node(node) => {
@@ -116,7 +116,7 @@ fn records(image: &Image) -> BTreeSet<Vec<u8>> {
 }
 
 #[test]
-fn an_amended_table_answers_like_a_fresh_one() {
+fn an_incrementally_updated_table_answers_like_a_fresh_one() {
     let (config, apex) = (config(CONFIG), Name::parse("x.test").unwrap());
     let keys = keys(&apex);
     for seed in seeds(12) {

@@ -34,7 +34,7 @@ struct Model {
 }
 
 impl Model {
-    /// Whether these sets may stand together at a name.
+    /// Whether these sets may coexist at a name.
     fn allows(&self, name: &str, types: &[&str]) -> bool {
         let is_service = self.has_service && name == "svc";
         let is_beside_cname = types.contains(&"CNAME") && types.len() > 1;
@@ -59,7 +59,7 @@ impl Model {
                 .then_some((dropped, lines))
         });
         let choices: Vec<(u32, BTreeSet<String>)> = choices.collect();
-        // Which one of two updated sets gives way is left open.
+        // Which of two conflicting updated sets is dropped is unspecified.
         let is_minimal =
             |dropped: u32| choices.iter().all(|(other, _)| *other == dropped || other & dropped != *other);
         choices.iter().filter(|(dropped, _)| is_minimal(*dropped)).map(|(_, lines)| lines.clone()).collect()
@@ -113,7 +113,7 @@ impl Site {
         site
     }
 
-    /// Concludes until nothing is left to write. `stores`: whether writes reach the disk.
+    /// Runs the daemon until nothing is left to write. `stores`: whether writes reach the disk.
     fn settle(&mut self, stores: bool) {
         loop {
             self.now = self.now.after(Duration::from_secs(1));

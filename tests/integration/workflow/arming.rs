@@ -1,5 +1,5 @@
-//! A state directory that knows less than the databases' fences, on virtual time: role changes stay disarmed
-//! until an operator adopts the newer state.
+//! A state directory that is older than the databases' fences, on virtual time: role changes stay disarmed until an
+//! operator adopts the newer state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ struct Site {
     epoch: u64,
     head: u64,
     now: Now,
-    /// Stages that have begun since the last look.
+    /// Stages that have begun since this list was last read.
     begun: Vec<String>,
 }
 
@@ -135,7 +135,7 @@ fn fence(epoch: u64, index: u64) -> Result<Option<Fence>, String> {
 }
 
 #[test]
-fn a_new_state_arms_by_itself_once_every_node_says_that_nobody_was_there() {
+fn a_new_state_arms_automatically_once_every_node_reports_no_fence() {
     let mut site = Site::new();
     assert!(site.daemon.disarmed().is_none(), "what is known in a moment is not worth a word");
     assert!(!site.remembered(&[Ok(None), silent()]) && site.daemon.wants_fences());
@@ -146,13 +146,13 @@ fn a_new_state_arms_by_itself_once_every_node_says_that_nobody_was_there() {
     site.restart();
     assert!(!site.remembered(&[Ok(None), silent()]));
     assert!(site.remembered(&[Ok(None), Ok(None)]) && !site.daemon.wants_fences());
-    // Once armed, the daemon stays armed when nodes are silent: that is when workflows are needed.
+    // Once armed, the daemon stays armed when nodes do not respond, because that is when workflows are needed.
     site.restart();
     assert!(site.remembered(&[silent(), silent()]));
 }
 
 #[test]
-fn whoever_remembers_less_than_a_database_stays_disarmed_until_a_person_has_looked() {
+fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
     // A fence that the daemon's own earlier process has set is not newer than its state.
     let mut site = Site::new();
     assert!(site.remembered(&[Ok(None), Ok(None)]));
@@ -187,7 +187,7 @@ fn whoever_remembers_less_than_a_database_stays_disarmed_until_a_person_has_look
 }
 
 #[test]
-fn a_turn_from_before_the_loss_is_not_run_for_again_and_a_new_one_is() {
+fn after_state_loss_only_a_new_flip_starts_the_workflow() {
     for served_since in [false, true] {
         let mut site = Site::new();
         assert!(site.remembered(&[Ok(None), Ok(None)]));
@@ -211,7 +211,7 @@ fn a_turn_from_before_the_loss_is_not_run_for_again_and_a_new_one_is() {
 }
 
 #[test]
-fn what_is_open_touches_no_database_while_it_is_disarmed() {
+fn open_executions_touch_no_database_while_disarmed() {
     // Disarmed before the intents are written, and after that but before any agent is called.
     for written in [1, 2] {
         disarmed_after(written);

@@ -19,7 +19,7 @@ fn runs_in_the_order_of_the_file() {
 }
 
 #[test]
-fn the_dead_region_delays_it_by_ten_seconds_and_is_owed() {
+fn a_dead_region_delays_the_run_by_ten_seconds_and_leaves_an_obligation() {
     let plan = plan(ARTICLE);
     let mut run = Run::new(1);
     run.start(&plan, flip(1)).unwrap();
@@ -51,7 +51,7 @@ fn the_dead_region_delays_it_by_ten_seconds_and_is_owed() {
 }
 
 #[test]
-fn a_stage_that_fails_stops_it_there() {
+fn a_failed_stage_stops_the_run() {
     let plan = plan(ARTICLE);
     let mut run = Run::new(1);
     run.start(&plan, flip(1)).unwrap();

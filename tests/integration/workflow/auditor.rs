@@ -20,11 +20,11 @@ struct StageFacts {
 
 struct ExecutionFacts {
     plan: Plan,
-    /// All stages: those proper, those that undo them, and those under `finally`.
+    /// All stages: the regular ones, those that undo them, and those under `finally`.
     planned: Vec<PlannedStage>,
     stages: Vec<StageFacts>,
     ending: bool,
-    /// The stage whose failure undoes the others, unless an operator has it tried again.
+    /// The stage whose failure undoes the others, unless an operator retries it.
     undone: Option<usize>,
 }
 
@@ -45,7 +45,7 @@ impl ExecutionFacts {
         at < self.plan.stages.len()
     }
 
-    /// A stage has failed for good.
+    /// A stage has failed permanently.
     fn failed(&mut self, at: usize) {
         let on_failure = self.planned[at].policy.on_failure;
         self.stages[at].settled = matches!(on_failure, OnFailure::Abort | OnFailure::Continue);
@@ -184,7 +184,7 @@ impl Auditor {
                 (of, word) => {
                     let (execution, at) = self.stage(of);
                     let redo = may_redo(&execution.planned[at].op);
-                    // The engine takes such an order only if nothing is undone.
+                    // The engine accepts such an order only if nothing is undone.
                     if execution.undone == Some(at) {
                         execution.undone = None;
                     }

@@ -44,7 +44,7 @@ enum Move {
     Order(u8, u8, u8),
     /// An operator who knows the true state gives the right answer.
     Wise,
-    /// The engine is shown a health and node roles, which may be wrong.
+    /// The engine is given a region's health and node roles, which may be wrong.
     See(u8, u8),
     Start(u8, u8),
     Gate(u8),
@@ -94,7 +94,7 @@ fn see(run: &mut Run, health: u8, nodes: u8) {
     let node = |role: u8| SeenNode {
         role: roles[usize::from(role) % roles.len()],
         since: run.now.wall,
-        // Often long enough ago to count.
+        // The time is often far enough in the past for the observation to count.
         seen: Mono(run.now.mono.0.saturating_sub(Duration::from_secs(u64::from(nodes)))),
     };
     let nodes = [("region-a".to_owned(), node(nodes / 4)), ("region-b".to_owned(), node(nodes))];
@@ -222,7 +222,7 @@ proptest! {
     })]
 
     #[test]
-    fn whatever_happens_no_rule_is_broken_and_it_ends(seed in any::<u64>(), moves in moves()) {
+    fn random_interleavings_break_no_rule_and_terminate(seed in any::<u64>(), moves in moves()) {
         let plans = [plan(EVENTFUL), plan(RIVAL), plan(APART), plan(THERE_AND_BACK)];
         let mut run = Run::new(seed);
         let _ = run.start(&plans[0], flip(1));

@@ -1,4 +1,4 @@
-//! `on_failure: continue`: whatever happens to the stage, the workflow goes on, and its final state names the stage.
+//! `on_failure: continue`: whatever happens to the stage, the workflow continues, and its final state names the stage.
 
 use pointsman_workflow::{Act, Engine, Outcome, Record, Retry, State, Subject, Then, Word};
 
@@ -28,7 +28,7 @@ const SEEN: &str = "agent: exec, spec: {command: [warm], observe: [is-warm]}";
 const READER: &str = "agent: database, spec: {cluster: petstore, role: reader}";
 
 #[test]
-fn the_rest_goes_on_whatever_becomes_of_the_stage() {
+fn later_stages_run_whatever_the_outcome_of_the_stage() {
     let later = "`first` failed, and may still take effect";
     for (stage, fate, why, heard) in [
         (BLIND, Fate::IdleUnknown, later, "nobody can tell whether it was done: no answer in time"),
@@ -56,7 +56,7 @@ fn the_rest_goes_on_whatever_becomes_of_the_stage() {
             }
             assert_eq!(run.decisions().len(), 0, "{stage} {fate:?}: nobody is asked");
         }
-        // Observations that only save asking an operator must not delay the later stages.
+        // Observations that only serve to avoid asking an operator must not delay the later stages.
         assert!(run.now.mono.since(began).as_secs() < 60, "{stage} {fate:?}");
         perform(&mut run, "second", Fate::Honest);
         let over = run.engine.settled().next().unwrap();
@@ -67,7 +67,7 @@ fn the_rest_goes_on_whatever_becomes_of_the_stage() {
 
 /// An agent that never answers is given up after its own timeout.
 #[test]
-fn a_hook_that_hangs_holds_up_the_rest_for_its_own_time_only() {
+fn a_hanging_hook_delays_later_stages_only_until_its_timeout() {
     let mut run = begun(&flow(BLIND));
     let call = run.calls.remove(0);
     run.sleep(call.broken_off_after() + std::time::Duration::from_secs(2));
@@ -85,7 +85,7 @@ fn a_hook_that_hangs_holds_up_the_rest_for_its_own_time_only() {
 /// Earlier versions let such a stage wait for an operator. Their journals are replayed as they were, and the
 /// stage is given up afterwards.
 #[test]
-fn what_an_earlier_version_let_wait_is_passed_over() {
+fn a_stage_left_waiting_by_an_earlier_version_is_given_up() {
     for (stage, fate, then, waits) in [
         (BLIND, Fate::IdleUnknown, Then::Unresolved, "unresolved"),
         (READER, Fate::Asks, Then::Ask, "asking"),

@@ -1,4 +1,4 @@
-//! Promotions that leave several fences owed, and what the journal says about the last promotion.
+//! Promotions that leave several fence obligations, and the journal's record of the last promotion.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::workflow::world::Fate;
 
 const TOKEN: Token = Token { epoch: 1, index: 1 };
 
-/// Answers the promotion with three fences owed: the first beside the new writer, two in the region that is left.
+/// Answers the promotion with three fence obligations: the first in the new writer's region, two in the source region.
 fn promote_past_three_servers(run: &mut Run) {
     let call = run.calls.remove(0);
     run.world.take(&call, Fate::Honest);
@@ -47,7 +47,7 @@ fn each_server_gets_one_obligation_wherever_the_daemon_crashes() {
 }
 
 #[test]
-fn a_fence_beside_the_new_writer_does_not_keep_its_region_out() {
+fn a_pending_fence_in_the_new_writers_region_does_not_quarantine_it() {
     let mut run = begun(RIVAL);
     promote_past_three_servers(&mut run);
     settle(&mut run);
@@ -80,7 +80,7 @@ fn the_last_promotion_is_read_back_also_from_a_journal_of_the_first_release() {
 }
 
 #[test]
-fn a_fence_that_a_later_attempt_has_lifted_leaves_the_headline() {
+fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
     let mut run = begun(RIVAL);
     let shut = Shut {
         since: run.now.wall,

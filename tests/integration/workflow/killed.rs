@@ -165,9 +165,9 @@ impl Drop for Scratch {
 }
 
 #[test]
-fn killed_at_any_instant_it_ends_and_nothing_is_done_twice() {
+fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
     let mut rng = fastrand::Rng::with_seed(3);
-    // `haste` grows while executions end before their first kill, as they do on a fast and idle machine.
+    // `haste` grows while executions end before their first kill, which happens on a fast and idle machine.
     let (mut kills, mut haste) = (0, 1);
     for round in 0..10 * times(EXECUTIONS) {
         if round >= times(EXECUTIONS) && kills >= EXECUTIONS {

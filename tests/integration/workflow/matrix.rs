@@ -136,7 +136,7 @@ fn check(run: &Run, kills: &[Kill]) {
 }
 
 #[test]
-fn undisturbed_it_ends_with_one_exception() {
+fn without_kills_the_execution_ends_with_one_exception() {
     let (run, points) = run(&[]);
     check(&run, &[]);
     assert!(points > 100, "{points}: eventful enough");
@@ -147,7 +147,7 @@ fn undisturbed_it_ends_with_one_exception() {
 }
 
 #[test]
-fn killed_at_every_point_it_ends_the_same() {
+fn a_kill_at_any_point_gives_the_same_result() {
     let (_, points) = run(&[]);
     let (wanted, mut number) = (every(3, "once"), 0);
     for after in 0..points {
@@ -164,7 +164,7 @@ fn killed_at_every_point_it_ends_the_same() {
 }
 
 #[test]
-fn killed_again_while_it_recovers_it_ends_the_same() {
+fn a_second_kill_during_recovery_gives_the_same_result() {
     let (_, points) = run(&[]);
     let (wanted, mut pairs) = (every(36, "again"), 0);
     for after in 0..points {
@@ -183,7 +183,7 @@ fn killed_again_while_it_recovers_it_ends_the_same() {
 }
 
 #[test]
-fn killed_at_every_point_with_nobody_there_it_waits_with_a_reason() {
+fn without_an_operator_a_killed_execution_waits_with_a_reason() {
     let (_, points) = run(&[]);
     for after in (0..points).filter(|after| every(3, "nobody")(*after)) {
         let mut run = Run::new(7);
@@ -215,7 +215,7 @@ fn killed_at_every_point_with_nobody_there_it_waits_with_a_reason() {
         let view = run.engine.executions(run.now).next().unwrap();
         assert_eq!(view.state, State::Paused);
         assert!(view.why.is_some(), "{view:?}");
-        // Once an operator answers, the execution goes on.
+        // Once an operator answers, the execution continues.
         run.calm();
         run.check_ends();
     }

@@ -1,5 +1,4 @@
-//! What comes after the stages, or after the failure of one: what undoes the others, and `finally`. And stages that are
-//! not needed.
+//! Undo stages and `finally`, which run after the regular stages or after a failure; and stages that are not needed.
 
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use crate::workflow::rules::{begun, perform, refused, say, settle, state, view, 
 use crate::workflow::run::Run;
 use crate::workflow::world::Fate;
 
-/// Three changes that can be undone, one of which is verified, and what is done at the end.
+/// Three changes that can be undone, one of which is verified, and the `finally` stages.
 pub const THERE_AND_BACK: &str = r#"
 version: 1
 name: there-and-back
@@ -38,7 +37,7 @@ finally:
   page: {agent: notify, when: {ended: failed}, spec: {channel: on-call, message: "it failed"}}
 "#;
 
-/// The stages that are called now, each done honestly, until `stage` is called.
+/// Performs each called stage successfully, until `stage` is called.
 fn until(run: &mut Run, stage: &str) {
     while !run.calls.iter().any(|call| call.stage == stage) {
         let next = run.calls.first().expect("something is called").stage.clone();
@@ -52,7 +51,7 @@ fn over(run: &Run) -> (State, String) {
 }
 
 #[test]
-fn a_failure_undoes_what_was_done_the_last_change_first() {
+fn a_failure_undoes_completed_stages_in_reverse_order() {
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "dial.verify");
     assert!(run.calls.iter().all(|call| call.stage != "announce"), "not before the dial is verified");
@@ -72,11 +71,11 @@ fn a_failure_undoes_what_was_done_the_last_change_first() {
 }
 
 #[test]
-fn what_was_never_done_is_not_undone() {
+fn stages_that_never_ran_are_not_undone() {
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "queue");
     perform(&mut run, "queue", Fate::Refused(Retry::Never));
-    // A call that is under way ends first.
+    // A call in flight ends first.
     assert_eq!(run.calls.iter().map(|call| call.stage.as_str()).collect::<Vec<_>>(), ["warm"]);
     perform(&mut run, "warm", Fate::Honest);
     assert_eq!(run.calls.iter().map(|call| call.stage.as_str()).collect::<Vec<_>>(), ["freeze.rollback"]);
@@ -140,7 +139,7 @@ stages:
     assert_eq!(over(&run).0, State::Failed);
 }
 
-/// Nobody can write behind a fence: to send clients back would not help them.
+/// A fenced database accepts no writes, so sending clients back would not help them.
 #[test]
 fn nothing_is_undone_behind_a_fence_of_any_database() {
     let flow = r#"
@@ -166,8 +165,8 @@ stages:
 }
 
 #[test]
-fn what_is_under_finally_runs_however_it_went() {
-    // All is well: nobody is paged.
+fn finally_stages_run_whatever_the_outcome() {
+    // Success: nobody is paged.
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "tidy");
     let of = whole(&run);
@@ -184,7 +183,7 @@ fn what_is_under_finally_runs_however_it_went() {
     say(&mut run, of, Word::Cancel);
     until(&mut run, "tidy");
     assert!(run.world.order.iter().all(|stage| !stage.ends_with(".rollback")), "{:?}", run.world.order);
-    // What fails here is an exception, and stops nothing.
+    // A failure here is recorded as an exception, and stops nothing.
     perform(&mut run, "tidy", Fate::Refused(Retry::Never));
     assert_eq!(over(&run).0, State::Cancelled);
 }
@@ -220,7 +219,7 @@ stages:
     assert_eq!(run.world.order, ["there"]);
 }
 
-/// What each call comes to. Answers get lost on the way there and on the way back.
+/// The outcome of each call. Both requests and answers get lost.
 fn fate(call: &Call) -> Fate {
     match (call.stage.as_str(), call.act, call.attempt) {
         ("queue" | "dial.rollback", Act::Apply, 1) => Fate::DoneUnknown,

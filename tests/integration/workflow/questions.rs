@@ -1,5 +1,5 @@
-//! An execution that waits for an operator keeps watching the state that it waits for: it ends by itself,
-//! gives way to another one, or asks again, and changes nothing meanwhile.
+//! An execution that waits for an operator keeps watching the relevant state: it ends automatically, yields to another
+//! execution, or asks again, and changes nothing meanwhile.
 
 use std::time::Duration;
 
@@ -122,7 +122,7 @@ stages:
 }
 
 #[test]
-fn whatever_waits_for_a_person_ends_with_the_outage_that_began_it() {
+fn a_waiting_execution_ends_with_the_outage_that_started_it() {
     for (waits, mut run) in each_wait() {
         let id = view(&run).id;
         let lost = sight(&run, Health::NoQuorum, [NodeRole::Standby, NodeRole::Silent]);
@@ -152,7 +152,7 @@ fn whatever_waits_for_a_person_ends_with_the_outage_that_began_it() {
 }
 
 #[test]
-fn each_that_waits_ends_with_the_outage() {
+fn every_kind_of_wait_ends_with_the_outage() {
     let mut run = asking();
     run.start(&plan(APART), flip(1)).unwrap();
     settle(&mut run);
@@ -191,7 +191,7 @@ fn killed_at_any_point_it_still_ends_with_its_reason() {
 }
 
 #[test]
-fn what_was_changed_keeps_it_open_until_that_is_undone() {
+fn an_execution_stays_open_until_its_changes_are_undone() {
     // The failed attempt may have fenced the old writer.
     let mut run = begun(EVENTFUL);
     perform(&mut run, "prescale", Fate::Honest);
@@ -226,7 +226,7 @@ fn what_was_changed_keeps_it_open_until_that_is_undone() {
 }
 
 #[test]
-fn traffic_that_was_moved_counts_until_somebody_else_dials() {
+fn moved_traffic_keeps_an_execution_open_until_somebody_else_dials() {
     let text = "\
 version: 1
 name: traffic
@@ -252,14 +252,14 @@ stages:
 }
 
 #[test]
-fn a_persons_question_ends_when_the_old_writer_answers() {
+fn the_question_of_a_manual_run_ends_when_the_old_writer_answers() {
     let mut run = Run::new(5);
     run.start(&plan(RIVAL), Cause::Person(by("drill"))).unwrap();
     settle(&mut run);
     let before = sight(&run, Health::Healthy, AS_BEFORE);
     run.sleep(SECOND);
     perform(&mut run, "promote", Fate::Asks);
-    // The old writer answered all the time, so that its silence cannot be the reason for the question.
+    // The old writer has answered all along, so a missing response cannot be the reason for the question.
     run.sleep(60 * SECOND);
     look(&mut run, &before);
     assert_eq!(run.engine.len(), 1);
@@ -282,7 +282,7 @@ fn a_persons_question_ends_when_the_old_writer_answers() {
 }
 
 #[test]
-fn what_a_person_has_left_gives_way_to_a_later_outage() {
+fn an_abandoned_manual_run_yields_to_a_later_outage() {
     let left = |started_after: bool| {
         let mut run = Run::new(5);
         let lost = sight(&run, Health::NoQuorum, [NodeRole::Standby, NodeRole::Silent]);
@@ -303,12 +303,12 @@ fn what_a_person_has_left_gives_way_to_a_later_outage() {
     let mut run = left(false);
     ended(&run, "it gives way to `eventful`: region-b is no_quorum since");
     run.start(&plan(EVENTFUL), flip(1)).unwrap();
-    // An operator who started the workflow during this outage is working on it: it does not give way.
+    // An operator who started the workflow during this outage is working on it: the execution does not yield.
     assert_eq!(left(true).engine.len(), 1);
 }
 
 #[test]
-fn a_lost_region_whose_old_writer_answers_is_asked_about_no_more() {
+fn no_approval_is_needed_once_the_old_writer_of_a_lost_region_answers() {
     let mut run = asking();
     run.sleep(SECOND);
     let mut back = sight(&run, Health::Unreachable, AS_BEFORE);
@@ -324,7 +324,7 @@ fn a_lost_region_whose_old_writer_answers_is_asked_about_no_more() {
     look(&mut run, &back);
     let call = run.calls.iter().find(|call| call.stage == "promote").expect("it is tried anew");
     assert!(!call.approved, "nobody has approved anything");
-    // A declined promotion is not tried again by itself.
+    // A declined promotion is not retried automatically.
     let mut run = asking();
     let of_promote = of(&run, "promote");
     say(&mut run, of_promote, Word::Decline);
@@ -336,7 +336,7 @@ fn a_lost_region_whose_old_writer_answers_is_asked_about_no_more() {
 }
 
 #[test]
-fn the_only_writer_is_not_fenced_before_another_is_made() {
+fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     let mut run = asking();
     run.sleep(3600 * SECOND);
     settle(&mut run);
@@ -382,7 +382,7 @@ fn the_only_writer_is_not_fenced_before_another_is_made() {
 }
 
 #[test]
-fn nothing_is_concluded_from_what_is_not_seen() {
+fn missing_observations_end_no_execution() {
     for (waits, mut run) in each_wait() {
         run.sleep(3600 * SECOND);
         look(&mut run, &Seen::default());

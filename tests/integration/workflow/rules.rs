@@ -13,7 +13,7 @@ use crate::workflow::world::{AFTER, Fate};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Stores and advances until nothing more happens by itself.
+/// Stores and advances until nothing more happens without outside input.
 pub fn settle(run: &mut Run) {
     for _ in 0..50 {
         run.advance();
@@ -73,7 +73,7 @@ pub fn refused(run: &mut Run, of: Subject, word: Word) -> String {
 }
 
 #[test]
-fn stages_without_needs_run_beside_each_other() {
+fn stages_without_needs_run_in_parallel() {
     let run = begun(EVENTFUL);
     assert_eq!(stages(&run), ["prescale", "demote", "promote"]);
     assert!(run.calls.iter().all(|call| call.attempt == 1 && !call.approved));
@@ -84,7 +84,7 @@ fn stages_without_needs_run_beside_each_other() {
 }
 
 #[test]
-fn a_flip_is_run_for_once_also_after_a_restart_and_long_after() {
+fn a_flip_starts_one_execution_even_after_a_restart_or_much_later() {
     let mut run = Run::new(5);
     let plan = plan(EVENTFUL);
     run.start(&plan, flip(4)).unwrap();
@@ -100,7 +100,7 @@ fn a_flip_is_run_for_once_also_after_a_restart_and_long_after() {
     run.calm();
     run.crash(0, |_| Fate::Honest);
     assert!(matches!(run.start(&plan, flip(4)), Err(Refusal::AlreadyRan { generation: 4, .. })));
-    // The journal keeps nothing of it but the mark that the workflow ran for this flip.
+    // The journal keeps only the mark that the workflow ran for this flip.
     let marks = run.journal.marks();
     let mut engine = Engine::restore(9, marks, [], run.now.mono).unwrap();
     let again = engine.start(plan.clone(), flip(4), &Gate::Open, &mut run.rng);
@@ -124,7 +124,7 @@ fn one_execution_at_a_time_for_each_workflow_and_each_cluster() {
 }
 
 #[test]
-fn what_cannot_be_stored_is_forgotten_and_may_be_asked_again() {
+fn a_request_that_cannot_be_stored_is_dropped_and_may_be_repeated() {
     let mut run = Run::new(5);
     let plan = plan(EVENTFUL);
     let receipt = run.start(&plan, flip(1)).unwrap();
@@ -133,7 +133,7 @@ fn what_cannot_be_stored_is_forgotten_and_may_be_asked_again() {
     assert_eq!(run.engine.store_failed("no space left", run.now.mono, &mut run.rng), [receipt]);
     let refusal = run.start(&plan, flip(1)).unwrap_err();
     assert_eq!(refusal, Refusal::Closed("the store fails: no space left".into()));
-    // The engine retries the store by itself, at growing intervals.
+    // The engine retries the store automatically, at growing intervals.
     let wake = run.engine.wake().unwrap();
     assert_eq!(wake.since(run.now.mono), Duration::from_millis(100));
     run.advance();
@@ -169,7 +169,7 @@ fn an_outcome_that_cannot_be_stored_is_not_lost() {
 }
 
 #[test]
-fn behind_a_closed_gate_nothing_new_begins_and_no_time_passes() {
+fn a_closed_gate_starts_no_stage_and_suspends_timeouts() {
     let mut run = begun(EVENTFUL);
     run.gate = automation_off();
     settle(&mut run);
@@ -192,7 +192,7 @@ fn behind_a_closed_gate_nothing_new_begins_and_no_time_passes() {
 }
 
 #[test]
-fn an_execution_whose_time_is_up_waits_for_an_operator() {
+fn an_execution_that_times_out_waits_for_an_operator() {
     let text = r#"
 version: 1
 name: slow
@@ -219,7 +219,7 @@ stages:
 }
 
 #[test]
-fn pause_lets_end_what_is_under_way_and_begins_nothing() {
+fn pause_lets_running_calls_finish_and_starts_no_new_ones() {
     let mut run = begun(EVENTFUL);
     let of = whole(&run);
     say(&mut run, of.clone(), Word::Pause);
@@ -232,7 +232,7 @@ fn pause_lets_end_what_is_under_way_and_begins_nothing() {
 }
 
 #[test]
-fn cancel_waits_until_nothing_is_under_way_and_nothing_unknown() {
+fn cancel_waits_for_running_calls_and_unknown_outcomes() {
     let mut run = begun(EVENTFUL);
     let of = whole(&run);
     say(&mut run, of.clone(), Word::Cancel);
@@ -251,7 +251,7 @@ fn cancel_waits_until_nothing_is_under_way_and_nothing_unknown() {
 }
 
 #[test]
-fn an_intent_that_was_never_handed_out_does_not_hold_up_a_cancel() {
+fn an_intent_without_a_call_does_not_delay_a_cancel() {
     let mut run = Run::new(5);
     run.start(&plan(APART), flip(1)).unwrap();
     run.advance();
@@ -268,7 +268,7 @@ fn an_intent_that_was_never_handed_out_does_not_hold_up_a_cancel() {
 }
 
 #[test]
-fn a_failed_stage_holds_aborts_or_is_passed_over() {
+fn on_failure_pauses_aborts_or_continues() {
     // on_failure: pause
     let mut run = begun(EVENTFUL);
     perform(&mut run, "promote", Fate::Refused(Retry::Never));
@@ -312,7 +312,7 @@ fn a_failed_stage_holds_aborts_or_is_passed_over() {
 }
 
 #[test]
-fn a_stage_whose_time_is_up_is_given_up_between_two_attempts() {
+fn a_stage_that_times_out_is_given_up_between_two_attempts() {
     let text = r#"
 version: 1
 name: short
@@ -358,7 +358,7 @@ fn an_approval_is_for_the_stage_that_asked() {
     assert_eq!(state(&run, "promote"), "asking");
     assert_eq!(view(&run).why.as_deref(), Some("stage `promote` is asking: may I?"));
     assert_eq!(view(&run).decisions[0].choices, [Word::Approve, Word::Decline, Word::Skip, Word::Cancel]);
-    // Other stages go on meanwhile; those that need this one do not.
+    // Other stages continue meanwhile, except those that need this stage.
     perform(&mut run, "prescale", Fate::Honest);
     assert_eq!(stages(&run), ["demote"]);
     let asking = of(&run, "promote");
@@ -379,7 +379,7 @@ fn an_approval_is_for_the_stage_that_asked() {
 }
 
 #[test]
-fn an_unknown_outcome_is_looked_after_then_asked_about() {
+fn an_unknown_outcome_is_inspected_before_an_operator_is_asked() {
     let mut run = begun(EVENTFUL);
     perform(&mut run, "promote", Fate::DoneUnknown);
     assert_eq!(state(&run, "promote"), "looking");
@@ -403,7 +403,7 @@ fn an_unknown_outcome_is_looked_after_then_asked_about() {
     assert!(!run.engine.owes("region-b"));
     say(&mut run, looking, Word::Applied);
     assert_eq!(state(&run, "promote"), "vouched");
-    // Nothing shows that the old writer was fenced, so its demotion is still owed.
+    // Nothing shows that the old writer was fenced, so its demotion remains an obligation.
     assert!(run.engine.owes("region-b"));
     let owed = run.calls.iter().find(|call| call.stage.starts_with("promote/owed-")).unwrap();
     let Op::Database(fence) = &owed.op else { panic!() };
@@ -411,7 +411,7 @@ fn an_unknown_outcome_is_looked_after_then_asked_about() {
 }
 
 #[test]
-fn what_nobody_can_look_at_is_asked_about_at_once() {
+fn an_unknown_outcome_that_cannot_be_inspected_goes_to_an_operator_at_once() {
     let mut run = begun(EVENTFUL);
     perform(&mut run, "promote", Fate::Honest);
     perform(&mut run, "flush", Fate::IdleUnknown);
@@ -422,7 +422,7 @@ fn what_nobody_can_look_at_is_asked_about_at_once() {
 }
 
 #[test]
-fn a_target_that_someone_else_owns_stops_everything() {
+fn a_stale_fencing_token_pauses_the_execution() {
     let mut run = begun(EVENTFUL);
     perform(&mut run, "promote", Fate::Stale);
     assert_eq!((state(&run, "promote").as_str(), view(&run).state), ("fenced", State::Paused));
@@ -433,7 +433,7 @@ fn a_target_that_someone_else_owns_stops_everything() {
 }
 
 #[test]
-fn an_agent_that_never_answers_is_given_up_and_heard_if_it_answers_late() {
+fn an_unresponsive_agent_is_given_up_but_its_late_answer_counts() {
     let mut run = begun(EVENTFUL);
     let at = run.calls.iter().position(|call| call.stage == "promote").unwrap();
     let call = run.calls.remove(at);
@@ -460,7 +460,7 @@ fn an_agent_that_never_answers_is_given_up_and_heard_if_it_answers_late() {
 }
 
 #[test]
-fn what_a_late_answer_left_is_owed_although_the_stage_is_settled() {
+fn a_late_answer_adds_its_obligation_although_the_stage_is_settled() {
     let mut run = begun(EVENTFUL);
     let at = run.calls.iter().position(|call| call.stage == "promote").unwrap();
     let call = run.calls.remove(at);
@@ -481,7 +481,7 @@ fn what_a_late_answer_left_is_owed_although_the_stage_is_settled() {
 }
 
 #[test]
-fn a_demotion_that_reaches_nobody_is_deferred_after_ten_seconds() {
+fn a_demotion_of_an_unreachable_target_is_deferred_after_ten_seconds() {
     let mut run = begun(EVENTFUL);
     let began = run.now.mono;
     while state(&run, "demote") != "deferred" {
@@ -509,7 +509,7 @@ fn a_demotion_that_reaches_nobody_is_deferred_after_ten_seconds() {
 }
 
 #[test]
-fn an_obligation_is_tried_until_it_is_paid_and_keeps_its_region_out() {
+fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
     let mut run = Run::new(5);
     let back = plan_to(EVENTFUL, "region-b");
     let forth = plan(EVENTFUL);
@@ -558,7 +558,7 @@ fn an_obligation_is_tried_until_it_is_paid_and_keeps_its_region_out() {
     assert!(longest <= 60 * SECOND, "{longest:?}");
     let owed = run.engine.obligations(run.now).next().unwrap();
     assert_eq!((owed.attempts, owed.why.as_str()), (tries, "connection refused"));
-    // What a restart reads back does not grow with the number of attempts.
+    // The number of records that a restart replays does not grow with the number of attempts.
     let open = run.journal.replay().iter().filter(|replayed| replayed.open).count();
     assert_eq!(open, 1);
     assert!(run.journal.replay().len() <= 8, "{}", run.journal.replay().len());
@@ -594,7 +594,7 @@ fn an_operator_may_write_an_obligation_off() {
 }
 
 #[test]
-fn words_that_do_not_fit_are_refused_with_what_would() {
+fn an_invalid_decision_is_refused_with_the_valid_ones() {
     let mut run = begun(EVENTFUL);
     let id = view(&run).id;
     let unknown = Subject::Execution(pointsman_workflow::ExecutionId("eventful-7-xxxx".into()));
@@ -620,7 +620,7 @@ fn words_that_do_not_fit_are_refused_with_what_would() {
 }
 
 #[test]
-fn executions_are_found_by_what_people_type() {
+fn executions_are_found_by_short_references() {
     let mut run = begun(EVENTFUL);
     let id = view(&run).id;
     for name in ["eventful", "eventful-0", id.0.as_str()] {
@@ -632,7 +632,7 @@ fn executions_are_found_by_what_people_type() {
 }
 
 #[test]
-fn a_journal_that_cannot_be_is_refused_with_its_index() {
+fn an_inconsistent_journal_is_refused_with_its_index() {
     let mut run = begun(APART);
     run.calm();
     let replay = |skip: usize| -> Vec<_> {

@@ -161,7 +161,7 @@ impl Run {
         Some(first)
     }
 
-    /// The batch becomes durable, and the engine is told.
+    /// The batch becomes durable, and the engine is notified.
     pub fn stored(&mut self) {
         let Some(first) = self.commit() else { return };
         self.acknowledge(first);
@@ -242,7 +242,7 @@ impl Run {
         self.now = self.now.after(span);
     }
 
-    /// Aborts agents whose time is over. The target has changed by then or never will; the answer may still
+    /// Aborts agents that have timed out. The target has changed by then or never will; the answer may still
     /// arrive late.
     pub fn break_off(&mut self) {
         let over = |call: &Call| self.until[&call.token.index] <= self.now.mono;
@@ -286,7 +286,7 @@ impl Run {
             .unwrap_or_else(|| panic!("{of} waits, and nothing helpful can be said: {decision:?}"))
     }
 
-    /// From now on all calls work and the operator answers rightly: every execution must end.
+    /// From now on all calls work and the operator answers correctly: every execution must end.
     pub fn calm(&mut self) {
         self.gate = Gate::Open;
         self.look(Seen::default());

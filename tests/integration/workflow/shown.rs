@@ -43,7 +43,7 @@ const FENCED_AND_STOPPED: &str = "the link broke. Applications are without a wri
      from here; to give the old writer back instead, on region-b: ALTER ROLE \"app\" LOGIN; ALTER ROLE \"odd \"\"one\" LOGIN";
 
 #[test]
-fn a_fence_that_stands_is_told_whatever_later_attempts_say() {
+fn an_active_fence_is_reported_whatever_later_attempts_return() {
     let mut run = begun(RIVAL);
     assert_eq!(view(&run).headline, "The writer of `petstore` was not moved");
     tell(&mut run, "promote", no(FENCED_AND_STOPPED, Retry::Backoff));
@@ -116,7 +116,7 @@ fn a_fence_that_stands_is_told_whatever_later_attempts_say() {
 }
 
 #[test]
-fn without_a_database_it_is_told_who_gets_the_traffic() {
+fn without_a_database_the_headline_says_which_region_gets_the_traffic() {
     let text = "\
 version: 1
 name: traffic
@@ -159,7 +159,7 @@ fn at(run: &Run) -> String {
 }
 
 #[test]
-fn a_word_needs_no_stage_where_one_can_be_meant() {
+fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
     let mut run = begun(EVENTFUL);
     let all = whole(&run);
     assert!(refused(&mut run, all.clone(), Word::Approve).contains("waits for an operator's decision"));
