@@ -252,10 +252,10 @@ fn serve(kind: &str) {
         wait();
         let counts = server.stop();
         let odd = counts.iter().filter(|(counter, count)| {
-            *count > 0 && !["udp", "noerror", "dynamic"].contains(&counter.word())
+            *count > 0 && !["udp", "noerror", "dynamic"].contains(&counter.as_str())
         });
         for (counter, count) in odd {
-            eprintln!("{count} {}", counter.word());
+            eprintln!("{count} {}", counter.as_str());
         }
         return;
     }

@@ -54,7 +54,7 @@ async fn serve(
     log: Format,
 ) -> Done {
     let missing = |why: String| Exit::Missing(why);
-    read_secret_now(&token).map_err(|failure| missing(failure.words))?;
+    read_secret_now(&token).map_err(|failure| missing(failure.description))?;
     if files.is_none() && !listen.ip().is_loopback() {
         return Err(Exit::No(format!(
             "{listen} is reachable from other machines, and anyone who intercepts the token can run programs here: add `--certificate` and `--key`"

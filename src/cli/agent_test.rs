@@ -101,7 +101,7 @@ impl Tested {
         let done = self.ask("once", 8, Act::Observe).await;
         let begun = self.ask_as(slow, "killed", 6, Act::Observe).await;
         let one_of = |what, outcome: Outcome, words: &[&str]| {
-            let holds = words.contains(&outcome.words().0);
+            let holds = words.contains(&outcome.kind_and_text().0);
             (what, outcome, holds)
         };
         Ok([
@@ -149,19 +149,23 @@ async fn test(
     let both = tokio::join!(tested.ask("twice", 5, Act::Apply), tested.ask("twice", 5, Act::Apply));
 
     let results = [
-        ("refuses a wrong token", &refused, refused.words().1.contains(" answers 40")),
-        ("performs a call", &first, first.words().0 == "applied"),
+        ("refuses a wrong token", &refused, refused.kind_and_text().1.contains(" answers 40")),
+        ("performs a call", &first, first.kind_and_text().0 == "applied"),
         ("answers a repeated call as the first one", &repeated, repeated == first),
-        ("refuses a call that is older than the last one", &older, older.words().0 == "stale"),
+        ("refuses a call that is older than the last one", &older, older.kind_and_text().0 == "stale"),
         ("does not repeat the operation for a later attempt", &newer, newer == first),
-        ("knows afterwards that it was done", &observed, observed.words().0 == "applied"),
-        ("knows that a call never came", &never_came, never_came.words().0 == "not_applied"),
+        ("knows afterwards that it was done", &observed, observed.kind_and_text().0 == "applied"),
+        ("knows that a call never came", &never_came, never_came.kind_and_text().0 == "not_applied"),
         (
             "refuses that call if it comes after all",
             &late,
-            ["stale", "not_applied"].contains(&late.words().0),
+            ["stale", "not_applied"].contains(&late.kind_and_text().0),
         ),
-        ("answers two equal calls at once alike", &both.1, both.0 == both.1 && both.0.words().0 == "applied"),
+        (
+            "answers two equal calls at once alike",
+            &both.1,
+            both.0 == both.1 && both.0.kind_and_text().0 == "applied",
+        ),
     ];
     let mut results: Vec<Checked> =
         results.map(|(what, outcome, holds)| (what, outcome.clone(), holds)).into();
@@ -171,7 +175,7 @@ async fn test(
     let tried: Tried = results
         .into_iter()
         .map(|(what, outcome, holds)| {
-            let (word, words) = outcome.words();
+            let (word, words) = outcome.kind_and_text();
             (what, if holds { Ok(()) } else { Err(format!("it answers `{word}`, {words}")) })
         })
         .collect();

@@ -83,7 +83,7 @@ fn read_secrets(config: &Config) -> Done {
         .secrets
         .iter()
         .filter_map(|place| read_secret_now(place).err())
-        .map(|failure| format!("{}\n", failure.words))
+        .map(|failure| format!("{}\n", failure.description))
         .collect();
     match places.len() {
         0 => Ok(()),
@@ -100,7 +100,7 @@ fn resolve_aliases(setup: &Setup) -> Result<Vec<Lookup>, Exit> {
     runtime.block_on(control::resolve(setup.alias_targets(), &setup.config, &mut lookups));
     lookups.sort_by(|one, other| one.target.cmp(&other.target));
     let without = lookups.iter().filter_map(|lookup| {
-        let target = setup.config.target_words(&lookup.target);
+        let target = setup.config.describe_target(&lookup.target);
         Some(format!("{target}: {}\n", lookup.trouble()?))
     });
     let without: Vec<String> = without.collect();
@@ -150,7 +150,7 @@ fn report(
         (Some(lookups), _) => {
             for lookup in lookups {
                 let addresses: Vec<_> = lookup.addresses().map(ToString::to_string).collect();
-                let target = config.target_words(&lookup.target);
+                let target = config.describe_target(&lookup.target);
                 out.push_str(&format!("alias target {target}: {}\n", listed(&addresses)));
             }
         }

@@ -54,7 +54,7 @@ fn rows(facts: &Facts) -> Vec<(&'static str, String)> {
 }
 
 fn text(address: IpAddr, world: &World) -> String {
-    let Known { facts, network, embedded } = world.know(address);
+    let Known { facts, network, embedded } = world.lookup(address);
     let mut out = format!("{address}\n");
     let mut row = |what: &str, value: &str| out.push_str(&format!("  {what:<12} {value}\n"));
     if let Some(embedded) = embedded {
@@ -78,7 +78,7 @@ fn databases(world: &World) -> String {
 }
 
 fn object(address: IpAddr, world: &World) -> Value {
-    let Known { facts, network, embedded } = world.know(address);
+    let Known { facts, network, embedded } = world.lookup(address);
     let mut object = json!({"address": address, "network": network});
     if let Some(embedded) = embedded {
         object["stands_for"] = json!(embedded);

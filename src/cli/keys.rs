@@ -4,7 +4,7 @@
 use pointsman_base::Timestamp;
 use pointsman_config::{Config, Dnssec, ZoneFile};
 use pointsman_io::Clock;
-use pointsman_sign::{KeyRing, KeyState, KeyView, ParentView, Role, Turn, WaitFor, ZoneView};
+use pointsman_sign::{KeyRing, KeyState, KeyTransition, KeyView, ParentView, Role, WaitFor, ZoneView};
 use pointsman_sys::{self as sys, KeyDirectory};
 use pointsman_wire::{Name, RecordType, ShowRdata};
 
@@ -263,9 +263,9 @@ pub(super) fn show_zones(zones: &[ZoneView], now: Timestamp, with_parent: bool) 
         vec![
             zone.zone.to_string().into(),
             key.record.tag.to_string().into(),
-            key.record.role.word().into(),
-            key.record.algorithm.word().into(),
-            painted(key.state.word(), paint),
+            key.record.role.as_str().into(),
+            key.record.algorithm.as_str().into(),
+            painted(key.state.as_str(), paint),
             ago(key.since, now).into(),
             waits(zone, key, now).into(),
         ]
@@ -327,9 +327,9 @@ fn waits(zone: &ZoneView, key: &KeyView, now: Timestamp) -> String {
     }
 }
 
-fn describe_turns(turns: &[Turn]) -> String {
+fn describe_turns(turns: &[KeyTransition]) -> String {
     let words = turns.iter().map(|turn| match turn.to {
-        Some(state) => format!("{} {} is {} now", turn.role, turn.tag, state.word()),
+        Some(state) => format!("{} {} is {} now", turn.role, turn.tag, state.as_str()),
         None => format!("{} {} is forgotten", turn.role, turn.tag),
     });
     words.collect::<Vec<_>>().join(", ")

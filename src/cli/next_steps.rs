@@ -3,7 +3,7 @@
 //! The texts go to standard error, because scripts read the daemon's reply from standard output. They do not depend on
 //! the state of the execution: a site that is not the leader may not have seen the order's effect yet.
 
-use pointsman_workflow::{ExecutionView, Subject, Word};
+use pointsman_workflow::{ExecutionView, OrderVerb, Subject};
 
 use super::args::{Common, Output};
 use super::client;
@@ -36,22 +36,28 @@ pub(super) fn after_drill(common: &Common, reply: &str, percent: Option<u32>, la
 }
 
 /// After a decision on an execution, a stage or an obligation.
-pub(super) fn after_decision(common: &Common, subject: &Subject, decision: Word) {
+pub(super) fn after_decision(common: &Common, subject: &Subject, decision: OrderVerb) {
     let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = subject else {
         return print(common, "A region stays quarantined while it has an open obligation.", "list");
     };
     let next = match decision {
-        Word::Approve => "The stage continues, and asks again if it finds a risk that you have not approved.",
-        Word::Decline => {
+        OrderVerb::Approve => {
+            "The stage continues, and asks again if it finds a risk that you have not approved."
+        }
+        OrderVerb::Decline => {
             "The stage does not run, and the execution stays paused until you decide how to continue."
         }
-        Word::Pause => "Running stages finish, and no other stage starts until you resume the execution.",
-        Word::Resume => "The execution continues with its remaining stages.",
-        Word::Cancel => "The execution ends at the next safe point.",
-        Word::Retry => "The stage is tried again. If it succeeds, the execution continues.",
-        Word::Skip => "The execution continues without this stage.",
-        Word::Applied => "The stage counts as applied, and the stages that need it can start.",
-        Word::NotApplied => "The stage counts as not applied, and runs again unless the execution is ending.",
+        OrderVerb::Pause => {
+            "Running stages finish, and no other stage starts until you resume the execution."
+        }
+        OrderVerb::Resume => "The execution continues with its remaining stages.",
+        OrderVerb::Cancel => "The execution ends at the next safe point.",
+        OrderVerb::Retry => "The stage is tried again. If it succeeds, the execution continues.",
+        OrderVerb::Skip => "The execution continues without this stage.",
+        OrderVerb::Applied => "The stage counts as applied, and the stages that need it can start.",
+        OrderVerb::NotApplied => {
+            "The stage counts as not applied, and runs again unless the execution is ending."
+        }
     };
     print(common, next, &format!("show {id}"));
 }

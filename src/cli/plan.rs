@@ -89,7 +89,7 @@ fn as_json(stage: &PlannedStage, stages: &[PlannedStage], earlier: Option<&Earli
     json!({
         "name": stage.name,
         "agent": stage.op.agent(),
-        "does": stage.op.does(),
+        "does": stage.op.describe(),
         "needs": stage.needs.iter().map(|need| &stages[*need].name).collect::<Vec<_>>(),
         "left_out": stage.left_out,
         "timeout_seconds": stage.policy.timeout.as_secs_f64(),
@@ -214,10 +214,10 @@ fn rows(stages: &[PlannedStage], earlier: &[Option<Earlier>], plan: &Plan) -> St
         };
         let does = match &stage.left_out {
             Some(why) => format!("is skipped: {why}"),
-            None if stage.only.is_empty() => stage.op.does(),
+            None if stage.only.is_empty() => stage.op.describe(),
             None => {
-                let only = stage.only.words(|at| plan.stages[at].name.clone());
-                format!("{} ({only})", stage.op.does())
+                let only = stage.only.describe(|at| plan.stages[at].name.clone());
+                format!("{} ({only})", stage.op.describe())
             }
         };
         vec![stage.name.as_str().into(), needs.join(", ").into(), took.into(), does.into()]

@@ -56,7 +56,7 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
     let (net, config) = (Net::new(), Arc::new(config));
     for (n, one) in wanted.into_iter().enumerate() {
         let (end, text, object) = match one {
-            Wanted::Check(id) if config.checks[id].kind.is_told() => reported_verdict(common, &config, id),
+            Wanted::Check(id) if config.checks[id].kind.is_passive() => reported_verdict(common, &config, id),
             Wanted::Check(id) => runtime.block_on(check(&net, &config, id)),
             Wanted::Group(id) => runtime.block_on(group(&net, &config, id)),
         };
@@ -70,7 +70,7 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
     if common.output == Output::Json {
         print_json(&objects);
     }
-    runtime.block_on(net.cleanups().say(Clock.deadline(CLEANUP_MAX)));
+    runtime.block_on(net.cleanups().run_all(Clock.deadline(CLEANUP_MAX)));
     // The findings are already on standard output.
     match worst {
         End::Passed => Ok(()),
@@ -121,7 +121,7 @@ fn find(config: &Config, name: &str) -> Result<Vec<Wanted>, Exit> {
 async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) {
     let (name, spec) = (config.checks.name(id), &config.checks[id]);
     let net = net.from(spec.schedule.source);
-    let probed = probe::look(&net, id, &spec.kind, spec.schedule.timeout).await;
+    let probed = probe::check_with_notes(&net, id, &spec.kind, spec.schedule.timeout).await;
     let (Sample { finding, took, .. }, notes) = probed.unwrap_or_else(|| {
         let finding = Finding::Unknown("this kind of check cannot be run on its own".to_owned());
         (Sample { check: id, finding, heard: false, dated: false, took: Duration::ZERO }, Vec::new())
@@ -132,22 +132,22 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
         Finding::Unknown(_) | Finding::Hold(_) => (End::Unmeasured, Paint::Warn),
     };
     let mut text = format!("{name}\n");
-    for Note { at, phase, words } in &notes {
+    for Note { at, phase, description: words } in &notes {
         // Further lines of a note are indented below its first one.
         let words = words.replace('\n', &format!("\n{:24}", ""));
         text.push_str(&format!("  {:>9}  {phase:<10} {words}\n", show(*at)));
     }
-    let word = paint(finding.word(), colours, colour(false));
-    text.push_str(&format!("  {word}: {}\n", finding.words()));
+    let word = paint(finding.as_str(), colours, colour(false));
+    text.push_str(&format!("  {word}: {}\n", finding.describe()));
     let phases: Vec<Value> = notes
         .iter()
-        .map(|note| json!({"at_ms": millis(note.at), "phase": note.phase, "words": note.words}))
+        .map(|note| json!({"at_ms": millis(note.at), "phase": note.phase, "words": note.description}))
         .collect();
     let object = json!({
         "check": name,
-        "kind": spec.kind.word(),
-        "finding": finding.word(),
-        "words": finding.words(),
+        "kind": spec.kind.as_str(),
+        "finding": finding.as_str(),
+        "words": finding.describe(),
         "took_ms": millis(took),
         "phases": phases,
     });
@@ -183,12 +183,12 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
         }
         _ => "others report on it".to_owned(),
     };
-    let word = paint(verdict.word(), colours, colour(false));
+    let word = paint(verdict.as_str(), colours, colour(false));
     let text = format!("{name}\n  not probed: {how}; the running daemon's verdict is\n  {word}: {words}\n");
     let object = json!({
         "check": name,
-        "kind": kind.word(),
-        "finding": verdict.word(),
+        "kind": kind.as_str(),
+        "finding": verdict.as_str(),
         "words": words,
         "told": how,
     });
@@ -213,7 +213,7 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
     // A single round: there are no earlier rounds that could soften its result.
     let (mut memory, now) = (Memory::default(), Clock.mono());
     let mut judgement = judge(cluster, of, &round, &mut memory, now);
-    judgement.evidence.told = memory.told(cluster, of, &round, now);
+    judgement.evidence.told = memory.member_reports(cluster, of, &round, now);
     let end = match judgement.verdict {
         Standing::Quorum | Standing::Degraded => End::Passed,
         Standing::Unknown => End::Unmeasured,
@@ -225,18 +225,18 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
             json!({
                 "voter": member.endpoint.to_string(),
                 "region": config.regions.name(member.region),
-                "says": view.word(),
-                "words": view.words(),
+                "says": view.as_str(),
+                "words": view.describe(),
             })
         })
         .collect();
     let regions = judgement.regions.iter().map(|(region, (standing, reason))| {
-        json!({"region": config.regions.name(*region), "standing": standing.word(), "reason": reason})
+        json!({"region": config.regions.name(*region), "standing": standing.as_str(), "reason": reason})
     });
     let object = json!({
         "group": name,
-        "kind": cluster.kind.word(),
-        "standing": judgement.verdict.word(),
+        "kind": cluster.kind.as_str(),
+        "standing": judgement.verdict.as_str(),
         "reason": judgement.reason,
         "took_ms": millis(round.took),
         "voters": voters,
@@ -261,7 +261,7 @@ async fn linearize(net: &Net, config: &Config, id: GroupId, views: &[NodeView]) 
 
 fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement) -> String {
     let group = &config.groups[id];
-    let kind = config.clusters[group.cluster].kind.word();
+    let kind = config.clusters[group.cluster].kind.as_str();
     let mut text = format!("{} ({kind})\n", config.groups.name(id));
     let rows: Vec<_> = (group.members.iter().zip(&round.views))
         .map(|(member, view)| {
@@ -269,8 +269,8 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
             vec![
                 format!("  {}", member.endpoint).into(),
                 config.regions.name(member.region).to_string().into(),
-                painted(view.word(), paint),
-                view.words().into(),
+                painted(view.as_str(), paint),
+                view.describe().into(),
             ]
         })
         .collect();
@@ -283,12 +283,12 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
         Standing::NoQuorum | Standing::SplitBrain | Standing::ReadOnly => Paint::Bad,
         _ => Paint::Warn,
     };
-    let standing = |standing: Standing| paint(standing.word(), colours, colour(false));
+    let standing = |standing: Standing| paint(standing.as_str(), colours, colour(false));
     text.push_str(&format!("  {}: {}\n", standing(judgement.verdict), judgement.reason));
     for (region, (of_region, reason)) in &judgement.regions {
         if *of_region != judgement.verdict {
             let region = config.regions.name(*region);
-            text.push_str(&format!("  {region} {}: {reason}\n", of_region.word()));
+            text.push_str(&format!("  {region} {}: {reason}\n", of_region.as_str()));
         }
     }
     text

@@ -122,7 +122,7 @@ fn subnet_option(subnet: &Prefix) -> (u16, Vec<u8>) {
 
 impl Answered {
     fn is_truncated(&self) -> bool {
-        self.message.flag_words().any(|word| word == "tc")
+        self.message.flag_names().any(|word| word == "tc")
     }
 
     /// The answer as JSON, with dig's names for its parts.
@@ -156,7 +156,7 @@ impl Answered {
             "id": id,
             "opcode": self.message.opcode().to_string(),
             "status": self.message.rcode().to_string(),
-            "flags": self.message.flag_words().collect::<Vec<_>>(),
+            "flags": self.message.flag_names().collect::<Vec<_>>(),
             "edns": edns,
             "question": question,
             "answer": answer,
@@ -208,7 +208,7 @@ fn resolve_aliases(setup: &Setup, name: &Name) -> Result<Vec<Lookup>, Exit> {
     runtime.block_on(control::resolve(targets, &setup.config, &mut lookups));
     for lookup in &lookups {
         if let Some(why) = lookup.trouble() {
-            let target = setup.config.target_words(&lookup.target);
+            let target = setup.config.describe_target(&lookup.target);
             complain(&format!("alias target {target}: {why}\n"));
         }
     }

@@ -95,7 +95,7 @@ pub(super) fn lines(ready: &[Readiness]) -> String {
         let name = &of.workflow;
         let words = format!(
             "{name} is not ready: {}; `pointsman workflow ready {name}` shows how to fix it",
-            of.words()
+            of.describe_obstacles()
         );
         format!("{}\n", paint(&words, Paint::Bad, colour(false)))
     });

@@ -157,7 +157,7 @@ fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit>
         sockets.add_quic(*address, passed).map_err(|why| missing(&why))?;
     }
     if let Some(files) = &config.tls {
-        sockets.show(Certificate::open(PemFiles::from(files)).map_err(|why| missing(&why))?);
+        sockets.set_certificate(Certificate::open(PemFiles::from(files)).map_err(|why| missing(&why))?);
     }
     Ok(sockets)
 }

@@ -42,7 +42,7 @@ fn regions(status: &Status) -> String {
         }
     }
     for region in status.regions.iter().filter(|region| region.duty != Duty::Active) {
-        out.push_str(&line(&format!("{} is {}", region.name, region.duty.word()), Paint::Warn));
+        out.push_str(&line(&format!("{} is {}", region.name, region.duty.as_str()), Paint::Warn));
     }
     out
 }

@@ -163,7 +163,7 @@ fn regions(status: &Status) -> String {
                 painted(health, health_paint(region.health)),
                 region.since.map_or("-".to_owned(), |since| ago(since, status.at)).into(),
                 painted(
-                    region.duty.word(),
+                    region.duty.as_str(),
                     if region.duty == Duty::Active { Paint::Plain } else { Paint::Warn },
                 ),
                 why.into(),
@@ -204,7 +204,7 @@ fn groups(status: &Status) -> String {
     let mut rows = Vec::new();
     for group in problems_first(&status.groups) {
         let standing = match group.standing {
-            Some(standing) => painted(standing.word(), standing_paint(standing)),
+            Some(standing) => painted(standing.as_str(), standing_paint(standing)),
             None => painted("-", Paint::Dim),
         };
         let (voters, margin) = match &group.evidence {
@@ -236,7 +236,7 @@ fn groups(status: &Status) -> String {
             rows.push(part_of_group("", "".into(), format!("proof: {}", proof.reason)));
         }
         rows.extend(group.regions.iter().map(|(region, standing, reason)| {
-            part_of_group(region, painted(standing.word(), standing_paint(*standing)), reason.clone())
+            part_of_group(region, painted(standing.as_str(), standing_paint(*standing)), reason.clone())
         }));
     }
     table(&["CLUSTER", "KIND", "STANDING", "VOTERS", "MARGIN", "PROOF", "PARTS LOST", "WHY"], &rows)
@@ -312,7 +312,7 @@ pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> Str
             }
             vec![
                 text::both_ways(&view.target).into(),
-                painted(view.state.word(), paint),
+                painted(view.state.as_str(), paint),
                 view.since.map_or("-".to_owned(), |since| ago(since, now)).into(),
                 if addresses.is_empty() { "-".to_owned() } else { addresses.join(" ") }.into(),
                 words.into(),

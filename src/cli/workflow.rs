@@ -9,8 +9,8 @@ use pointsman_decide::{EvenIf, OrderKind};
 use pointsman_io::Clock;
 use pointsman_sys as sys;
 use pointsman_workflow::{
-    Decision, ExecutionId, ExecutionView, Form, ObligationId, ObligationView, State, Subject, Word, Workflow,
-    parse,
+    Decision, ExecutionId, ExecutionView, Form, ObligationId, ObligationView, OrderVerb, State, Subject,
+    Workflow, parse,
 };
 
 use super::args::{Common, Guarded, Output, Resolution, Steered, Why, WorkflowCommand};
@@ -46,17 +46,17 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
             next_steps::after_drill(common, &reply, (!whole).then_some(percent), &lasts);
             Ok(())
         }
-        WorkflowCommand::Approve(guarded) => steer_guarded(common, guarded, Word::Approve),
-        WorkflowCommand::Decline(steered) => steer(common, steered, Word::Decline),
-        WorkflowCommand::Pause(steered) => steer(common, steered, Word::Pause),
-        WorkflowCommand::Resume(steered) => steer(common, steered, Word::Resume),
-        WorkflowCommand::Cancel(steered) => steer(common, steered, Word::Cancel),
-        WorkflowCommand::Retry(steered) => steer(common, steered, Word::Retry),
-        WorkflowCommand::Skip(guarded) => steer_guarded(common, guarded, Word::Skip),
+        WorkflowCommand::Approve(guarded) => steer_guarded(common, guarded, OrderVerb::Approve),
+        WorkflowCommand::Decline(steered) => steer(common, steered, OrderVerb::Decline),
+        WorkflowCommand::Pause(steered) => steer(common, steered, OrderVerb::Pause),
+        WorkflowCommand::Resume(steered) => steer(common, steered, OrderVerb::Resume),
+        WorkflowCommand::Cancel(steered) => steer(common, steered, OrderVerb::Cancel),
+        WorkflowCommand::Retry(steered) => steer(common, steered, OrderVerb::Retry),
+        WorkflowCommand::Skip(guarded) => steer_guarded(common, guarded, OrderVerb::Skip),
         WorkflowCommand::Resolve { steered, resolution } => {
             let word = match resolution {
-                Resolution::Applied => Word::Applied,
-                Resolution::NotApplied => Word::NotApplied,
+                Resolution::Applied => OrderVerb::Applied,
+                Resolution::NotApplied => OrderVerb::NotApplied,
             };
             steer(common, steered, word)
         }
@@ -255,7 +255,7 @@ fn why(view: &ExecutionView) -> Option<&str> {
 fn execution_row(view: &ExecutionView, now: Timestamp) -> Vec<super::text::Cell> {
     vec![
         view.id.to_string().into(),
-        painted(view.state.words(), state_paint(view.state)),
+        painted(view.state.describe(), state_paint(view.state)),
         format!("{} ago", ago(view.started, now)).into(),
         view.deactivate.as_str().into(),
         view.activate.as_str().into(),
@@ -300,7 +300,7 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
     out.push_str(&format!(
         "{}  {}  from {} to {}, started {} ago\n  because  {}\n",
         view.id,
-        super::text::paint(view.state.words(), state_paint(view.state), colour(false)),
+        super::text::paint(view.state.describe(), state_paint(view.state), colour(false)),
         view.deactivate,
         view.activate,
         ago(view.started, now),
@@ -355,16 +355,16 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
     out
 }
 
-fn steer_guarded(common: &Common, guarded: Guarded, word: Word) -> Done {
+fn steer_guarded(common: &Common, guarded: Guarded, word: OrderVerb) -> Done {
     let even_if = EvenIf { contradictory: guarded.even_if_contradictory, ..guarded.even_if.into() };
     steer_if(common, guarded.steered, word, even_if)
 }
 
-fn steer(common: &Common, steered: Steered, word: Word) -> Done {
+fn steer(common: &Common, steered: Steered, word: OrderVerb) -> Done {
     steer_if(common, steered, word, EvenIf::default())
 }
 
-fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> Done {
+fn steer_if(common: &Common, steered: Steered, word: OrderVerb, even_if: EvenIf) -> Done {
     let Steered { execution, stage, why } = steered;
     let of = match (execution.as_ref().map(|execution| (execution, execution.parse::<u64>())), stage) {
         (None, _) => Subject::Execution(only_candidate(common, word)?),
@@ -377,7 +377,7 @@ fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> D
     };
     order::give(common, why, OrderKind::Steer { of: of.clone(), word, even_if })?;
     next_steps::after_decision(common, &of, word);
-    if let (Subject::Execution(id), Word::Cancel) = (of, word)
+    if let (Subject::Execution(id), OrderVerb::Cancel) = (of, word)
         && let Ok(view) = client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[])
         && !view.decisions.is_empty()
     {
@@ -389,10 +389,10 @@ fn steer_if(common: &Common, steered: Steered, word: Word, even_if: EvenIf) -> D
 }
 
 /// The execution to steer if the command names none: the only one for which `word` makes sense.
-fn only_candidate(common: &Common, word: Word) -> Result<ExecutionId, Exit> {
+fn only_candidate(common: &Common, word: OrderVerb) -> Result<ExecutionId, Exit> {
     let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
     let takes = |view: &&ExecutionView| match word {
-        Word::Pause | Word::Cancel => true,
+        OrderVerb::Pause | OrderVerb::Cancel => true,
         word => view.decisions.iter().any(|decision| decision.choices.contains(&word)),
     };
     let meant: Vec<_> = executions.iter().filter(|view| !view.state.is_over()).filter(takes).collect();

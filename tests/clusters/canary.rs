@@ -712,7 +712,7 @@ async fn a_spanner_and_its_sessions() {
     }
     assert_eq!(curl(&[], "/sessions"), "1");
     // The session is deleted when the daemon stops.
-    net.cleanups().say(Clock.deadline(Duration::from_secs(2))).await;
+    net.cleanups().run_all(Clock.deadline(Duration::from_secs(2))).await;
     assert_eq!(curl(&[], "/sessions"), "0");
     // A session that was deleted on the server is replaced, once.
     tokio::time::sleep(Duration::from_secs(11)).await;
@@ -1008,7 +1008,7 @@ async fn spanner_with_a_service_account() {
     }
     // The session is deleted when the daemon stops, as far as permissions allow.
     let before = spanner.lock().unwrap().asked.len();
-    net.cleanups().say(Clock.deadline(Duration::from_secs(2))).await;
+    net.cleanups().run_all(Clock.deadline(Duration::from_secs(2))).await;
     assert_eq!(spanner.lock().unwrap().asked.len(), before, "nobody lets us in any more");
 }
 
@@ -1041,7 +1041,7 @@ async fn spanner_with_a_token_from_the_metadata_server() {
     denied(&ask().await, "Session not found");
     // The session is deleted once, however often the cleanup runs.
     for _ in 0..2 {
-        net.cleanups().say(Clock.deadline(Duration::from_secs(2))).await;
+        net.cleanups().run_all(Clock.deadline(Duration::from_secs(2))).await;
     }
     let spanner = spanner.lock().unwrap();
     let deleted: Vec<&String> = spanner.asked.iter().filter(|asked| asked.starts_with("DELETE ")).collect();

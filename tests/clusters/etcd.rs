@@ -373,10 +373,10 @@ async fn a_response_that_is_not_from_etcd_is_malformed() {
     ];
     let mut urls: Vec<String> = servers.iter().map(|server| server.url("")).collect();
     urls.push(format!("http://127.0.0.1:{}", ports::free()));
-    urls.push("http://no-such-host.invalid:2379".to_owned());
+    urls.push("http://no-such-host..invalid:2379".to_owned());
     let cluster = a_cluster(EtcdOptions { linearizable_timeout: TIMEOUT, ..EtcdOptions::default() });
     let views = cluster::views(&Net::new(), &cluster, &group(&urls), TIMEOUT).await;
-    let kinds: Vec<&str> = views.iter().map(NodeView::word).collect();
+    let kinds: Vec<&str> = views.iter().map(NodeView::as_str).collect();
     let expected = [
         "rubbish",
         "rubbish",

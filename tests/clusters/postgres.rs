@@ -309,7 +309,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
         };
         [verdict("east/replication/db"), verdict("west/quorum/db"), verdict("west/replication/db")]
     };
-    let words = |found: &[(Verdict, String); 3]| found.each_ref().map(|(verdict, _)| verdict.word());
+    let words = |found: &[(Verdict, String); 3]| found.each_ref().map(|(verdict, _)| verdict.as_str());
     assert_eq!(words(&ask().await), ["pass", "pass", "pass"]);
 
     standby.sql("SELECT pg_wal_replay_pause()");
@@ -390,7 +390,7 @@ async fn a_response_that_is_not_from_postgresql_is_malformed() {
     refused.address.port = ports::free();
     targets.push(refused);
     let views = ask(&options(None), &targets).await;
-    let kinds: Vec<&str> = views.iter().map(NodeView::word).collect();
+    let kinds: Vec<&str> = views.iter().map(NodeView::as_str).collect();
     assert_eq!(kinds, ["rubbish", "rubbish", "refused", "rubbish", "silent", "refused"], "{views:#?}");
 }
 

@@ -67,7 +67,7 @@ fn facts(view: &NodeView) -> &RaftFacts {
 /// Index of the member that calls itself the leader.
 #[track_caller]
 fn leader_of(round: &Round) -> usize {
-    let leads = |view: &NodeView| view.word() == "leads";
+    let leads = |view: &NodeView| view.as_str() == "leads";
     round.views.iter().position(leads).unwrap_or_else(|| panic!("nobody leads: {round:?}"))
 }
 
@@ -104,7 +104,7 @@ fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
     let gone = others(fleet, leader)[0];
     fleet.kill(gone);
     let (round, judgement) = watch.until(Standing::Degraded, LOST, PATIENCE);
-    assert_eq!(round.views[gone].word(), "refused", "{round:?}");
+    assert_eq!(round.views[gone].as_str(), "refused", "{round:?}");
     assert_eq!(judgement.evidence.margin, 0);
     watch.only(FINE, Duration::from_secs(3));
 
@@ -112,7 +112,7 @@ fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
     fleet.kill(leader);
     let (round, judgement) = watch.until(Standing::NoQuorum, &[Standing::SplitBrain], PATIENCE);
     eprintln!("majority killed: {} {:?}", judgement.reason, round.linearizable);
-    assert_eq!(round.views.iter().filter(|view| view.word() == "refused").count(), 2, "{round:?}");
+    assert_eq!(round.views.iter().filter(|view| view.as_str() == "refused").count(), 2, "{round:?}");
     watch.only(&[Standing::NoQuorum], Duration::from_secs(3));
     fleet.start_member(gone);
     fleet.start_member(leader);
@@ -123,7 +123,7 @@ fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
     let others = others(fleet, leader);
     fleet.part(&[leader]);
     let (round, _) = watch
-        .until_so(Standing::Degraded, LOST, PATIENCE, |round, _| round.views[leader].word() == "no leader");
+        .until_so(Standing::Degraded, LOST, PATIENCE, |round, _| round.views[leader].as_str() == "no leader");
     assert!(others.contains(&leader_of(&round)), "{round:?}");
     fleet.heal();
     watch.until(Standing::Quorum, LOST, PATIENCE);
@@ -147,7 +147,7 @@ fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     fleet.pause(leader);
     let (round, judgement) = watch.until(Standing::NoQuorum, &[Standing::SplitBrain], PATIENCE);
     eprintln!("three of five stopped: {}", judgement.reason);
-    assert_eq!(round.views.iter().filter(|view| view.word() == "silent").count(), 3, "{round:?}");
+    assert_eq!(round.views.iter().filter(|view| view.as_str() == "silent").count(), 3, "{round:?}");
     watch.only(&[Standing::NoQuorum], Duration::from_secs(2));
     for n in [rest[0], rest[1], leader] {
         fleet.resume(n);
@@ -160,7 +160,7 @@ fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     let minority = [leader, rest[0]];
     fleet.part(&minority);
     let (round, _) = watch.until_so(Standing::Degraded, LOST, PATIENCE, |round, _| {
-        minority.iter().all(|n| round.views[*n].word() == "no leader")
+        minority.iter().all(|n| round.views[*n].as_str() == "no leader")
     });
     assert!(rest[1..].contains(&leader_of(&round)), "{round:?}");
     fleet.heal();
@@ -171,7 +171,7 @@ fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     majority.extend(&rest[1..]);
     fleet.part(&majority);
     let (round, _) = watch.until(Standing::Degraded, LOST, PATIENCE);
-    assert_eq!(round.views[minority[0]].word(), "silent", "{round:?}");
+    assert_eq!(round.views[minority[0]].as_str(), "silent", "{round:?}");
     watch.only(&[Standing::Degraded, Standing::Electing], Duration::from_secs(3));
     fleet.heal();
     let (round, _) = until_all_vote(&mut watch, 5);
@@ -182,7 +182,7 @@ fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     fleet.part(&[fleet.checker(), rest[0], rest[1]]);
     let (round, judgement) = watch.until(Standing::NoQuorum, &[Standing::SplitBrain], PATIENCE);
     eprintln!("with the minority: {}", judgement.reason);
-    assert_eq!(round.views[rest[0]].word(), "no leader", "{round:?}");
+    assert_eq!(round.views[rest[0]].as_str(), "no leader", "{round:?}");
     fleet.heal();
     watch.until(Standing::Quorum, &[Standing::SplitBrain], PATIENCE);
 }
@@ -264,7 +264,7 @@ pub mod zookeeper {
         fleet.pause(1);
         let (round, _) = watch.until(Standing::NoQuorum, &[Standing::SplitBrain], PATIENCE);
         watch.only(&[Standing::NoQuorum], Duration::from_secs(5));
-        assert_eq!(round.views[2].word(), "no leader", "{round:?}");
+        assert_eq!(round.views[2].as_str(), "no leader", "{round:?}");
         let read = round.linearizable.unwrap().result;
         assert_ne!(read, LinearizableResult::Passed);
     }
@@ -279,7 +279,7 @@ pub mod zookeeper {
         while seen.1.evidence.voters != 3 {
             seen = watch.until(Standing::Quorum, LOST, PATIENCE);
         }
-        assert_eq!([3, 4].map(|n| seen.0.views[n].word()), ["learner"; 2]);
+        assert_eq!([3, 4].map(|n| seen.0.views[n].as_str()), ["learner"; 2]);
         // Two of three voters are gone: three of five servers are left, but no quorum.
         fleet.kill(0);
         watch.until(Standing::Degraded, LOST, PATIENCE);
@@ -535,7 +535,7 @@ pub mod etcd {
         });
         fleet.start_member(3);
         let (round, judgement) = watch.until(Standing::Quorum, LOST, PATIENCE);
-        assert_eq!((round.views[3].word(), judgement.evidence.voters), ("learner", 3));
+        assert_eq!((round.views[3].as_str(), judgement.evidence.voters), ("learner", 3));
         // Two of three voters are gone: with the learner half of the members are left, but no quorum.
         let leader = leader_of(&round);
         fleet.kill(leader);
@@ -880,7 +880,7 @@ mod tikv {
         // PD's leader is cut off: the others elect one, and the stores turn to it.
         fleet.part(&[leader]);
         let (round, _) = watch.until_so(Standing::Degraded, LOST, PATIENCE, |round, _| {
-            round.views[leader].word() == "no leader"
+            round.views[leader].as_str() == "no leader"
         });
         let next = leader_of(&round);
         assert_ne!(next, leader);
@@ -964,7 +964,7 @@ mod search {
         let gone = [leader, others(fleet, leader)[0]];
         gone.iter().for_each(|n| fleet.pause(*n));
         let (round, _) = watch.until(Standing::NoQuorum, &[Standing::SplitBrain], PATIENCE);
-        assert!(gone.iter().all(|n| round.views[*n].word() == "silent"), "{round:?}");
+        assert!(gone.iter().all(|n| round.views[*n].as_str() == "silent"), "{round:?}");
         // While two nodes are frozen, no request through the third may prove a quorum.
         let proven = watch.seen.iter().rev().take(3).any(|(round, _)| {
             round.linearizable.as_ref().is_some_and(|read| read.result == LinearizableResult::Passed)
@@ -1154,7 +1154,7 @@ mod vault {
         let gone = [active, others(&fleet, active)[0]];
         gone.iter().for_each(|n| fleet.pause(*n));
         let (round, _) = watch.until(Standing::NoQuorum, &[Standing::SplitBrain], PATIENCE);
-        assert_eq!(round.views.iter().filter(|view| view.word() == "silent").count(), 2, "{round:?}");
+        assert_eq!(round.views.iter().filter(|view| view.as_str() == "silent").count(), 2, "{round:?}");
         watch.only(&[Standing::NoQuorum], Duration::from_secs(4));
 
         // The restarted nodes are sealed because nothing has a key for them: they answer, but do not vote.
@@ -1167,7 +1167,7 @@ mod vault {
         }
         let sealed = |round: &Round| {
             gone.iter().all(|n| {
-                matches!(&round.views[*n], NodeView::Answered(_)) && round.views[*n].word() == "no leader"
+                matches!(&round.views[*n], NodeView::Answered(_)) && round.views[*n].as_str() == "no leader"
             })
         };
         let (round, _) =

@@ -491,7 +491,7 @@ async fn tikv_in_every_state() {
     let of = &watcher.config.clusters[group.1.cluster];
     let views = cluster::views(&Net::new(), of, group.1, of.schedule.timeout).await;
     let told = |view: &NodeView| match view {
-        NodeView::Answered(facts) => facts.shards().map(|shards| (shards.lost, shards.untold)),
+        NodeView::Answered(facts) => facts.shards().map(|shards| (shards.lost, shards.unknown_reason)),
         _ => None,
     };
     assert_eq!(told(&views[0]), Some((1, None)), "{views:?}");

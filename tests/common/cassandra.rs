@@ -113,7 +113,7 @@ impl Cassandra {
                 match done {
                     Some(Answer::Rows(_)) => true,
                     // An earlier attempt worked, but its answer came too late.
-                    Some(Answer::Error(complaint)) => complaint.words.contains("already exists"),
+                    Some(Answer::Error(complaint)) => complaint.description.contains("already exists"),
                     None => false,
                 }
             });

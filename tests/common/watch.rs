@@ -85,7 +85,7 @@ impl Watch {
     fn story(&self) -> String {
         let last = self.seen.iter().rev().take(12).rev();
         let words = |(round, judgement): &(Round, Judgement)| {
-            let views: Vec<&str> = round.views.iter().map(|view| view.word()).collect();
+            let views: Vec<&str> = round.views.iter().map(|view| view.as_str()).collect();
             let Judgement { verdict, reason, .. } = judgement;
             format!("\n{verdict:?}: {reason} {views:?}")
         };

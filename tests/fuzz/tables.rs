@@ -7,7 +7,7 @@ use pointsman_config::{Permission, TransferRules};
 use pointsman_region::{Audience, Choice, Pick};
 use pointsman_sign::{Algorithm, Flags, Pkcs8, SignatureTimes, SigningKey, ZoneKeys};
 use pointsman_table::{Answers, Image, Signing, Table, Unions};
-use pointsman_transfer::{Serial, Step, ZoneState, Zones};
+use pointsman_transfer::{Delta, Serial, ZoneState, Zones};
 use pointsman_wire::Name;
 
 use crate::zoo;
@@ -45,7 +45,7 @@ fn signed() -> Table {
     let rules = TransferRules { allow: vec![everybody], ..TransferRules::default() };
     let soa = image.soa(0);
     let mut state = ZoneState::new(apex, Arc::new(rules), soa.clone());
-    Arc::make_mut(&mut state.history).push(Step {
+    Arc::make_mut(&mut state.history).push(Delta {
         from: Serial(0),
         to: state.serial,
         old_soa: soa.clone(),

@@ -113,7 +113,7 @@ fn ask_for(table: &Table, name: &[u8], rtype: RecordType) {
     let over_udp = Asker { transport: Transport::Udp, ..asker };
     let short = answer(&query, &mut cut, table, &over_udp, &mut worker).expect("a question gets an answer");
     let reply = Message::read(&cut[..short]).unwrap_or_else(|why| panic!("{why}: {name} {rtype}"));
-    let is_truncated = reply.flag_words().any(|word| word == "tc");
+    let is_truncated = reply.flag_names().any(|word| word == "tc");
     assert!(!is_truncated || len > UDP_MAX, "{name} {rtype}: all of it would fit");
 }
 

@@ -126,7 +126,7 @@ fn no_answer_allocates() {
     // The queries covered every outcome that is counted, except YXDOMAIN.
     for (counter, count) in worker.counts.iter().take(Counter::Unsent as usize) {
         let is_there = !matches!(counter, Counter::YxDomain);
-        assert_eq!(count > 0, is_there, "{}", counter.word());
+        assert_eq!(count > 0, is_there, "{}", counter.as_str());
     }
     // The allocator does count.
     drop(Box::new(ALLOCATIONS.get()));

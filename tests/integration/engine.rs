@@ -77,7 +77,7 @@ impl Engine {
 }
 
 fn line(message: &Message) -> String {
-    let flags: Vec<_> = message.flag_words().filter(|word| *word != "qr").collect();
+    let flags: Vec<_> = message.flag_names().filter(|word| *word != "qr").collect();
     let sections = message.sections.iter().map(|section| {
         let mut records: Vec<_> = section.iter().map(short).collect();
         records.sort();
@@ -183,7 +183,7 @@ fn additional_records_of_a_service_binding_are_dropped_if_they_do_not_fit() {
     let message = engine.message(&query, Transport::Udp);
     let types = |message: &Message| message.sections[2].iter().map(|record| record.rtype).collect::<Vec<_>>();
     assert_eq!(types(&message), [RecordType::A], "whole sets only, and no word of what is missing");
-    assert!(!message.flag_words().any(|word| word == "tc"));
+    assert!(!message.flag_names().any(|word| word == "tc"));
     let [a, https] = [RecordType::A, RecordType::HTTPS];
     assert_eq!(types(&engine.message(&query, Transport::Tcp)), [a, https, https, https]);
 }
@@ -395,16 +395,16 @@ fn required_glue_that_does_not_fit_sets_tc() {
     let mut engine = Engine::of(&servers);
     let query = ask(1, &Name::parse("q.lab.example.com").unwrap(), RecordType::A, None);
     let message = engine.message(&query, Transport::Udp);
-    assert!(message.flag_words().any(|word| word == "tc"));
+    assert!(message.flag_names().any(|word| word == "tc"));
     assert_eq!(message.sections[1].len(), 12, "whole sets as far as they fit");
     let message = engine.message(&query, Transport::Tcp);
-    assert!(!message.flag_words().any(|word| word == "tc"));
+    assert!(!message.flag_names().any(|word| word == "tc"));
     assert_eq!(message.sections[2].len(), 24);
     // RFC 9471 §3.2: addresses of name servers outside the child zone may be left out.
     let servers: String =
         (0..12).map(|n| format!("lab NS ns{n}\nns{n} AAAA 2001:db8::{n}\nns{n} A 192.0.2.{n}\n")).collect();
     let message = Engine::of(&servers).message(&query, Transport::Udp);
-    assert!(!message.flag_words().any(|word| word == "tc"));
+    assert!(!message.flag_names().any(|word| word == "tc"));
     assert!((1..24).contains(&message.sections[2].len()));
 }
 
@@ -415,7 +415,7 @@ fn glue_inside_the_child_goes_first() {
     servers.push_str("lab NS in.lab\nin.lab A 192.0.2.99\nin.lab AAAA 2001:db8::99\n");
     let query = ask(1, &Name::parse("q.lab.example.com").unwrap(), RecordType::A, None);
     let message = Engine::of(&servers).message(&query, Transport::Udp);
-    assert!(!message.flag_words().any(|word| word == "tc"));
+    assert!(!message.flag_names().any(|word| word == "tc"));
     assert_eq!(
         message.sections[2][..2].iter().filter(|record| record.owner.starts_with(b"\x02in")).count(),
         2
@@ -717,7 +717,7 @@ fn record_sets_that_do_not_fit_are_omitted_entirely() {
         assert!(octets.len() <= limit);
         let message = Message::read(&octets).unwrap();
         assert_eq!(message.sections[0].len(), if complete { 11 } else { 0 });
-        assert_eq!(message.flag_words().any(|word| word == "tc"), !complete, "{payload:?} {transport:?}");
+        assert_eq!(message.flag_names().any(|word| word == "tc"), !complete, "{payload:?} {transport:?}");
         assert_eq!(message.opt.is_some(), payload.is_some());
     }
     assert_eq!(zoo.worker.counts[Counter::Truncated], 4);
@@ -751,7 +751,7 @@ fn optional_addresses_are_dropped_first_when_space_is_short() {
     let message =
         engine.message(&ask(1, &Name::parse("example.com").unwrap(), RecordType::MX, None), Transport::Udp);
     assert_eq!(message.sections[0].len(), 14);
-    assert!(!message.flag_words().any(|word| word == "tc"));
+    assert!(!message.flag_names().any(|word| word == "tc"));
     assert!((1..28).contains(&message.sections[2].len()));
 }
 
@@ -797,8 +797,8 @@ fn check_answer(
     prop_assert!(len <= room);
     let edns = match Query::read(query) {
         Ok(read) => read.edns,
-        Err(Fault::Told { edns, .. }) => edns,
-        Err(Fault::Silence) => None,
+        Err(Fault::Reply { edns, .. }) => edns,
+        Err(Fault::Ignore) => None,
     };
     let limit = match transport {
         Transport::Udp => edns.map_or(512, |edns| edns.payload.clamp(512, UDP_PAYLOAD)),

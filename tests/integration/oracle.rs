@@ -108,7 +108,7 @@ impl std::fmt::Debug for Reply {
 
 impl From<Message> for Reply {
     fn from(message: Message) -> Self {
-        let authoritative = message.flag_words().any(|word| word == "aa");
+        let authoritative = message.flag_names().any(|word| word == "aa");
         let rcode = message.rcode().0;
         let [answers, authorities, additionals] =
             message.sections.map(|section| section.into_iter().collect());

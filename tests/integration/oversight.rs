@@ -62,7 +62,7 @@ impl Sites {
         self.daemons[site].shared(SharedEvent::Elected { epoch, resumed: false }, self.now);
         // The first leader seeds the store before it leads.
         (0..4).for_each(|_| self.conclude(site));
-        self.daemons[site].remembered(&[], self.now);
+        self.daemons[site].fences_read(&[], self.now);
     }
 
     /// Lets time pass while the servers have these roles.

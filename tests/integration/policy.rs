@@ -192,7 +192,7 @@ fn state(config: &Config, rng: &mut Rng) -> State {
         }
     });
     let members = config.regions.ids().map(|region| {
-        let out = || Membership::Out { had_place: rng_bool(region), fit_since: None, released: false };
+        let out = || Membership::Out { was_member: rng_bool(region), fit_since: None, released: false };
         // An ineligible region has stopped serving; an eligible region may still be waiting to serve again.
         let keeps = eligibility[region].fit() && rng.u8(..4) > 0;
         (region, if keeps { Membership::In } else { out() })
@@ -301,7 +301,7 @@ fn no_policy_ever_leaves_a_name_empty() {
             }
             let answers = Answers::compile(service, &audience, &choice);
             for _ in 0..8 {
-                let client = Client { address: client(&mut rng), told: None };
+                let client = Client { address: client(&mut rng), subnet: None };
                 let class = audience.class_of(&Prefix::host(client.address)).number;
                 let outcome = choice.outcome(class).unwrap();
                 let (sets, scope) = drawn(&answers, &client, &mut rng);
@@ -345,7 +345,7 @@ fn a_decision_is_the_same_for_all_clients_in_its_scope() {
                 for told in asked.iter().copied() {
                     let resolver = client(&mut rng);
                     let (sets, scope) =
-                        drawn(&answers, &Client { address: resolver, told: Some(told) }, &mut rng);
+                        drawn(&answers, &Client { address: resolver, subnet: Some(told) }, &mut rng);
                     *by_scope.entry(scope).or_default() += 1;
                     // A network's scope stays the same whatever region fails. It may only become 0, while all
                     // clients get the same answer and none is sticky.
@@ -354,7 +354,7 @@ fn a_decision_is_the_same_for_all_clients_in_its_scope() {
                     }
                     let around = Prefix::around(told.first(), scope);
                     for inside in inside(&around, &mut rng) {
-                        let other = Client { address: resolver, told: Some(Prefix::host(inside)) };
+                        let other = Client { address: resolver, subnet: Some(Prefix::host(inside)) };
                         let same = drawn(&answers, &other, &mut rng);
                         assert_eq!(same, (sets.clone(), scope), "{text}: {inside} of {around}");
                         checked += 1;

@@ -158,8 +158,8 @@ async fn http_nothing_sent_is_not_applied() {
     let port = ports::free();
     let refused = apply(Op::Http(http(&format!("http://127.0.0.1:{port}/")))).await;
     is_not_applied(&refused, Retry::Backoff, &format!("connection refused by http://127.0.0.1:{port}"));
-    let unresolved = apply(Op::Http(http("http://no-such-host.invalid/"))).await;
-    is_not_applied(&unresolved, Retry::Backoff, "cannot resolve no-such-host.invalid");
+    let unresolved = apply(Op::Http(http("http://no-such-host..invalid/"))).await;
+    is_not_applied(&unresolved, Retry::Backoff, "cannot resolve no-such-host..invalid");
     for (url, words) in [("ftp://x/", "not a URL"), ("nonsense", "not a URL"), ("http://", "not a URL")] {
         is_not_applied(&apply(Op::Http(http(url))).await, Retry::Never, words);
     }

@@ -330,7 +330,7 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
     let outcome = moving.await.unwrap();
     if !matches!(outcome, Outcome::Applied { .. }) {
         // It may just have been promoted.
-        let words = outcome.words().1;
+        let words = outcome.kind_and_text().1;
         assert!(words.contains("nobody can write at west") || words.contains("east is promoted"), "{words}");
     }
     servers[0].start();
@@ -450,7 +450,7 @@ async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
     not_applied(apply(PROMOTE, op.clone()).await, Retry::Never, "west has 1 transaction that east lacks");
     assert!(east.accepts_writes());
     assert_eq!(
-        perform(Call { act: Act::Observe, ..call(PROMOTE, op.clone()) }).await.words().0,
+        perform(Call { act: Act::Observe, ..call(PROMOTE, op.clone()) }).await.kind_and_text().0,
         "not_applied"
     );
 }

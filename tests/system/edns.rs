@@ -89,7 +89,7 @@ fn option(message: &Message, code: u16) -> Option<Vec<u8>> {
 /// the answers.
 fn gist(message: &Message) -> String {
     let mut words = vec![message.rcode().to_string()];
-    words.extend(message.flag_words().filter(|word| *word != "qr").map(str::to_owned));
+    words.extend(message.flag_names().filter(|word| *word != "qr").map(str::to_owned));
     if let Some(opt) = &message.opt {
         assert_eq!(opt.version, 0, "RFC 6891 §6.1.3: the highest version that we speak");
         words.push(format!("edns:{:04x}", opt.flags));
@@ -538,7 +538,7 @@ fn flood(server: SocketAddr, query: &[u8], count: usize) -> (usize, usize) {
         for _ in 0..50 {
             let Ok(len) = socket.recv(&mut buffer) else { break };
             let message = Message::read(&buffer[..len]).unwrap();
-            match message.flag_words().any(|word| word == "tc") {
+            match message.flag_names().any(|word| word == "tc") {
                 true => slipped += 1,
                 false => whole += 1,
             }
@@ -709,7 +709,7 @@ fn no_answer_over_udp_is_longer_than_its_bound() {
     let big = ask(1, &name, RecordType::TXT, Some(1232));
     for query in [big.clone(), zoo::with_options(big.clone(), &[(COOKIE, OWN)])] {
         let message = Message::read(&engines[1].octets(&query, Transport::Udp).unwrap()).unwrap();
-        assert!(message.flag_words().any(|word| word == "tc"));
+        assert!(message.flag_names().any(|word| word == "tc"));
     }
     // A cookie decides about answers whose size lies between the two limits.
     let texts: String = (10..16).map(|n| format!("@ TXT \"{n}{}\"\n", "x".repeat(100))).collect();
@@ -726,7 +726,7 @@ fn no_answer_over_udp_is_longer_than_its_bound() {
         let octets = engines[0].octets(&query, transport).unwrap();
         let message = Message::read(&octets).unwrap();
         assert_eq!(message.sections[0].len(), if whole { 6 } else { 0 }, "{transport:?}");
-        assert_eq!(message.flag_words().any(|word| word == "tc"), !whole);
+        assert_eq!(message.flag_names().any(|word| word == "tc"), !whole);
         assert_eq!(octets.len() > 512, whole);
     }
     engines[0] = Engine::new("offer", "");

@@ -61,14 +61,14 @@ fn key_files_are_compatible_with_other_programs() {
     let zone = Name::parse(ZONE).unwrap();
     let now = Timestamp::UNIX_EPOCH;
     for algorithm in [Algorithm::EcdsaP256Sha256, Algorithm::Ed25519] {
-        let path = here.join(algorithm.word());
+        let path = here.join(algorithm.as_str());
         let directory = KeyDirectory::lock(&path).unwrap();
         let mut ring = KeyRing::new();
         let tag = directory.generate(&mut ring, algorithm, Role::Csk, now).unwrap();
         directory.save(&ring).unwrap();
         let key = signing_key(&path, &ring.keys[0]).unwrap();
         let show = |rtype, rdata: &[u8]| ShowRdata { rtype, rdata }.to_string();
-        let file = here.join(format!("{}.key", algorithm.word()));
+        let file = here.join(format!("{}.key", algorithm.as_str()));
         let dnskey = show(RecordType::DNSKEY, key.dnskey_rdata());
         std::fs::write(&file, format!("{ZONE}. 3600 IN DNSKEY {dnskey}\n")).unwrap();
         let ours = format!("DS {}", show(RecordType::DS, &key.ds_rdata(&zone)));
@@ -85,14 +85,14 @@ fn key_files_are_compatible_with_other_programs() {
 
         // Keys made by other programs can be imported.
         for (nth, made) in [
-            tool(&keygen, &["-a", algorithm.word(), "-f", "KSK", ZONE], here),
-            tool(&ldns_keygen, &["-a", &algorithm.word().to_uppercase(), "-k", ZONE], here),
+            tool(&keygen, &["-a", algorithm.as_str(), "-f", "KSK", ZONE], here),
+            tool(&ldns_keygen, &["-a", &algorithm.as_str().to_uppercase(), "-k", ZONE], here),
         ]
         .into_iter()
         .enumerate()
         {
             let stem = made.trim();
-            let path = here.join(format!("{}-{nth}", algorithm.word()));
+            let path = here.join(format!("{}-{nth}", algorithm.as_str()));
             let directory = KeyDirectory::lock(&path).unwrap();
             let mut ring = KeyRing::new();
             let layout = pointsman_sign::Layout::Csk;

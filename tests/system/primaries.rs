@@ -167,7 +167,7 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
             hazards: None,
         };
         let outcome = agents.perform(&call).await;
-        let (kind, words) = outcome.words();
+        let (kind, words) = outcome.kind_and_text();
         format!("{kind}: {words}")
     };
     let is_ready_and_unchanged = async || {

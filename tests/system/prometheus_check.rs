@@ -72,7 +72,7 @@ async fn an_old_sample_counts_as_missing() {
         );
         let kind = config(&text).checks[CheckId(0)].kind.clone();
         let finding = probe::check(&Net::new(), CheckId(0), &kind, TIMEOUT).await.unwrap().finding;
-        format!("{}: {}", finding.word(), finding.words())
+        format!("{}: {}", finding.as_str(), finding.describe())
     };
     until_async("both series", Duration::from_secs(60), async || {
         ask("count(queue) + 4", "").await == "fail: 6 is above 5"
@@ -123,7 +123,7 @@ async fn an_old_sample_counts_as_missing() {
             hazards: None,
         };
         let outcome = Agents::new(Net::new()).perform(&call).await;
-        format!("{}: {}", outcome.words().0, outcome.words().1)
+        format!("{}: {}", outcome.kind_and_text().0, outcome.kind_and_text().1)
     };
     assert_eq!(wait("queue{shard=\"b\"} < 5").await, "applied: `queue{shard=\"b\"} < 5` has a result");
     assert!(wait("queue{shard=\"b\"} > 5").await.ends_with("> 5` has no result"));
@@ -169,7 +169,7 @@ async fn a_real_prometheus_is_queried_over_tls_with_a_password() {
         matches!(ask("query: count(up)\nbelow: 2").await, Finding::Pass(_))
     })
     .await;
-    let words = |finding: &Finding| format!("{}: {}", finding.word(), finding.words());
+    let words = |finding: &Finding| format!("{}: {}", finding.as_str(), finding.describe());
 
     let up = ask("query: 'up{job=\"itself\"}'\nbelow: 1").await;
     assert_eq!(words(&up), "pass: 1 is not below 1");

@@ -129,7 +129,7 @@ async fn an_observation_that_cannot_reach_the_database_leaves_the_outcome_unknow
         let order = json!({"execution": "move-1-abcd", "stage": "promote", "attempt": 1, "act": act, "op": op,
             "token": {"epoch": 1, "index": index}, "timeout_seconds": 2});
         let outcome = worker.take(serde_json::from_value(order).unwrap()).await;
-        assert_eq!(outcome.words().0, "unknown", "{index}: {outcome:?}");
+        assert_eq!(outcome.kind_and_text().0, "unknown", "{index}: {outcome:?}");
     }
 }
 

@@ -124,9 +124,9 @@ fn answers_too_large_for_udp_are_served_over_tcp() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let query = query("big", RecordType::TXT);
     let udp = over_udp(running.addresses[0], &query).expect("it answers");
-    assert!(udp.flag_words().any(|word| word == "tc") && udp.sections[0].is_empty());
+    assert!(udp.flag_names().any(|word| word == "tc") && udp.sections[0].is_empty());
     let tcp = over_tcp(running.addresses[0], &query);
-    assert!(!tcp.flag_words().any(|word| word == "tc"));
+    assert!(!tcp.flag_names().any(|word| word == "tc"));
     assert_eq!(tcp.sections[0].len(), 11);
 }
 

@@ -69,7 +69,7 @@ fn serve_for(limits: &DnsLimits, balancers: &str) -> Served {
         sockets.add_listener(any, carries, Some(&balancers), None).unwrap();
     }
     sockets.add_quic(any, None).unwrap();
-    sockets.show(Certificate::open(pki.files()).unwrap());
+    sockets.set_certificate(Certificate::open(pki.files()).unwrap());
     let (tcp, quic) = (sockets.tcp_addresses()[0], sockets.quic_addresses()[0]);
     let tls = sockets.addresses(Carries::Tls, false)[0];
     let https = sockets.addresses(Carries::Https, false)[0];
@@ -765,7 +765,7 @@ fn quic_answers_from_the_address_that_was_asked() {
         sockets.add_quic(any.parse().unwrap(), None).unwrap();
     }
     let ports: Vec<_> = sockets.quic_addresses().iter().map(SocketAddr::port).collect();
-    sockets.show(Certificate::open(pki.files()).unwrap());
+    sockets.set_certificate(Certificate::open(pki.files()).unwrap());
     let table = Arc::new(ArcSwap::from_pointee(zoo::table()));
     let _server = Server::start(sockets, table, &limits(), None).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

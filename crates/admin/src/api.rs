@@ -84,12 +84,12 @@ async fn index(headers: HeaderMap) -> Response {
 }
 
 async fn healthz(State(shared): State<Shared>) -> Result<&'static str, Problem> {
-    within(shared.handle.look(|_, _| ())).await?;
+    within(shared.handle.query(|_, _| ())).await?;
     Ok("ok\n")
 }
 
 async fn readyz(State(shared): State<Shared>) -> Response {
-    match within(shared.handle.look(|_, running| running.serving)).await {
+    match within(shared.handle.query(|_, running| running.serving)).await {
         Ok(true) => "serving\n".into_response(),
         Ok(false) => (StatusCode::SERVICE_UNAVAILABLE, "not serving yet\n").into_response(),
         Err(problem) => problem.into_response(),
@@ -97,13 +97,13 @@ async fn readyz(State(shared): State<Shared>) -> Response {
 }
 
 async fn scrape(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
-    within(shared.handle.look(telemetry::refresh)).await?;
+    within(shared.handle.query(telemetry::refresh)).await?;
     shared.handle.inbox().measure(Clock.mono());
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], shared.metrics.render()))
 }
 
 async fn status(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
-    let status = shared.handle.look(|daemon, running| daemon.status(running.serving, running.now));
+    let status = shared.handle.query(|daemon, running| daemon.status(running.serving, running.now));
     Ok(Json(within(status).await?))
 }
 
@@ -121,7 +121,7 @@ async fn explain(
     let client = client.map_err(|why| Problem::Bad(format!("client: {why}")))?;
     let asked = name.clone();
     let view =
-        shared.handle.look(move |daemon, running| daemon.explain(&asked, client.as_ref(), running.now));
+        shared.handle.query(move |daemon, running| daemon.explain(&asked, client.as_ref(), running.now));
     match within(view).await? {
         Some(view) => Ok(Json(view)),
         None => Err(Problem::NotFound(format!("`{name}` is neither a service nor one of a service's names"))),
@@ -129,7 +129,7 @@ async fn explain(
 }
 
 async fn executions(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
-    let views = shared.handle.look(|daemon, running| daemon.executions(running.now, SETTLED_MAX));
+    let views = shared.handle.query(|daemon, running| daemon.executions(running.now, SETTLED_MAX));
     Ok(Json(within(views).await?))
 }
 
@@ -138,7 +138,7 @@ async fn execution(
     Path(id): Path<String>,
 ) -> Result<impl IntoResponse, Problem> {
     let asked = id.clone();
-    let view = shared.handle.look(move |daemon, running| daemon.execution(&asked, running.now));
+    let view = shared.handle.query(move |daemon, running| daemon.execution(&asked, running.now));
     match within(view).await? {
         Some(view) => Ok(Json(view)),
         None => Err(Problem::NotFound(format!("there is no execution `{id}`"))),
@@ -153,7 +153,7 @@ async fn report(
     let asked = id.clone();
     let query = shared
         .handle
-        .look(move |daemon, running| (daemon.execution(&asked, running.now), running.journal.clone()));
+        .query(move |daemon, running| (daemon.execution(&asked, running.now), running.journal.clone()));
     let (view, journal) = within(query).await?;
     let view = view.ok_or_else(|| Problem::NotFound(format!("there is no execution `{id}`")))?;
     let read = spawn_blocking(move || control::report_on(view, journal.as_ref())).await;
@@ -166,13 +166,13 @@ async fn report(
 }
 
 async fn obligations(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
-    let views = shared.handle.look(|daemon, running| daemon.obligations(running.now));
+    let views = shared.handle.query(|daemon, running| daemon.obligations(running.now));
     Ok(Json(within(views).await?))
 }
 
 /// For the guards of database servers: see [`pointsman_agent`].
 async fn alone(State(shared): State<Shared>) -> Result<Response, Problem> {
-    Ok(match within(shared.handle.look(|daemon, _| daemon.is_alone())).await? {
+    Ok(match within(shared.handle.query(|daemon, _| daemon.is_alone())).await? {
         true => "alone: this site cannot reach etcd, and promotes nobody\n".into_response(),
         false => problem(StatusCode::CONFLICT, "this site may promote a database server"),
     })
@@ -184,7 +184,7 @@ async fn obstacles(
     Path(workflow): Path<String>,
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Result<impl IntoResponse, Problem> {
-    let found = shared.handle.look(move |daemon, running| {
+    let found = shared.handle.query(move |daemon, running| {
         let from = query.get("from").ok_or("name the region to leave: `?from=REGION`")?;
         let set = query
             .iter()
@@ -198,6 +198,6 @@ async fn leave(
     State(shared): State<Shared>,
     Path(region): Path<String>,
 ) -> Result<impl IntoResponse, Problem> {
-    let ways = shared.handle.look(move |daemon, running| daemon.ways_out(&region, running.now));
+    let ways = shared.handle.query(move |daemon, running| daemon.ways_out(&region, running.now));
     within(ways).await?.map(Json).map_err(Problem::NotFound)
 }

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use metrics::counter;
 use pointsman_base::SecretRef;
 use pointsman_io::{Clock, read_secret};
-use pointsman_probe::{Inbox, Notification, Refusal, Said};
+use pointsman_probe::{Inbox, Notification, PushReport, Refusal};
 use ring::hmac;
 use serde_json::json;
 
@@ -51,7 +51,7 @@ impl From<Refusal> for Refused {
             Refusal::TooSoon => StatusCode::TOO_MANY_REQUESTS,
             Refusal::Replayed { .. } => StatusCode::CONFLICT,
         };
-        Self::new(status, refusal.word(), refusal.to_string())
+        Self::new(status, refusal.as_str(), refusal.to_string())
     }
 }
 
@@ -95,7 +95,8 @@ async fn receive_report(inbox: &Inbox, name: &str, request: Request<Body>) -> Re
     authorize(request.headers(), place.as_ref()).await?;
     let place = place.ok_or(Refusal::Unexpected)?;
     let body = body(request, REPORT_BYTES_MAX).await?;
-    let said = Said::read(&body).map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
+    let said =
+        PushReport::read(&body).map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
     Ok(inbox.report(name, &place, said, Clock.mono())?)
 }
 

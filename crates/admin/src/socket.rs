@@ -115,14 +115,14 @@ async fn zone(
     State(handle): State<Handle>,
     Query(AskedZone { name }): Query<AskedZone>,
 ) -> Result<impl IntoResponse, Problem> {
-    let table = within(handle.look(|daemon, _| daemon.table().cloned())).await?.ok_or(Problem::Stuck)?;
+    let table = within(handle.query(|daemon, _| daemon.table().cloned())).await?.ok_or(Problem::Stuck)?;
     let text = tokio::task::spawn_blocking(move || decide::zone_text(&table, &name)).await;
     text.map_err(|_| Problem::Stuck)?.map(Json).map_err(Problem::NotFound)
 }
 
 /// The stored updates of all zones, as keys and values of the state. `check` compares them with other files.
 async fn updates(State(handle): State<Handle>) -> Result<impl IntoResponse, Problem> {
-    let updates = within(handle.look(|daemon, _| daemon.stored_updates().clone())).await?;
+    let updates = within(handle.query(|daemon, _| daemon.stored_updates().clone())).await?;
     tokio::task::spawn_blocking(move || Json(decide::write_updates(&updates)))
         .await
         .map_err(|_| Problem::Stuck)

@@ -44,7 +44,7 @@ pub(super) async fn run(
 }
 
 async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Order, Refused> {
-    let setup = shared.handle.look(|daemon, _| std::sync::Arc::clone(daemon.setup())).await;
+    let setup = shared.handle.query(|daemon, _| std::sync::Arc::clone(daemon.setup())).await;
     let setup = setup.map_err(|DaemonStopped| {
         Refused::new(StatusCode::SERVICE_UNAVAILABLE, "closed", "the daemon is stopping")
     })?;

@@ -32,7 +32,7 @@ pub(super) async fn perform(call: &Call, op: &ExecOp, deadline: Deadline) -> Out
 
 async fn apply(call: &Call, op: &ExecOp, deadline: Deadline) -> CallResult<Outcome> {
     let ended = run(call, op, &op.argv, deadline).await?;
-    let description = ended.words(call.timeout);
+    let description = ended.describe(call.timeout);
     Ok(match ended.status.map(|status| (status.code(), status.signal())) {
         Some((Some(0), _)) => {
             let outputs = [("stdout".to_owned(), ended.stdout)].into();
@@ -49,7 +49,7 @@ async fn observe(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) 
         Outcome::NotApplied { reason, .. } => unknown(reason),
         other => other,
     })?;
-    let description = ended.words(call.timeout);
+    let description = ended.describe(call.timeout);
     Ok(match ended.status.and_then(|status| status.code()) {
         Some(0) => applied(description),
         Some(1) => not_applied(description, Retry::Backoff),

@@ -52,7 +52,7 @@ impl Agents {
         };
         match found {
             Ok(()) => Vec::new(),
-            Err(outcome) => vec![Finding::stops(outcome.words().1)],
+            Err(outcome) => vec![Finding::stops(outcome.kind_and_text().1)],
         }
     }
 }
@@ -77,7 +77,7 @@ async fn receives(net: &Net, op: &NotifyOp, deadline: Deadline) -> CallResult<()
             let mut contact = Contact::new(deadline.left());
             let connected = contact.connect(net, &mail.server, Close::Gracefully).await;
             connected.map(drop).map_err(|failure| {
-                not_applied(format!("{what} does not answer: {}", failure.words), Retry::Backoff)
+                not_applied(format!("{what} does not answer: {}", failure.description), Retry::Backoff)
             })
         }
     }
@@ -105,12 +105,13 @@ async fn connect(net: &Net, url: &Url, deadline: Deadline) -> Result<(), String>
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
     let to = HostPort { host: host.clone(), port: url.port_or_known_default().unwrap_or(80) };
     let mut contact = Contact::new(deadline.left());
-    let stream = contact.connect(net, &to, Close::Gracefully).await.map_err(|failure| failure.words)?;
+    let stream = contact.connect(net, &to, Close::Gracefully).await.map_err(|failure| failure.description)?;
     if url.scheme() == "https" {
         let name =
             ServerName::try_from(host).map_err(|_| format!("{to} is not a name that TLS can verify"))?;
-        let trust = net.trust(&TrustFiles::ca(None), deadline).await.map_err(|failure| failure.words)?;
-        contact.secure(&trust, name, &to, stream).await.map_err(|failure| failure.words)?;
+        let trust =
+            net.trust(&TrustFiles::ca(None), deadline).await.map_err(|failure| failure.description)?;
+        contact.secure(&trust, name, &to, stream).await.map_err(|failure| failure.description)?;
     }
     Ok(())
 }

@@ -116,7 +116,7 @@ async fn check_once(net: &Net, until: &Until, deadline: Deadline) -> CallResult<
         Until::Elapsed(_) => Ok(Ok(String::new())),
         Until::Tcp { address } => match contact.connect(net, address, Close::Abruptly).await {
             Ok(_) => Ok(Ok(format!("{address} accepts connections"))),
-            Err(Failure { words: description, .. }) => Ok(Err(description)),
+            Err(Failure { description, .. }) => Ok(Err(description)),
         },
         Until::Http { url: text, status } => {
             let url = url(text, "`url`")?;
@@ -128,7 +128,7 @@ async fn check_once(net: &Net, until: &Until, deadline: Deadline) -> CallResult<
                     let passes = status.iter().any(|(first, last)| (*first..=*last).contains(&code));
                     Ok(if passes { Ok(description) } else { Err(description) })
                 }
-                Err(Failure { words: description, .. }) => Ok(Err(description)),
+                Err(Failure { description, .. }) => Ok(Err(description)),
             }
         }
         Until::Prometheus { url: text, query } => {
@@ -141,7 +141,7 @@ async fn check_once(net: &Net, until: &Until, deadline: Deadline) -> CallResult<
                 Request { body_bytes_max: RESULT_BYTES_MAX, ..Request::new(Method::GET, &url, &trust) };
             match exchange(&mut contact, net, request).await {
                 Ok(answer) => Ok(result(&answer.body, query)),
-                Err(Failure { words: description, .. }) => Ok(Err(description)),
+                Err(Failure { description, .. }) => Ok(Err(description)),
             }
         }
     }

@@ -35,7 +35,7 @@ pub(super) async fn text(text: &Text, deadline: Deadline) -> CallResult<String> 
         Text::Plain(text) => Ok(text.clone()),
         Text::Secret(secret) => match read_secret(secret, deadline).await {
             Ok(secret) => Ok(secret.reveal().to_owned()),
-            Err(failure) => Err(not_applied(failure.words, Retry::Backoff)),
+            Err(failure) => Err(not_applied(failure.description, Retry::Backoff)),
         },
     }
 }
@@ -93,8 +93,8 @@ pub(super) async fn post_json(
 /// Sends a request that changes something.
 pub(super) async fn ask(net: &Net, request: Request, deadline: Deadline) -> CallResult<Answer> {
     send(net, request, deadline).await.map_err(|none| match none {
-        NoAnswer::NotSent(Failure { words: description, .. }) => not_applied(description, Retry::Backoff),
-        NoAnswer::Lost(Failure { words: description, .. }) => unknown(description),
+        NoAnswer::NotSent(Failure { description, .. }) => not_applied(description, Retry::Backoff),
+        NoAnswer::Lost(Failure { description, .. }) => unknown(description),
     })
 }
 

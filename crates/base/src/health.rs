@@ -24,7 +24,7 @@ impl Health {
         [Health::Healthy, Health::Degraded, Health::NoQuorum, Health::Unreachable, Health::Unknown];
 
     /// The name used in configuration, metric labels and API answers.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
             Self::Degraded => "degraded",
@@ -47,6 +47,6 @@ impl Health {
 
 impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }

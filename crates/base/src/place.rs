@@ -68,7 +68,7 @@ impl SourceText {
     }
 
     /// The offset of the first octet that is not UTF-8, if there is one.
-    pub fn foreign(&self) -> Option<usize> {
+    pub fn first_invalid_utf8(&self) -> Option<usize> {
         Some(std::str::from_utf8(self.octets.as_deref()?).err()?.valid_up_to())
     }
 
@@ -180,10 +180,13 @@ mod tests {
         let source = SourceText::from_octets("zone", b"a\nb\xfc\xdf c \xe2\x82\n".to_vec());
         assert_eq!(source.text(), "a\nb?? c ??\n");
         assert_eq!(source.octets(), b"a\nb\xfc\xdf c \xe2\x82\n");
-        assert_eq!(source.foreign(), Some(3));
+        assert_eq!(source.first_invalid_utf8(), Some(3));
         assert_eq!(SourceSpan::new(&source, 6..7).to_string(), "zone:2:5");
         assert_eq!(SourceSpan::new(&source, 6..7).text(), "c");
         let source = SourceText::from_octets("zone", "bü c".into());
-        assert_eq!((source.text(), source.octets(), source.foreign()), ("bü c", "bü c".as_bytes(), None));
+        assert_eq!(
+            (source.text(), source.octets(), source.first_invalid_utf8()),
+            ("bü c", "bü c".as_bytes(), None)
+        );
     }
 }

@@ -338,7 +338,7 @@ pub struct SentinelFacts {
     /// It reaches both the quorum and the majority that a failover takes (`CKQUORUM`).
     pub reaches: bool,
     /// Sentinel's own text about `reaches`.
-    pub words: String,
+    pub description: String,
     /// The address of the master, as it knows it.
     pub master: String,
     /// Run id of the master.

@@ -71,7 +71,7 @@ impl LagHistory {
 
 /// Whether a lag bound applies to a region. It does not if all answering members are of a kind that never reports
 /// lag, such as arbiters.
-pub fn tells_lag(group: &Group, round: &Round, region: RegionId) -> bool {
+pub fn reports_lag(group: &Group, round: &Round, region: RegionId) -> bool {
     let local = group.members.iter().zip(&round.views).filter(|(member, _)| member.region == region);
     let mut answers = local.filter_map(|(_, view)| match view {
         NodeView::Answered(facts) => Some(facts.reports_log()),
@@ -140,7 +140,7 @@ mod tests {
         };
         let bound = LagBound { max: Lag::Bytes(100), lasting: Duration::from_secs(3) };
         let found = keeping.weigh(standing, bound, lag.map(Lag::Bytes), Mono(Duration::from_secs(second)));
-        found.word().chars().next().expect("a word has letters")
+        found.as_str().chars().next().expect("a word has letters")
     }
 
     /// Takes the standing and the lag of each second; returns a letter for each: what they come to.
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(reported(1001)[&RegionId(0)], Lag::Entries(0), "the log ends where voters say");
         let can = |learner| {
             let round = round(learner);
-            [0, 1, 2, 3].map(|region| tells_lag(&group, &round, RegionId(region)))
+            [0, 1, 2, 3].map(|region| reports_lag(&group, &round, RegionId(region)))
         };
         assert_eq!(can(view(true, false, 5, 0)), [true, true, false, false]);
         assert_eq!(can(NodeView::Silent("no answer".to_owned())), [true, true, false, false]);

@@ -45,7 +45,7 @@ pub use facts::{
 };
 pub use gtid::GtidSet;
 pub use judge::judge;
-pub use lag::{LagHistory, lags, tells_lag};
+pub use lag::{LagHistory, lags, reports_lag};
 pub use memory::Memory;
 pub use ring::{HostId, Replication, Ring, RingHost};
 pub use shards::{Part, Scope, Shards};

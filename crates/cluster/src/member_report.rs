@@ -44,8 +44,8 @@ pub(super) fn reports(case: &Case<'_>, members: &[MemberHistory]) -> Vec<MemberR
     let ago = |then: Option<Mono>| then.map(|then| case.now.since(then).as_secs());
     let report = |((history, view), position): ((&MemberHistory, &NodeView), usize)| MemberReport {
         voter: case.place(position).to_string(),
-        says: view.word().to_owned(),
-        words: view.words().chars().take(DESCRIPTION_CHARS_MAX).collect(),
+        says: view.as_str().to_owned(),
+        words: view.describe().chars().take(DESCRIPTION_CHARS_MAX).collect(),
         answered_ago: ago(history.answered),
         leader: history.leader.as_deref().map(|leader| legible(leader).into_owned()),
         term: history.term,

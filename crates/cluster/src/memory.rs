@@ -52,7 +52,13 @@ impl Memory {
     }
 
     /// What each voter reported in this round, which was judged at `now`.
-    pub fn told(&self, cluster: &Cluster, group: &Group, round: &Round, now: Mono) -> Vec<MemberReport> {
+    pub fn member_reports(
+        &self,
+        cluster: &Cluster,
+        group: &Group,
+        round: &Round,
+        now: Mono,
+    ) -> Vec<MemberReport> {
         member_report::reports(
             &Case { cluster, group, round, now, decides_at: &Cell::new(None) },
             &self.past.members,

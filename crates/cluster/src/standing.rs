@@ -48,7 +48,7 @@ impl Standing {
     }
 
     /// Name of the standing in labels.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Quorum => "quorum",
             Self::Degraded => "degraded",

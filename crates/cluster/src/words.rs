@@ -6,7 +6,7 @@ use super::{CanaryFacts, Facts, NodeView, PeerFacts, Shards};
 
 impl NodeView {
     /// A short label for what the voter reported, or for why there is no report.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Answered(Facts::Raft(facts)) if facts.learner => "learner",
             Self::Answered(Facts::Raft(facts)) => match &facts.leader {
@@ -59,9 +59,9 @@ impl NodeView {
     }
 
     /// Everything that it reported, on one line for operators.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
-            Self::Answered(facts) => legible(&facts.words()).into_owned(),
+            Self::Answered(facts) => legible(&facts.describe()).into_owned(),
             Self::Refused(words)
             | Self::Silent(words)
             | Self::Denied(words)
@@ -73,7 +73,7 @@ impl NodeView {
 
 impl Facts {
     /// All facts on one line for operators; what a system does not tell is left out.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         let some = |name: &str, value: u64| (value > 0).then(|| format!("{name} {value}"));
         let parts: Vec<Option<String>> = match self {
             Self::Raft(facts) => vec![
@@ -128,7 +128,7 @@ impl Facts {
                 some("queue", facts.queue),
             ],
             Self::Sentinel(facts) => vec![
-                Some(facts.words.clone()),
+                Some(facts.description.clone()),
                 Some(format!("master {}", facts.master)),
                 Some(format!("epoch {}", facts.epoch)),
                 facts.down.then(|| "considers the master down".to_owned()),
@@ -158,7 +158,7 @@ impl Facts {
                 (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
             ],
         };
-        let parts = parts.into_iter().chain([self.shards().map(Shards::words)]);
+        let parts = parts.into_iter().chain([self.shards().map(Shards::describe)]);
         parts.flatten().collect::<Vec<_>>().join(", ")
     }
 }

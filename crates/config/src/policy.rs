@@ -167,7 +167,7 @@ impl Policy {
     }
 
     /// The key that names this kind of policy in the configuration.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Region(_) => "region",
             Self::Failover(_) => "failover",
@@ -187,7 +187,7 @@ impl Policy {
             Self::Region(region) => name(*region).to_owned(),
             Self::Failover(parts) | Self::All(parts) => {
                 let parts = parts.iter().map(|part| part.text(name)).collect();
-                format!("{}: [{}]", self.word(), list(parts))
+                format!("{}: [{}]", self.as_str(), list(parts))
             }
             Self::Several { count, of } => format!("several: {{count: {count}, of: {}}}", of.text(name)),
             Self::Weighted(parts) => {

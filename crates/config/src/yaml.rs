@@ -108,7 +108,7 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
             format!("the file is larger than {} MiB", BYTES_MAX >> 20),
         ));
     }
-    if let Some(at) = source.foreign() {
+    if let Some(at) = source.first_invalid_utf8() {
         let mut diagnostics = Diagnostics::default();
         diagnostics
             .error(&SourceSpan::new(source, at..at + 1), "this is not UTF-8, which YAML has to be")

@@ -31,7 +31,7 @@ pub(super) async fn run(handle: Handle) {
     let mut in_flight = Lookups::default();
     loop {
         let Some(handle) = weak.upgrade() else { return };
-        let query = handle.look(|daemon, running| {
+        let query = handle.query(|daemon, running| {
             (daemon.due_aliases(running.now.mono), Arc::clone(&daemon.setup().config))
         });
         let Ok(((due, next), config)) = query.await else { return };

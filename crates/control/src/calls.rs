@@ -59,7 +59,7 @@ impl Calls {
         let (cancel_on_drop, called_off) = oneshot::channel::<()>();
         let task = self.tasks.spawn(async move {
             tokio::select! {
-                outcome = within(task_call.broken_off_after(), agents.perform(&task_call)) => outcome,
+                outcome = within(task_call.aborted_after(), agents.perform(&task_call)) => outcome,
                 _ = called_off => {
                     let reason = "the wait was broken off".to_owned();
                     Outcome::NotApplied { reason, retry: Retry::Never, shut: None }
@@ -100,7 +100,7 @@ impl Calls {
         };
         let UnderWay { call, began, .. } =
             self.under_way.remove(&id).expect("noted when its task was started");
-        let (kind, description) = outcome.words();
+        let (kind, description) = outcome.kind_and_text();
         let took = Clock.mono().since(began);
         telemetry::call(workflow_of(&call), &call.stage, kind, took);
         info!(

@@ -26,10 +26,10 @@ pub(super) fn log(event: &Event) {
             info!(target: LOG_TARGET, event = kind, "configuration applied: {words}")
         }
         Event::Verdict { check, from, to, reason } => {
-            info!(target: LOG_TARGET, event = kind, %check, from = from.word(), to = to.word(), "{check}: {}: {reason}", to.word());
+            info!(target: LOG_TARGET, event = kind, %check, from = from.as_str(), to = to.as_str(), "{check}: {}: {reason}", to.as_str());
         }
         Event::Standing { group, to, reason, evidence, .. } => {
-            info!(target: LOG_TARGET, event = kind, %group, to = to.word(), margin = evidence.margin, "{group}: {}: {reason}", to.word());
+            info!(target: LOG_TARGET, event = kind, %group, to = to.as_str(), margin = evidence.margin, "{group}: {}: {reason}", to.as_str());
         }
         Event::Flip { region, from, to, generation, why } => {
             let words = format!("{region}: {from} -> {to}: {why}");
@@ -55,7 +55,7 @@ pub(super) fn log(event: &Event) {
             }
         }
         Event::Duty { region, from, to } => {
-            info!(target: LOG_TARGET, event = kind, %region, from = from.word(), to = to.word(), "{region} is {}", to.word());
+            info!(target: LOG_TARGET, event = kind, %region, from = from.as_str(), to = to.as_str(), "{region} is {}", to.as_str());
         }
         Event::Answers { table, services } => {
             for answer in services.iter().take(NAMED_MAX) {
@@ -75,7 +75,7 @@ pub(super) fn log(event: &Event) {
         }
         Event::Alias { target, state, addresses, reason, .. } => {
             let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-            let (state, addresses) = (state.word(), addresses.join(" "));
+            let (state, addresses) = (state.as_str(), addresses.join(" "));
             match state {
                 "current" => {
                     info!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{target} has {addresses}")
@@ -142,10 +142,10 @@ pub(super) fn log(event: &Event) {
             let words = words.replace('\n', " ");
             match what {
                 DatabaseEvent::Alert(alert) => {
-                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.word(), "{words}")
+                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{words}")
                 }
                 DatabaseEvent::Resolved(alert) => {
-                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.word(), "{words}")
+                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{words}")
                 }
                 DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
                     warn!(target: LOG_TARGET, event = kind, %cluster, "{words}");

@@ -19,11 +19,11 @@ impl Reloader {
     }
 
     async fn poll_geo(&self, state: &mut FileChange) -> Result<(), DaemonStopped> {
-        let base = self.handle.look(|daemon, _| Arc::clone(daemon.setup())).await?;
+        let base = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await?;
         sleep(base.config.geo.check_every).await;
         // A reload reads the same files: wait until it is done.
         let _turn = self.turn.lock().await;
-        let base = self.handle.look(|daemon, _| Arc::clone(daemon.setup())).await?;
+        let base = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await?;
         let config = Arc::clone(&base.config);
         // The files may be on a slow network mount.
         let Ok(seen) = tokio::task::spawn_blocking(move || sys::geo_stamps(&config.geo)).await else {

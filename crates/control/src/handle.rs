@@ -144,7 +144,7 @@ pub struct Handle {
 
 impl Handle {
     /// Runs `look` on the state inside the control loop and returns its result, which must own all its data.
-    pub async fn look<T: Send + 'static>(
+    pub async fn query<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Daemon, &Running) -> T + Send + 'static,
     ) -> Result<T, DaemonStopped> {

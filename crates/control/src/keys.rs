@@ -20,7 +20,7 @@ use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
 use pointsman_decide::{Order, OrderKind, Setup};
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
-use pointsman_sign::{KeyRing, ParentSays, ParentView, SigningKey, Turn, ZoneKeys, ZoneView};
+use pointsman_sign::{KeyRing, KeyTransition, ParentDsSets, ParentView, SigningKey, ZoneKeys, ZoneView};
 use pointsman_sys::{self as sys, KeyDirectory, Moved};
 use pointsman_wire::Name;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -49,11 +49,11 @@ pub(super) async fn run(handle: Handle) {
 #[derive(Default)]
 struct KeyMaintenance {
     /// What each zone's parent answered last, and when.
-    parents: HashMap<Name, (ParentSays, Timestamp)>,
+    parents: HashMap<Name, (ParentDsSets, Timestamp)>,
     /// When each zone's parent is to be asked again.
     asked: HashMap<Name, Mono>,
     /// Questions to parents in flight.
-    asking: JoinSet<(Name, ParentSays)>,
+    asking: JoinSet<(Name, ParentDsSets)>,
     /// The key ring that each zone's keys were last read for: they are read again only when it changes.
     read: HashMap<Name, (KeyRing, Arc<ZoneKeys>)>,
     /// The problem logged last for each zone, so that it is logged once.
@@ -70,7 +70,7 @@ struct ZoneResult {
     keys: Option<Arc<ZoneKeys>>,
     ring: Option<KeyRing>,
     made: Vec<(u16, pointsman_sign::Role)>,
-    turns: Vec<Turn>,
+    turns: Vec<KeyTransition>,
     /// Gives the zone's newest keys to all sites.
     offer: Option<OrderKind>,
 }
@@ -79,7 +79,7 @@ impl KeyMaintenance {
     /// Runs one round and returns the time until the next; `None` if the daemon has ended.
     async fn round(&mut self, weak: &WeakHandle) -> Option<Duration> {
         let handle = weak.upgrade()?;
-        let query = handle.look(|daemon, running| {
+        let query = handle.query(|daemon, running| {
             let setup = Arc::clone(daemon.setup());
             let zones = sys::signed_zones(&setup.config);
             let shared =
@@ -177,8 +177,8 @@ impl KeyMaintenance {
         for (tag, role) in &result.made {
             info!(event = "dnssec.key_made", %zone, tag, %role, "{zone} has a new key: {role} {tag}");
         }
-        for Turn { tag, role, to } in &result.turns {
-            let state = to.map_or("forgotten", |state| state.word());
+        for KeyTransition { tag, role, to } in &result.turns {
+            let state = to.map_or("forgotten", |state| state.as_str());
             info!(event = "dnssec.key", %zone, tag, %role, state, "{role} {tag} of {zone} is {state} now");
         }
         if let (Some(ring), Some(keys)) = (result.ring.take(), &result.keys) {
@@ -212,7 +212,7 @@ struct ZoneTask {
     zone: Name,
     dnssec: Dnssec,
     in_force: Option<Arc<ZoneKeys>>,
-    says: Option<(ParentSays, Timestamp)>,
+    says: Option<(ParentDsSets, Timestamp)>,
     read: Option<(KeyRing, Arc<ZoneKeys>)>,
     moves: bool,
     /// What the sites share about the keys; `None` if they share none.

@@ -25,7 +25,7 @@ impl Notices {
         }
         let agents = self.agents.clone();
         self.tasks.spawn(async move {
-            let sent = tokio::time::timeout(call.broken_off_after(), agents.perform(&call)).await;
+            let sent = tokio::time::timeout(call.aborted_after(), agents.perform(&call)).await;
             let outcome = sent
                 .unwrap_or_else(|_| Outcome::Unknown { reason: "no answer in time".to_owned(), shut: None });
             (call, outcome)
@@ -40,7 +40,7 @@ impl Notices {
     }
 
     fn log(call: &Call, outcome: &Outcome) {
-        let (kind, description) = outcome.words();
+        let (kind, description) = outcome.kind_and_text();
         let (execution, about, attempt) = (&call.execution, &call.stage, call.attempt);
         match kind {
             "applied" => info!(event = "notice.told", %execution, %about, "{description}"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pointsman_config::Dnssec;
 use pointsman_io::{Clock, dns};
-use pointsman_sign::ParentSays;
+use pointsman_sign::ParentDsSets;
 use pointsman_wire::{Message, Name, Rcode, RecordType};
 
 /// Time that all servers of a parent together have to answer.
@@ -15,16 +15,16 @@ const AUTHORITATIVE: u16 = 1 << 10;
 
 /// Asks every server of the parent that the configuration lists (the list may be empty). Without a list it
 /// asks `resolvers`, or else those of the system, until one answers; that answer may be as old as the DS set's TTL.
-pub(super) async fn ask_parent(zone: &Name, dnssec: &Dnssec, resolvers: Vec<SocketAddr>) -> ParentSays {
+pub(super) async fn ask_parent(zone: &Name, dnssec: &Dnssec, resolvers: Vec<SocketAddr>) -> ParentDsSets {
     let deadline = Clock.deadline(ANSWER_WAIT);
     let Some(servers) = &dnssec.parent else {
         for resolver in if resolvers.is_empty() { dns::system_resolvers() } else { resolvers } {
             let answer = dns::ask_server(resolver, zone, RecordType::DS, true, deadline).await;
             if let Some(set) = answer.ok().and_then(|message| ds_set(zone, &message)) {
-                return ParentSays { sets: vec![set], all: false };
+                return ParentDsSets { sets: vec![set], all: false };
             }
         }
-        return ParentSays { sets: Vec::new(), all: false };
+        return ParentDsSets { sets: Vec::new(), all: false };
     };
     let mut asked = tokio::task::JoinSet::new();
     for server in servers {
@@ -39,7 +39,7 @@ pub(super) async fn ask_parent(zone: &Name, dnssec: &Dnssec, resolvers: Vec<Sock
         }
     }
     let all = sets.len() == servers.len();
-    ParentSays { sets, all }
+    ParentDsSets { sets, all }
 }
 
 async fn ask_authority(

@@ -34,7 +34,7 @@ impl RunningStage {
     /// The stage of a call; `None` if the call changes nothing, so that the next process simply repeats it.
     pub(crate) fn of_call(call: &Call) -> Option<Self> {
         let is_resumable =
-            call.act == Act::Observe || matches!(call.op.itself(), Op::Wait(_) | Op::Approval(_));
+            call.act == Act::Observe || matches!(call.op.inner(), Op::Wait(_) | Op::Approval(_));
         (!is_resumable).then(|| Self { execution: call.execution.clone(), stage: call.stage.clone() })
     }
 

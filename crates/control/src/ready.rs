@@ -76,7 +76,7 @@ impl Tester {
         let asked: Vec<Option<String>> =
             self.requests.iter().map(|request| request.workflow.clone()).collect();
         let handle = weak.upgrade()?;
-        let query = handle.look(move |daemon, running| {
+        let query = handle.query(move |daemon, running| {
             let (setup, basis) = (daemon.setup(), daemon.readiness_basis());
             let all = asked.contains(&None) || last.is_none_or(|last| last.is_outdated(setup, basis, began));
             let is_due = (all || !asked.is_empty()) && daemon.senses().first_round_over();
@@ -123,7 +123,7 @@ impl Tester {
                 }
                 continue;
             }
-            let words = of.words();
+            let words = of.describe_obstacles();
             if before.as_ref() != Some(&words) {
                 warn!(event = "workflow.not_ready", %workflow, "{workflow} could not be carried out now: {words}");
             }

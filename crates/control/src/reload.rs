@@ -97,7 +97,7 @@ impl Reloader {
     /// Saves the signatures of updated names. A successor has little time to sign them, because it reads them from the
     /// store.
     async fn keep_signatures(&self) -> Result<(), DaemonStopped> {
-        let query = self.handle.look(|daemon, _| {
+        let query = self.handle.query(|daemon, _| {
             (Arc::clone(daemon.setup()), Arc::clone(daemon.image()), daemon.keys_in_force())
         });
         let (setup, image, keys) = query.await?;
@@ -115,7 +115,7 @@ impl Reloader {
         only: Option<Name>,
     ) -> Result<(Arc<Setup>, Result<(), String>), DaemonStopped> {
         let _turn = self.turn.lock().await;
-        let setup = self.handle.look(|daemon, _| Arc::clone(daemon.setup())).await?;
+        let setup = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await?;
         let served = Arc::clone(&setup);
         let kept = tokio::task::spawn_blocking(move || sys::keep_zones(&served, only.as_ref())).await;
         let kept = kept.unwrap_or_else(|why| Err(why.to_string()));
@@ -135,7 +135,7 @@ impl Reloader {
     pub async fn reload_zone(&self, zone: &str) -> Result<String, String> {
         let name = Name::parse(zone).map_err(|why| format!("`{zone}` is not a domain name: {why}"))?;
         info!(event = "daemon.reloading", zone = %name, "reading the zone {name}");
-        let known = self.handle.look(|daemon, _| daemon.setup().config.zones.clone()).await;
+        let known = self.handle.query(|daemon, _| daemon.setup().config.zones.clone()).await;
         let known = known.map_err(|gone| gone.to_string())?;
         if known.iter().all(|zone| zone.name != name) {
             let names: Vec<_> = known.iter().map(|zone| zone.name.to_string()).collect();
@@ -175,11 +175,11 @@ impl Reloader {
         on_error: &str,
     ) -> Result<String, ReloadRefused> {
         let gone = |gone: DaemonStopped| gone.to_string();
-        let before = self.handle.look(|daemon, _| Arc::clone(daemon.setup())).await.map_err(gone)?;
+        let before = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await.map_err(gone)?;
         let reads = Arc::clone(&before);
         let setup = load_blocking(move || read(&reads), on_error).await?;
         let next = Arc::clone(&setup);
-        let query = self.handle.look(move |daemon, _| {
+        let query = self.handle.query(move |daemon, _| {
             let in_force = daemon.signed().into_iter().flat_map(|signed| signed.keys()).cloned();
             (refusal(daemon, &next.config), in_force.collect())
         });
@@ -201,7 +201,8 @@ impl Reloader {
         let (compiled, notes) = self.compile(&setup).await?;
         // New alias targets need addresses before the first client asks.
         let next = Arc::clone(&setup);
-        let unknown = self.handle.look(move |daemon, _| daemon.unknown_aliases(&next)).await.map_err(gone)?;
+        let unknown =
+            self.handle.query(move |daemon, _| daemon.unknown_aliases(&next)).await.map_err(gone)?;
         let mut found = Vec::new();
         let looked_up = aliases::resolve(unknown, &setup.config, &mut found);
         // Whatever was not found by then is looked up while the new configuration is served.
@@ -215,7 +216,7 @@ impl Reloader {
     /// Puts the stored updates into the zones of a new setup, and signs them. Also returns what the operator must know
     /// about updates in the zones that were read.
     async fn compile(&self, setup: &Arc<Setup>) -> Result<(Compiled, Vec<String>), String> {
-        let query = self.handle.look(|daemon, _| {
+        let query = self.handle.query(|daemon, _| {
             (
                 Arc::clone(daemon.image()),
                 daemon.signed().cloned(),
@@ -245,7 +246,7 @@ impl Reloader {
     /// Adds the updates that were stored during a reload, so that few are left for the control loop.
     async fn catch_up(&self, mut compiled: Compiled, setup: &Setup) -> Result<Compiled, String> {
         for _ in 0..CATCH_UPS_MAX {
-            let updates = self.handle.look(|daemon, _| daemon.stored_updates().clone()).await;
+            let updates = self.handle.query(|daemon, _| daemon.stored_updates().clone()).await;
             let (updates, config) = (updates.map_err(|gone| gone.to_string())?, Arc::clone(&setup.config));
             if !compiled.image.lags_by_more_than(INLINE_NAMES_MAX, &updates) {
                 break;

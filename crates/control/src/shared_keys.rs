@@ -56,7 +56,7 @@ impl Sharing {
 }
 
 fn cipher(secret: &SecretRef) -> Result<KeyCipher, String> {
-    read_secret_now(secret).map(|secret| KeyCipher::new(&secret)).map_err(|why| why.words)
+    read_secret_now(secret).map(|secret| KeyCipher::new(&secret)).map_err(|why| why.description)
 }
 
 fn take(directory: &KeyDirectory, cipher: &KeyCipher, zone: &Name, keys: &SharedKeys) -> Result<(), String> {

@@ -14,7 +14,7 @@ use pointsman_base::{Timestamp, rounded_span};
 use pointsman_decide::{INLINE_NAMES_MAX, Setup};
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
-use pointsman_sign::{Account, Kept, ZoneKeys};
+use pointsman_sign::{Account, SignatureCache, ZoneKeys};
 use pointsman_table::{Image, Signed, Signing};
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -64,8 +64,8 @@ pub(super) fn sign_image(
         return Some(Arc::new(signing.finish(Vec::new())));
     }
     let file = setup.config.store.kept_signatures();
-    let kept = Arc::new(Kept::read(&std::fs::read(&file).unwrap_or_default()));
-    let signing = signing.knowing(Arc::clone(&kept));
+    let kept = Arc::new(SignatureCache::read(&std::fs::read(&file).unwrap_or_default()));
+    let signing = signing.with_cache(Arc::clone(&kept));
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let parts = std::thread::scope(|scope| {
         let work = |nth| {
@@ -80,7 +80,7 @@ pub(super) fn sign_image(
         let parts = threads.into_iter().map(|thread| thread.join());
         parts.collect::<Result<Vec<_>, _>>().unwrap_or_else(|broken| std::panic::resume_unwind(broken))
     });
-    let (signed, Account { mut made, anew: newly_made, .. }) = signing.accounted(parts);
+    let (signed, Account { mut made, new_signatures: newly_made, .. }) = signing.accounted(parts);
     // The file keeps the signatures of the zones that were skipped, until all zones are signed again.
     if earlier.is_some_and(|earlier| earlier.keys().count() > 1) {
         made = kept.with(made);
@@ -89,7 +89,7 @@ pub(super) fn sign_image(
     // Before the first start there is no state directory to keep signatures in, which is no problem to report.
     if newly_made > 0
         && setup.config.state_directory().is_dir()
-        && let Err(why) = keep(&file, &Kept::octets(&made))
+        && let Err(why) = keep(&file, &SignatureCache::octets(&made))
     {
         warn!(
             event = "dnssec.not_kept",

@@ -45,7 +45,7 @@ impl Unmeasured {
                 (None, Some(since)) => {
                     over += 1;
                     if over <= NAMED_MAX {
-                        let (span, verdict) = (coarse(now.since(since)), state.verdict().word());
+                        let (span, verdict) = (coarse(now.since(since)), state.verdict().as_str());
                         info!(
                             event = "check.measured",
                             check = name,

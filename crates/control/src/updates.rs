@@ -116,7 +116,7 @@ pub(super) async fn run(handle: Handle, mut queue: UpdateQueue) {
             Some(answered) = pending.join_next() => log_refusal(answered.ok().flatten()),
             is_open = queue.take(&mut requests) => {
                 let Some(handle) = weak.upgrade().filter(|_| is_open) else { return };
-                let Ok(setup) = handle.look(|daemon, _| Arc::clone(daemon.setup())).await else { return };
+                let Ok(setup) = handle.query(|daemon, _| Arc::clone(daemon.setup())).await else { return };
                 if let dropped @ 1.. = queue.take_dropped() {
                     let text = format!("overload: {dropped} updates were dropped without an answer");
                     log_refusal(Some(Refused { cause: Cause::Overload, text, zone: String::new(), client: String::new() }));

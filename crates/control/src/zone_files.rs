@@ -129,7 +129,7 @@ impl Reloader {
     }
 
     async fn poll_zones(&self, files: &mut ZoneFiles) -> Result<(), DaemonStopped> {
-        let config = self.handle.look(|daemon, _| Arc::clone(&daemon.setup().config)).await?;
+        let config = self.handle.query(|daemon, _| Arc::clone(&daemon.setup().config)).await?;
         if !config.zones.iter().any(|zone| zone.follow) {
             return Ok(());
         }

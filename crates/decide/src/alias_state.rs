@@ -22,7 +22,7 @@ impl AliasState {
     pub const ALL: [AliasState; 4] = [Self::Unresolved, Self::Current, Self::Stale, Self::Gone];
 
     /// Its name in metrics, logs and output.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Unresolved => "unresolved",
             Self::Current => "current",

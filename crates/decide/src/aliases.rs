@@ -504,7 +504,7 @@ impl Aliases {
         let view = |(target, answers): (&Name, Vec<String>)| {
             let known = self.targets.get(target)?;
             Some(AliasView {
-                target: config.target_words(target),
+                target: config.describe_target(target),
                 state: known.state,
                 since: known.since,
                 addresses: known.addresses.concat(),

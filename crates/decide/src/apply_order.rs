@@ -42,7 +42,7 @@ impl Daemon {
         let done = self.carry_out_here(order.clone(), now);
         self.notify_refusal(&order, done.as_ref().err());
         let mut done = done?;
-        if let OrderResult::Done { words, ticket } = &mut done {
+        if let OrderResult::Done { message: words, ticket } = &mut done {
             let config = &self.setup.config;
             let apart = (self.sites.is_none() && config.sites.len() > 1).then(|| {
                 let (site, sites) = (&config.site.name, config.sites.len());
@@ -66,7 +66,7 @@ impl Daemon {
 
     fn apply_order(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
         let ticket = self.ticket(&order.what);
-        let done = |words: String| OrderResult::Done { words, ticket };
+        let done = |words: String| OrderResult::Done { message: words, ticket };
         match order.what.clone() {
             OrderKind::Override { region, kind, expires, even_if_empty: _ } => {
                 let id = self.view().region(&region)?;
@@ -90,7 +90,7 @@ impl Daemon {
                 self.outbox.put(StateKey::Override(&region), &word);
                 self.events.push(Event::Overridden {
                     region: region.clone(),
-                    word: kind.word().to_owned(),
+                    word: kind.as_str().to_owned(),
                     owner: word.owner.clone(),
                     reason: word.reason.clone(),
                     expires,
@@ -122,7 +122,7 @@ impl Daemon {
                 self.share_release(&region, now);
                 self.events.push(Event::Released {
                     region: region.clone(),
-                    word: word.as_ref().map(|word| word.kind.word().to_owned()),
+                    word: word.as_ref().map(|word| word.kind.as_str().to_owned()),
                     owner: Some(order.owner),
                     reason: order.reason,
                 });

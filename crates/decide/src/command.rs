@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, show_span};
-use pointsman_workflow::{Subject, Word, quoted};
+use pointsman_workflow::{OrderVerb, Subject, quoted};
 
 use super::{Guard, OrderKind};
 
@@ -12,7 +12,7 @@ pub fn command(what: &OrderKind, reason: &str, now: Timestamp) -> String {
     let q = quoted;
     let order = match what {
         OrderKind::Override { region, kind, expires, .. } => {
-            format!("region {} {} --expires {}", kind.word(), q(region), span(*expires, now))
+            format!("region {} {} --expires {}", kind.as_str(), q(region), span(*expires, now))
         }
         OrderKind::Release { region } => format!("region release {}", q(region)),
         OrderKind::Dial { service, shares, expires, .. } => {
@@ -53,9 +53,9 @@ pub fn command(what: &OrderKind, reason: &str, now: Timestamp) -> String {
         }
         OrderKind::Steer { of, word, .. } => {
             let (word, outcome) = match word {
-                Word::Applied => ("resolve", " --as applied"),
-                Word::NotApplied => ("resolve", " --as not-applied"),
-                word => (word.word(), ""),
+                OrderVerb::Applied => ("resolve", " --as applied"),
+                OrderVerb::NotApplied => ("resolve", " --as not-applied"),
+                word => (word.as_str(), ""),
             };
             let of = match of {
                 Subject::Execution(execution) => q(&execution.0).into_owned(),
@@ -119,16 +119,17 @@ mod tests {
             shown(&drain).starts_with("pointsman region drain fra --expires 2h --even-if-empty --reason ")
         );
         let steer =
-            |of: Subject, word: Word| shown(&OrderKind::Steer { of, word, even_if: EvenIf::default() });
+            |of: Subject, word: OrderVerb| shown(&OrderKind::Steer { of, word, even_if: EvenIf::default() });
         let execution = ExecutionId("failover-7-abcd".into());
         let stage = Subject::Stage { execution, stage: "promote".into() };
         assert!(
-            steer(stage, Word::Approve)
+            steer(stage, OrderVerb::Approve)
                 .starts_with("pointsman workflow approve failover-7-abcd promote --reason ")
         );
         let owed = Subject::Obligation(ObligationId(43));
         assert!(
-            steer(owed, Word::Applied).starts_with("pointsman workflow resolve 43 --as applied --reason ")
+            steer(owed, OrderVerb::Applied)
+                .starts_with("pointsman workflow resolve 43 --as applied --reason ")
         );
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Index, Mono, Now, RegionId, ServiceId};
 use pointsman_region::{Known, UNKNOWN};
-use pointsman_workflow::{Op, Step};
+use pointsman_workflow::{EngineAction, Op};
 
 use super::daemon::{Aftermath, Daemon, Effects, ROUNDS_MAX};
 use super::event::Answer;
@@ -56,7 +56,7 @@ impl Daemon {
         let Self { setup, traffic, aliases, outbox, events, .. } = self;
         let decided = Decided { setup, traffic, aliases, moved: &moved };
         effects.publish = self.publisher.compile(&decided, now, outbox, events);
-        effects.looks = self.senses.looks(&self.setup.config);
+        effects.early_probes = self.senses.take_early_probes(&self.setup.config);
         effects
     }
 
@@ -94,8 +94,8 @@ impl Daemon {
         self.changes(changes);
         if turned {
             let blind = self.senses.self_check.blind();
-            let words =
-                blind.map_or_else(|| "enough targets respond again".to_owned(), |blind| blind.words.clone());
+            let words = blind
+                .map_or_else(|| "enough targets respond again".to_owned(), |blind| blind.description.clone());
             let blind = blind.is_some();
             self.events.push(Event::Blind { blind, words });
         }
@@ -106,7 +106,7 @@ impl Daemon {
                 self.engine.nudge(&region);
             }
             if flip.to.is_bad() {
-                self.stop_drills(&region, &format!("turned {}", flip.to.word()));
+                self.stop_drills(&region, &format!("turned {}", flip.to.as_str()));
             }
             self.events.push(Event::Flip {
                 region,
@@ -156,7 +156,7 @@ impl Daemon {
             self.outbox.remove(StateKey::Override(&region));
             self.events.push(Event::Released {
                 region,
-                word: Some(word.kind.word().to_owned()),
+                word: Some(word.kind.as_str().to_owned()),
                 owner: None,
                 reason: format!("expired: {}", word.reason),
             });
@@ -204,12 +204,12 @@ impl Daemon {
         let mut again = false;
         for step in self.engine.advance(now, &gate, &mut self.rng) {
             match step {
-                Step::Append(entries) => match &mut self.sites {
+                EngineAction::Append(entries) => match &mut self.sites {
                     Some(sites) => sites.outbox.engine(entries),
                     None => self.outbox.engine(entries),
                 },
-                Step::Refuse(receipt, refusal) => self.refused(receipt, &refusal),
-                Step::Perform(call) => match &call.op {
+                EngineAction::Refuse(receipt, refusal) => self.refused(receipt, &refusal),
+                EngineAction::Perform(call) => match &call.op {
                     Op::Dial(op) => {
                         let outcome = self.perform_dial(&call, &op.clone(), now);
                         self.outcome(&call, outcome);
@@ -217,7 +217,7 @@ impl Daemon {
                     }
                     _ => {
                         let mut call = *call;
-                        if let Op::Database(op) = call.op.itself_mut() {
+                        if let Op::Database(op) = call.op.inner_mut() {
                             self.positions.inform(op);
                             self.add_last_promotion(op);
                         }

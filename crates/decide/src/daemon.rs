@@ -45,7 +45,7 @@ use pointsman_sign::{SharedKeys, ZoneKeys};
 use pointsman_table::{Signed, Table};
 use pointsman_wire::Name;
 use pointsman_workflow::{
-    Call, DatabaseRole, Engine, ExecutionView, Heard, Op, Outcome, Receipt, Refusal, Replayed,
+    Call, DatabaseRole, Engine, ExecutionView, Op, Outcome, OutcomeReceipt, Receipt, Refusal, Replayed,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -101,7 +101,7 @@ pub struct Effects {
     /// Calls that agents must perform; each ends with [`Daemon::outcome`].
     pub calls: Vec<Call>,
     /// Targets to probe before their next turn.
-    pub looks: Vec<EarlyProbe>,
+    pub early_probes: Vec<EarlyProbe>,
 }
 
 /// What happened since the last aftermath, and what must be written.
@@ -129,7 +129,7 @@ pub enum OrderResult {
     /// The order is in force. Its answer is given once it is written ([`Daemon::answer`]).
     Done {
         /// The answer for the operator.
-        words: String,
+        message: String,
         /// The write that will hold the order.
         ticket: Ticket,
     },
@@ -348,14 +348,14 @@ impl Daemon {
     }
 
     /// Records the outcome of a call to an agent.
-    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> Heard {
-        if let (Op::Database(op), Outcome::Applied { .. }) = (call.op.itself(), &outcome)
+    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> OutcomeReceipt {
+        if let (Op::Database(op), Outcome::Applied { .. }) = (call.op.inner(), &outcome)
             && op.role == DatabaseRole::Writer
         {
             self.writers.promoted(&op.cluster, &op.region);
         }
         self.oversee_outcome(call, &outcome);
-        if matches!((&outcome, call.op.itself()), (Outcome::Stale { .. }, Op::Database(_))) {
+        if matches!((&outcome, call.op.inner()), (Outcome::Stale { .. }, Op::Database(_))) {
             self.reread_fences();
         }
         self.engine.outcome(call, outcome)
@@ -430,7 +430,7 @@ impl Daemon {
     /// next configuration.
     pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
         for lookup in lookups {
-            let target = self.setup.config.target_words(&lookup.target);
+            let target = self.setup.config.describe_target(&lookup.target);
             if let Some(Changed { state, addresses, reason, only_addresses }) =
                 self.aliases.take(&self.publisher.image, lookup, now)
             {

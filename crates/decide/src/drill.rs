@@ -16,8 +16,8 @@ use pointsman_config::{DRILL_PERCENT_MAX, SwitchedBy};
 use pointsman_region::Dial;
 use pointsman_region::{Outcome, Pick};
 use pointsman_workflow::{
-    By, DialOp, Drill, ExecutionId, ExecutionView, Moved, OnFailure, Op, Plan, PlannedStage, RetryPolicy,
-    StagePolicy, State, Subject, Until, WaitOp, Word,
+    By, DialOp, Drill, ExecutionId, ExecutionView, Moved, OnFailure, Op, OrderVerb, Plan, PlannedStage,
+    RetryPolicy, StagePolicy, State, Subject, Until, WaitOp,
 };
 
 use super::daemon::Daemon;
@@ -44,7 +44,8 @@ impl Daemon {
             let why = self.is_over(&plan.activate, until, now)?;
             let from = until.min(now);
             is_due(from, BACK_EVERY[0], after, now).then(|| {
-                let (of, word, even_if) = (Subject::Execution(id.clone()), Word::Cancel, EvenIf::default());
+                let (of, word, even_if) =
+                    (Subject::Execution(id.clone()), OrderVerb::Cancel, EvenIf::default());
                 order(&plan.workflow, why, OrderKind::Steer { of, word, even_if })
             })
         });
@@ -53,7 +54,7 @@ impl Daemon {
             let whole = view.state == State::Succeeded;
             let why = match self.is_over(&view.activate, until, now) {
                 Some(why) => why,
-                None if !whole => format!("the drill has {}", view.state.words()),
+                None if !whole => format!("the drill has {}", view.state.describe()),
                 None => continue,
             };
             let is_bad = self.is_bad(&view.activate);
@@ -248,9 +249,9 @@ impl Daemon {
     /// message.
     pub(super) fn stop_drills(&mut self, region: &str, why: &str) {
         for id in self.engine.drills(DRILL, region) {
-            let by = By::itself(&format!("the drill has failed, because {region} {why}"));
+            let by = By::daemon(&format!("the drill has failed, because {region} {why}"));
             // It may be over already.
-            let _ = self.engine.order(Subject::Execution(id), Word::Cancel, by);
+            let _ = self.engine.order(Subject::Execution(id), OrderVerb::Cancel, by);
         }
     }
 

@@ -7,7 +7,7 @@ use pointsman_base::{ClusterId, Now, RegionId, ServiceId, listed};
 use pointsman_config::{CheckKind, LayerChecks, SwitchedBy};
 use pointsman_health::Verdict;
 use pointsman_region::{OverrideKind, UNKNOWN};
-use pointsman_workflow::{Contradiction, DatabaseRole, Op, Plan, StageState, StageView, Subject, Word};
+use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, StageState, StageView, Subject};
 
 use super::command::command;
 use super::objection::{Objection, Obstacle};
@@ -33,7 +33,7 @@ impl<'a> Stages<'a> {
     /// The region whose server the plan makes the writer of a cluster; `None` if it promotes none.
     fn promoted(&self, cluster: &str) -> Option<&str> {
         let done = self.plan.stages.iter().filter(|stage| !self.skipped.contains(&stage.name));
-        let mut promoted = done.filter_map(|stage| match stage.op.itself() {
+        let mut promoted = done.filter_map(|stage| match stage.op.inner() {
             Op::Database(op) if op.role == DatabaseRole::Writer && op.cluster == cluster => Some(&*op.region),
             _ => None,
         });
@@ -167,7 +167,7 @@ impl StateView<'_> {
         let wrong = plan.contradictions(config).into_iter().filter(|wrong| wrong.harms);
         let ahead = wrong.filter(|wrong| !stages.over.contains(&plan.stages[wrong.stage].name));
         objections.extend(ahead.map(|wrong| Objection {
-            why: format!("{}: {}", wrong.words, Contradiction::CURE),
+            why: format!("{}: {}", wrong.description, Contradiction::HINT),
             kind: Obstacle::Guard(Guard::Contradictory),
         }));
         objections.dedup();
@@ -204,18 +204,18 @@ impl StateView<'_> {
 
     /// The objections to approving or skipping. An approval sends clients to the target region, and skipping a
     /// promotion may send them to a standby.
-    fn against_steering(&self, of: &Subject, word: Word, now: Now) -> Vec<Objection> {
+    fn against_steering(&self, of: &Subject, word: OrderVerb, now: Now) -> Vec<Objection> {
         let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = of else { return Vec::new() };
-        let plan = self.engine.plan(id).filter(|_| matches!(word, Word::Approve | Word::Skip));
+        let plan = self.engine.plan(id).filter(|_| matches!(word, OrderVerb::Approve | OrderVerb::Skip));
         let Some((plan, view)) = plan.zip(self.engine.execution(&id.0, now)) else { return Vec::new() };
-        let asks = view.decisions.iter().any(|decision| decision.choices.contains(&Word::Approve));
+        let asks = view.decisions.iter().any(|decision| decision.choices.contains(&OrderVerb::Approve));
         let named = |is: fn(&StageView) -> bool| {
             view.stages.iter().filter(|stage| is(stage)).map(|stage| stage.name.clone()).collect()
         };
         let skipped = named(|stage| stage.state == StageState::Skipped);
         let mut stages = Stages { plan, skipped, over: named(|stage| stage.ended.is_some()) };
         match (word, of) {
-            (Word::Skip, Subject::Stage { stage, .. }) => {
+            (OrderVerb::Skip, Subject::Stage { stage, .. }) => {
                 let before = self.dialled_to_standbys(&stages);
                 stages.skipped.insert(stage.clone());
                 stages.over.insert(stage.clone());
@@ -224,7 +224,7 @@ impl StateView<'_> {
                 after
             }
             // The engine itself refuses an approval that it has not asked for.
-            (Word::Approve, _) if asks => self.against_plan(&stages, now),
+            (OrderVerb::Approve, _) if asks => self.against_plan(&stages, now),
             _ => Vec::new(),
         }
     }

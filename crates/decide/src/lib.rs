@@ -71,7 +71,7 @@ pub use leave::WayOut;
 use order::OVERRIDE_SPAN_MAX;
 pub use order::{EvenIf, Guard, Order, OrderKind};
 pub use ready::{Prospect, ReadinessBasis};
-pub use report::{Report, Step, Written, report, report_begins};
+pub use report::{Report, TimelineEntry, Written, report, report_begins};
 pub use sense::{Change, GroupState, HealthTracker};
 pub use setup::{Setup, in_place_of_refused};
 pub use sites::{

@@ -3,7 +3,7 @@
 //! The reply to [`OrderKind::Run`] is only the ID of the execution, because the command line and callers of webhooks
 //! parse it.
 
-use pointsman_workflow::{ExecutionId, Subject, Word};
+use pointsman_workflow::{ExecutionId, OrderVerb, Subject};
 
 use super::OrderKind;
 use super::text::moment;
@@ -20,7 +20,7 @@ pub(super) fn describe(order: &OrderKind) -> Option<String> {
             moment(*expires)
         )),
         OrderKind::Steer { of: Subject::Obligation(id), word, .. } => Some(match word {
-            Word::Retry => format!("obligation {id} is retried now"),
+            OrderVerb::Retry => format!("obligation {id} is retried now"),
             _ => format!("obligation {id} is closed, and is no longer retried"),
         }),
         OrderKind::Steer { word, .. } => Some(describe_decision(*word).to_owned()),
@@ -28,17 +28,17 @@ pub(super) fn describe(order: &OrderKind) -> Option<String> {
     }
 }
 
-fn describe_decision(decision: Word) -> &'static str {
+fn describe_decision(decision: OrderVerb) -> &'static str {
     match decision {
-        Word::Approve => "approved. The stage continues once it has all required approvals",
-        Word::Decline => "declined. The execution waits until you approve or skip the stage, or cancel",
-        Word::Pause => "paused. No new stage starts until you resume the execution",
-        Word::Resume => "resumed. The remaining stages can start",
-        Word::Cancel => "cancelled. The execution ends once its running stages have finished",
-        Word::Retry => "the stage is tried again",
-        Word::Skip => "skipped. The execution continues without the stage",
-        Word::Applied => "the stage counts as applied, and is not repeated",
-        Word::NotApplied => {
+        OrderVerb::Approve => "approved. The stage continues once it has all required approvals",
+        OrderVerb::Decline => "declined. The execution waits until you approve or skip the stage, or cancel",
+        OrderVerb::Pause => "paused. No new stage starts until you resume the execution",
+        OrderVerb::Resume => "resumed. The remaining stages can start",
+        OrderVerb::Cancel => "cancelled. The execution ends once its running stages have finished",
+        OrderVerb::Retry => "the stage is tried again",
+        OrderVerb::Skip => "skipped. The execution continues without the stage",
+        OrderVerb::Applied => "the stage counts as applied, and is not repeated",
+        OrderVerb::NotApplied => {
             "the stage counts as not applied, and is tried again unless the execution is ending"
         }
     }
@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn a_decision_says_what_happens_next_and_a_start_returns_only_the_id() {
         let (id, even_if) = (ExecutionId("move-7-abcd".to_owned()), EvenIf::default());
-        let pause = OrderKind::Steer { of: Subject::Execution(id.clone()), word: Word::Pause, even_if };
+        let pause = OrderKind::Steer { of: Subject::Execution(id.clone()), word: OrderVerb::Pause, even_if };
         let text = reply(Some(id.clone()), describe(&pause));
         assert!(text.starts_with("move-7-abcd: paused. No new stage starts"), "{text}");
         assert!(text.ends_with("`pointsman workflow show move-7-abcd`"), "{text}");

@@ -14,8 +14,8 @@ use std::time::Duration;
 use pointsman_base::{Mono, Now, Token, is_span_unit, stable_hash};
 use pointsman_config::Channel;
 use pointsman_workflow::{
-    Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Jitter, NotifyOp, Op, Outcome,
-    Receiver, RetryPolicy, State, Word, spans,
+    Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Jitter, NotifyOp, Op, OrderVerb,
+    Outcome, Receiver, RetryPolicy, State, spans,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -56,11 +56,11 @@ type Which = (String, String, String);
 /// The notifications that were delivered, and those that are still pending.
 #[derive(Debug, Default)]
 pub(super) struct Notices {
-    told: BTreeMap<String, SentNotice>,
+    delivered: BTreeMap<String, SentNotice>,
     pending: BTreeMap<Which, Pending>,
     /// Messages that are not about an execution, such as a blocked trigger. The key is the subject and its state. The
     /// value is the text, and whether the incident is resolved.
-    said: BTreeMap<(String, String), (String, bool)>,
+    messages: BTreeMap<(String, String), (String, bool)>,
     /// Those of them that are stored; see [`Daemon::announce`].
     announced: BTreeSet<String>,
     /// Executions or messages have changed since the pending notifications were last computed.
@@ -99,31 +99,32 @@ impl Notices {
         });
         let said: BTreeMap<(String, String), _> = said.collect();
         let announced = said.keys().map(|(incident, _)| incident.clone()).collect();
-        Self { told: told.collect(), pending: BTreeMap::new(), said, announced, stale: true }
+        Self { delivered: told.collect(), pending: BTreeMap::new(), messages: said, announced, stale: true }
     }
 
     /// Continues from the last leader's messages. Those that only this site knows of are kept.
     pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
         let before = std::mem::replace(self, Self::new(state));
-        let own = before.said.into_iter().filter(|((about, _), _)| !before.announced.contains(about));
-        self.said.extend(own);
-        let is_own =
-            |about: &String| self.said.keys().any(|(of, _)| of == about) && !self.announced.contains(about);
-        let told: Vec<_> = before.told.into_iter().filter(|(about, _)| is_own(about)).collect();
+        let own = before.messages.into_iter().filter(|((about, _), _)| !before.announced.contains(about));
+        self.messages.extend(own);
+        let is_own = |about: &String| {
+            self.messages.keys().any(|(of, _)| of == about) && !self.announced.contains(about)
+        };
+        let told: Vec<_> = before.delivered.into_iter().filter(|(about, _)| is_own(about)).collect();
         self.pending = before.pending.into_iter().filter(|((about, ..), _)| is_own(about)).collect();
-        self.told.extend(told);
+        self.delivered.extend(told);
     }
 
     /// Whether a message about an execution was sent, or is being sent.
     pub(super) fn has_asked(&self, execution: &ExecutionId) -> bool {
-        self.told.contains_key(&execution.0) || self.pending.keys().any(|(of, ..)| *of == execution.0)
+        self.delivered.contains_key(&execution.0) || self.pending.keys().any(|(of, ..)| *of == execution.0)
     }
 
     /// Sends every channel a message about something other than an execution, once. It replaces an older message about
     /// the same thing that was not accepted yet.
-    pub(super) fn tell(&mut self, about: &str, state: &str, message: &str, settled: bool) {
-        self.said.retain(|(of, _), _| of != about);
-        self.said.insert((about.to_owned(), state.to_owned()), (message.to_owned(), settled));
+    pub(super) fn notify(&mut self, about: &str, state: &str, message: &str, settled: bool) {
+        self.messages.retain(|(of, _), _| of != about);
+        self.messages.insert((about.to_owned(), state.to_owned()), (message.to_owned(), settled));
         self.stale = true;
     }
 
@@ -140,7 +141,7 @@ impl Notices {
         (text, settled): (&str, bool),
         now: Mono,
     ) {
-        let told = self.told.get(execution).and_then(|told| told.get(about));
+        let told = self.delivered.get(execution).and_then(|told| told.get(about));
         if told.is_some_and(|channels| channels.contains(channel)) {
             return;
         }
@@ -158,7 +159,7 @@ impl Daemon {
     /// next leader site sends it if this one does not.
     pub(super) fn announce(&mut self, incident: &str, state: &str, message: &str, settled: bool) {
         if !self.setup.config.channels.is_empty() {
-            self.notices.tell(incident, state, message, settled);
+            self.notices.notify(incident, state, message, settled);
             self.notices.announced.insert(incident.to_owned());
             let announcement = Announcement { state: state.to_owned(), message: message.to_owned(), settled };
             self.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
@@ -185,10 +186,10 @@ impl Daemon {
             let concerns_people = view.state == State::Failed
                 || (moved && !notified && matches!(view.cause, Cause::Flip { .. }))
                 || asked
-                || self.notices.told.contains_key(id);
+                || self.notices.delivered.contains_key(id);
             let resolves = notified && without_incidents != channels;
             if concerns_people || resolves || traced {
-                let told = self.notices.told.entry(id.clone()).or_default();
+                let told = self.notices.delivered.entry(id.clone()).or_default();
                 // A question that timed out may have arrived, so its incident must be resolved too.
                 let attempted =
                     self.notices.pending.iter().filter(|((of, ..), it)| of == id && it.attempts > 0);
@@ -224,7 +225,8 @@ impl Daemon {
                 _ => Receiver::from(config.channels.get(channel)?),
             };
             (pending.under_way, pending.attempts) = (true, pending.attempts + 1);
-            let (incident, resolves) = incidents(about, pending.settled, self.notices.told.get(execution));
+            let (incident, resolves) =
+                incidents(about, pending.settled, self.notices.delivered.get(execution));
             Some(Call {
                 execution: ExecutionId(execution.clone()),
                 stage: about.clone(),
@@ -257,7 +259,7 @@ impl Daemon {
         let Some(pending) = self.notices.pending.get_mut(&which) else { return };
         let taken = matches!(outcome, Outcome::Applied { .. });
         let said = (execution.clone(), about.clone());
-        let is_said = self.notices.said.contains_key(&said);
+        let is_said = self.notices.messages.contains_key(&said);
         let given_up = (about == OVER || about == TRACE || is_said) && pending.attempts >= RETRY.max_attempts;
         if !taken && !given_up {
             pending.under_way = false;
@@ -265,14 +267,14 @@ impl Daemon {
             return;
         }
         self.notices.pending.remove(&which);
-        let told = self.notices.told.entry(execution.clone()).or_default();
+        let told = self.notices.delivered.entry(execution.clone()).or_default();
         told.entry(about.clone()).or_default().insert(op.channel.clone());
         let channels = &self.setup.config.channels;
         let key = format!("{KEY}{execution}");
         if is_said {
             if told.get(about).is_some_and(|told| channels.keys().all(|channel| told.contains(channel))) {
-                self.notices.said.remove(&said);
-                self.notices.told.remove(execution);
+                self.notices.messages.remove(&said);
+                self.notices.delivered.remove(execution);
                 if self.notices.announced.remove(execution) {
                     self.remember(format!("{ANNOUNCED}{execution}"), None::<&()>);
                 }
@@ -285,7 +287,7 @@ impl Daemon {
         {
             // No more messages about this execution will follow.
             true => {
-                self.notices.told.remove(execution);
+                self.notices.delivered.remove(execution);
                 self.remember(&key, None::<&()>);
             }
             false => {
@@ -311,12 +313,12 @@ impl Daemon {
             };
             wanted.extend(view.decisions.iter().map(ask));
         }
-        let said = &self.notices.said;
+        let said = &self.notices.messages;
         let own = said.iter().filter(|((of, _), _)| leads || !self.notices.announced.contains(of));
         wanted.extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
         let is_said = |about: &String| said.keys().any(|(of, _)| of == about);
         let told: Vec<String> =
-            self.notices.told.keys().filter(|about| leads && !is_said(about)).cloned().collect();
+            self.notices.delivered.keys().filter(|about| leads && !is_said(about)).cloned().collect();
         let disarmed = self.disarmed().filter(|_| leads);
         if let Some(why) = &disarmed {
             let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);
@@ -334,7 +336,7 @@ impl Daemon {
                 }
                 Some(_) => {}
                 None => {
-                    self.notices.told.remove(&execution);
+                    self.notices.delivered.remove(&execution);
                     self.outbox.remove(format!("{KEY}{execution}"));
                 }
             }
@@ -375,7 +377,9 @@ fn subject(decision: &Decision) -> String {
     let identity = match hazards.collect::<BTreeSet<_>>() {
         hazards if hazards.is_empty() => numberless(&decision.what),
         // A question that can no longer be approved needs another answer.
-        hazards => format!("{} {}", String::from_iter(hazards), decision.choices.contains(&Word::Approve)),
+        hazards => {
+            format!("{} {}", String::from_iter(hazards), decision.choices.contains(&OrderVerb::Approve))
+        }
     };
     format!("{stage}{QUESTION}{:08x}", stable_hash(identity.as_bytes()) >> 32)
 }
@@ -413,7 +417,7 @@ fn end(view: &ExecutionView) -> String {
         view.id,
         view.deactivate,
         view.activate,
-        view.state.words()
+        view.state.describe()
     )
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{Expiry, Timestamp};
 use pointsman_region::OverrideKind;
 use pointsman_sign::SharedKeys;
-use pointsman_workflow::{ExecutionId, ObligationId, Subject, Word};
+use pointsman_workflow::{ExecutionId, ObligationId, OrderVerb, Subject};
 use serde::{Deserialize, Serialize};
 
 /// An order, with the operator who gives it.
@@ -155,7 +155,7 @@ pub enum OrderKind {
         /// What is steered.
         of: Subject,
         /// Approve, decline, skip and so on.
-        word: Word,
+        word: OrderVerb,
         /// Guards that the order overrides.
         #[serde(flatten)]
         even_if: EvenIf,
@@ -209,7 +209,11 @@ impl Guard {
 impl OrderKind {
     /// The order that declares an obligation fulfilled.
     pub(super) fn resolve(obligation: ObligationId) -> Self {
-        Self::Steer { of: Subject::Obligation(obligation), word: Word::Applied, even_if: EvenIf::default() }
+        Self::Steer {
+            of: Subject::Obligation(obligation),
+            word: OrderVerb::Applied,
+            even_if: EvenIf::default(),
+        }
     }
 
     /// Whether the order overrides a guard.

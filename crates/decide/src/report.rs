@@ -39,12 +39,12 @@ pub struct Report {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub measured: BTreeMap<String, String>,
     /// What happened, the oldest first.
-    pub steps: Vec<Step>,
+    pub steps: Vec<TimelineEntry>,
 }
 
 /// An entry in the timeline of a report.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Step {
+pub struct TimelineEntry {
     /// When it happened.
     pub at: Timestamp,
     /// What it is about: a check, a region, a service, a stage, an operator.
@@ -123,7 +123,7 @@ struct Timeline<'e> {
     broke: Option<Timestamp>,
     known: Option<Timestamp>,
     ttl: Option<u32>,
-    steps: Vec<Step>,
+    steps: Vec<TimelineEntry>,
     /// The journal has records of the stages' calls. It has none if the sites share a store.
     has_stages: bool,
 }
@@ -139,7 +139,7 @@ impl<'e> Timeline<'e> {
             Moved::Database(cluster) => Some(cluster.as_str()),
             Moved::Service(_) => None,
         });
-        let start = Step {
+        let start = TimelineEntry {
             at: execution.started,
             about: execution.id.0.clone(),
             what: format!("starts: {}", execution.cause),
@@ -175,11 +175,11 @@ impl<'e> Timeline<'e> {
     }
 
     fn add_entry(&mut self, at: Timestamp, about: &str, what: String) {
-        self.steps.push(Step { at, about: about.to_owned(), what, by_person: false });
+        self.steps.push(TimelineEntry { at, about: about.to_owned(), what, by_person: false });
     }
 
     fn order(&mut self, at: Timestamp, about: &str, what: String) {
-        self.steps.push(Step { at, about: about.to_owned(), what, by_person: true });
+        self.steps.push(TimelineEntry { at, about: about.to_owned(), what, by_person: true });
     }
 
     /// The region whose loss has started the execution, and the number of that flip.
@@ -206,15 +206,15 @@ impl<'e> Timeline<'e> {
                 if self.reason().is_some_and(|(lost, _)| lost == region) {
                     self.fails(at, check, *to == Verdict::Fail);
                 }
-                self.add_entry(at, check, format!("{}: {reason}", to.word()));
+                self.add_entry(at, check, format!("{}: {reason}", to.as_str()));
             }
             Event::Standing { group, to, reason, .. } => {
                 let cluster = group.split('/').next().unwrap_or_default();
                 if region_of(group).is_none() && !self.clusters.contains(cluster) {
                     return;
                 }
-                self.fails(at, group, !matches!(to.word(), "quorum" | "degraded" | "unknown"));
-                self.add_entry(at, group, format!("{}: {reason}", to.word()));
+                self.fails(at, group, !matches!(to.as_str(), "quorum" | "degraded" | "unknown"));
+                self.add_entry(at, group, format!("{}: {reason}", to.as_str()));
             }
             Event::Flip { region, from, to, generation, why } if ours.contains(&region.as_str()) => {
                 if self.reason() == Some((region.as_str(), *generation)) {
@@ -244,7 +244,7 @@ impl<'e> Timeline<'e> {
                         self.ttl = self.ttl.max(Some(answer.ttl));
                     }
                     let rule = &answer.rule;
-                    self.steps.push(Step {
+                    self.steps.push(TimelineEntry {
                         at,
                         about: answer.service.clone(),
                         what: format!("answers {} with TTL {} s: {rule}", regions.join(" + "), answer.ttl),
@@ -285,7 +285,7 @@ impl<'e> Timeline<'e> {
             }
             Record::Answer(answer) => {
                 let Some(stage) = stage(&answer.of) else { return };
-                let (kind, words) = answer.outcome.words();
+                let (kind, words) = answer.outcome.kind_and_text();
                 let then = match &answer.then {
                     Then::Done | Then::Ask => String::new(),
                     Then::Again { after } => format!("; retry in {}", rounded_span(*after)),
@@ -306,7 +306,11 @@ impl<'e> Timeline<'e> {
             }
             Record::Settled(view) if view.id == self.execution.id => {
                 let why = view.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
-                self.add_entry(at, &self.execution.id.0, format!("has ended, {}{why}", view.state.words()));
+                self.add_entry(
+                    at,
+                    &self.execution.id.0,
+                    format!("has ended, {}{why}", view.state.describe()),
+                );
             }
             _ => {}
         }
@@ -316,7 +320,7 @@ impl<'e> Timeline<'e> {
 #[cfg(test)]
 mod tests {
     use pointsman_region::Why;
-    use pointsman_workflow::{By, ExecutionId, Move, State, Word};
+    use pointsman_workflow::{By, ExecutionId, Move, OrderVerb, State};
 
     use super::*;
 
@@ -375,7 +379,7 @@ mod tests {
         };
         let order = Record::Order(Order {
             of: Subject::Stage { execution: execution.id.clone(), stage: "ask".to_owned() },
-            what: Word::Approve,
+            what: OrderVerb::Approve,
             by: By { who: "alice".to_owned(), why: "eu is gone".to_owned() },
         });
         let events = [

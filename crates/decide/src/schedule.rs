@@ -58,7 +58,7 @@ impl Daemon {
             _ => return,
         };
         if once.is_none_or(|about| self.triggers.is_new_refusal(workflow, about)) {
-            self.notices.tell(
+            self.notices.notify(
                 &format!("{workflow}-schedule"),
                 "refused",
                 &format!("{workflow} {what}: {why}"),

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use pointsman_base::{CheckId, GroupId, Health, IdSet, Mono, Named, Now, RegionId, ServiceId};
 use pointsman_cluster::{
-    Evidence, Judgement, Linearizable, LinearizableResult, Memory, Round, Standing, judge, lags, tells_lag,
+    Evidence, Judgement, Linearizable, LinearizableResult, Memory, Round, Standing, judge, lags, reports_lag,
 };
 use pointsman_config::{CheckKind, Config, Group, Lag, Layer, LayerChecks, Layers, SilentMeans};
 use pointsman_health::{Dates, Finding, Sample, Target, Verdict};
 use pointsman_region::{
     Assessment, CheckState, Flip, Known, ProbeTargets, RegionState, SelfCheckState, Source, Why, assess,
-    breaks_in, mends_in,
+    breaks_in, recovers_in,
 };
 
 use self::probe_queue::EarlyProbes;
@@ -268,11 +268,11 @@ impl HealthTracker {
     /// Records the result of one probe. A failure that may be caused by this site's own network is pending until
     /// [`Self::settle`] decides whether it counts.
     pub fn sample(&mut self, sample: &Sample, now: Now) -> Option<Change> {
-        self.dates.look(now);
+        self.dates.observe(now);
         let check = sample.check;
         let fails_by_date = sample.dated && matches!(sample.finding, Finding::Fail(_));
         let undated = self.dates.doubt().filter(|_| fails_by_date).map(|why| {
-            let words = format!("{}; {why}", sample.finding.words());
+            let words = format!("{}; {why}", sample.finding.describe());
             Sample { finding: Finding::Unknown(words), ..sample.clone() }
         });
         // An anchor has answered even if its certificate fails, as long as only our own clock is to blame.
@@ -321,7 +321,7 @@ impl HealthTracker {
     /// Decides whether this site is blind, and which of the pending failures count by now. Returns whether its
     /// blindness has changed, and what else has.
     pub fn settle(&mut self, now: Mono) -> (bool, Vec<Change>) {
-        let turned = self.self_check.look(now);
+        let turned = self.self_check.update_blindness(now);
         if turned {
             self.stale = self.regions.ids().collect();
         }
@@ -412,7 +412,7 @@ impl HealthTracker {
                 .map_or((judgement.verdict, judgement.reason.as_str()), |(standing, reason)| {
                     (*standing, reason.as_str())
                 });
-            let bounded = spec.layer == Layer::Replication && tells_lag(group, round, region);
+            let bounded = spec.layer == Layer::Replication && reports_lag(group, round, region);
             let lag = cluster.lag.filter(|_| bounded);
             let lag = lag.map(|bound| (bound, self.groups[round.group].lags.get(&region).copied()));
             let state = &mut self.checks[check];
@@ -435,7 +435,8 @@ impl HealthTracker {
         let (state, group) = (&self.groups[id], &config.groups[id]);
         let (judgement, at) = state.judgement.as_ref()?;
         let cluster = &config.clusters[group.cluster];
-        let told = state.round.as_ref().map(|round| state.memory.told(cluster, group, round, at.mono));
+        let told =
+            state.round.as_ref().map(|round| state.memory.member_reports(cluster, group, round, at.mono));
         Some(Evidence { told: told.unwrap_or_default(), ..judgement.evidence.clone() })
     }
 
@@ -465,7 +466,7 @@ impl HealthTracker {
     /// The assessment of every region while this site is blind: unknown. `None` if it is not blind.
     fn blinded(&self) -> Option<Assessment> {
         let blind = self.self_check.blind()?;
-        let words = format!("this site is blind: {}", blind.words);
+        let words = format!("this site is blind: {}", blind.description);
         Some(Assessment { health: Health::Unknown, why: Why { words, ..Why::default() } })
     }
 
@@ -474,7 +475,7 @@ impl HealthTracker {
         let mut checks = config.regions[region].layers.values().flat_map(LayerChecks::deciding);
         checks.any(|check| {
             let check = &self.checks[check];
-            check.verdict() == Verdict::Fail && check.window().wavers()
+            check.verdict() == Verdict::Fail && check.window().may_change_soon()
         })
     }
 
@@ -526,7 +527,7 @@ impl HealthTracker {
             // While the region serves, any layer can break it; otherwise all its broken layers must pass again.
             true => layers.values().map(|layer| breaks_in(layer, verdict, span)).min(),
             false => {
-                let recovery_times = layers.values().map(|layer| mends_in(layer, verdict, span));
+                let recovery_times = layers.values().map(|layer| recovers_in(layer, verdict, span));
                 recovery_times.filter(|span| !span.is_zero()).max()
             }
         }
@@ -539,7 +540,7 @@ impl HealthTracker {
 fn is_settled(check: &CheckState, blind: bool) -> bool {
     match blind {
         true => check.verdict() == Verdict::Unknown,
-        false => check.verdict() == Verdict::Fail && !check.window().wavers(),
+        false => check.verdict() == Verdict::Fail && !check.window().may_change_soon(),
     }
 }
 

@@ -122,7 +122,7 @@ impl Daemon {
 
     /// The state of a workflow's triggers: that of the most urgent one, and a text about all. A failover that this site
     /// sees stalled counts as blocked, whatever the leader says.
-    pub fn trigger_words(&self, workflow: usize, now: Mono) -> (String, String) {
+    pub fn describe_triggers(&self, workflow: usize, now: Mono) -> (String, String) {
         let (state, words) = self.describe_leader_triggers(workflow, now);
         match self.watches_of(workflow).iter().find(|watch| watch.stalled_since().is_some()) {
             Some(watch) if state != "blocked" && (state != "ran" || !self.view().has_leader()) => {
@@ -188,7 +188,7 @@ impl Daemon {
                 format!("the workflow has already run for this health change of {region}")
             }
         };
-        (state.word().to_owned(), words)
+        (state.as_str().to_owned(), words)
     }
 
     /// The whole state of the daemon at this moment.
@@ -223,7 +223,7 @@ impl Daemon {
             mode: config.mode,
             generation: self.publisher.generation,
             serving,
-            blind: self.senses.self_check.blind().map(|blind| blind.words.clone()),
+            blind: self.senses.self_check.blind().map(|blind| blind.description.clone()),
             anchors: view::anchors(config, &self.senses, now),
             automation: self.automation(),
             disarmed: self.disarmed(),
@@ -243,7 +243,7 @@ impl Daemon {
                 .iter()
                 .enumerate()
                 .map(|(position, workflow)| {
-                    let (state, mut words) = self.trigger_words(position, now.mono);
+                    let (state, mut words) = self.describe_triggers(position, now.mono);
                     if let Some((region, until)) = drilled.get(&*workflow.name) {
                         let other = if state == "manual" || words.is_empty() {
                             String::new()
@@ -258,7 +258,7 @@ impl Daemon {
                     let use_ = &config.workflows[position];
                     let triggers = use_.when.iter().map(|trigger| {
                         let region = config.regions.name(trigger.region);
-                        format!("{region} turns {} for {}", trigger.turns_words(), show_span(trigger.hold))
+                        format!("{region} turns {} for {}", trigger.describe_turns(), show_span(trigger.hold))
                     });
                     let triggers: Vec<_> = triggers.chain(Self::other_starts(use_, now.wall)).collect();
                     let trigger = (!triggers.is_empty()).then(|| triggers.join("; "));
@@ -359,7 +359,7 @@ impl Daemon {
         let Some(id) = by_name.or_else(|| self.setup.config.services.id(name)) else {
             return self.explain_alias(&parsed?);
         };
-        let blind = self.senses.self_check.blind().map(|blind| blind.words.clone());
+        let blind = self.senses.self_check.blind().map(|blind| blind.description.clone());
         let aliases = self.aliases.views(&self.setup, Some(id));
         let decided_by = self.decided_by(id);
         Some(view::ServiceView { blind, aliases, decided_by, ..self.service_view(id, client, now) })

@@ -103,7 +103,7 @@ impl Daemon {
         let Some(since) = outage.stalled else {
             if std::mem::take(&mut outage.notified) {
                 let message = format!("{workflow} is no longer stalled for {region}.");
-                self.notices.tell(&incident, "resolved", &message, true);
+                self.notices.notify(&incident, "resolved", &message, true);
             }
             return;
         };
@@ -129,7 +129,7 @@ impl Daemon {
             "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n{command}"
         );
         match is_due {
-            true => self.notices.tell(
+            true => self.notices.notify(
                 &incident,
                 "stalled",
                 &format!("Clients may be sent to a lost region: {words}"),
@@ -200,7 +200,7 @@ impl Daemon {
             return format!(
                 "{} has ended ({}), and a trigger starts once per outage",
                 view.id,
-                view.state.words()
+                view.state.describe()
             );
         }
         let words = match self.decides() {

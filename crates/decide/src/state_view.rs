@@ -63,7 +63,7 @@ impl<'a> StateView<'a> {
             return Gate::StoreFailing(why.to_owned());
         }
         match (self.setup.config.mode, self.senses.self_check.blind(), self.off) {
-            (Mode::Act, Some(blind), _) => Gate::Blind(blind.words.clone()),
+            (Mode::Act, Some(blind), _) => Gate::Blind(blind.description.clone()),
             (Mode::Act, None, Some(off)) => Gate::AutomationOff(By {
                 who: off.owner.clone(),
                 why: format!("{}, until {}", off.reason, off.expires),

@@ -8,7 +8,7 @@ use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId
 use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_region::{
     Audience, Choice, Dial, Duty, Eligibility, Membership, Note, Override, OverrideKind, Reason, Scene,
-    Serving, choose, last_resort, reasons, rule_words,
+    Serving, choose, describe_rule, last_resort, reasons,
 };
 use serde::{Deserialize, Serialize};
 
@@ -333,7 +333,7 @@ impl Traffic {
 
     /// The regions that have lost their place in a service.
     pub(crate) fn out_of(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
-        let out = self.services[service].members.iter().filter(|(_, member)| member.had_place_and_lost_it());
+        let out = self.services[service].members.iter().filter(|(_, member)| member.was_member_and_lost_it());
         out.map(|(region, _)| *region)
     }
 
@@ -563,13 +563,13 @@ impl Traffic {
                 ));
             }
         }
-        Some((rule_words(spec, &scene, outcome.rule), reasons))
+        Some((describe_rule(spec, &scene, outcome.rule), reasons))
     }
 
     /// The part of a service's state that is kept in the store.
     pub fn memory(&self, config: &Config, service: ServiceId) -> ServiceMemory {
         let state = &self.services[service];
-        let out = state.members.iter().filter(|(_, member)| member.had_place_and_lost_it());
+        let out = state.members.iter().filter(|(_, member)| member.was_member_and_lost_it());
         let out = out.map(|(region, _)| config.regions.name(*region).to_string());
         let out = out.chain(state.elsewhere.iter().cloned()).collect();
         let names = if state.dial.is_some() { names_of(config, service) } else { Vec::new() };

@@ -60,7 +60,7 @@ pub enum TriggerState {
 
 impl TriggerState {
     /// The state as a metric label.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Idle | Self::Left { .. } => "idle",
             Self::Holding { .. } => "holding",
@@ -211,7 +211,7 @@ pub(crate) fn target_objection(
         return None;
     }
     let name = config.regions.name(target);
-    let health = eligibility.known.map_or("not measured yet", |health| health.word());
+    let health = eligibility.known.map_or("not measured yet", |health| health.as_str());
     let why = match eligibility {
         Eligibility { quarantined: true, .. } => "quarantined".to_owned(),
         Eligibility { drained: true, .. } => "drained".to_owned(),
@@ -357,7 +357,7 @@ mod tests {
         for seconds in [0, 60] {
             let now = after.now.mono + seconds * SECOND;
             assert_eq!(after.state.step(&after.trigger, &after.region, false, now), None);
-            assert_eq!(after.state.word(), "holding", "an earlier process's word starts nothing");
+            assert_eq!(after.state.as_str(), "holding", "an earlier process's word starts nothing");
         }
         assert_eq!(after.run("???"), "hhh");
         assert_eq!(after.run("nnn"), "!rr");

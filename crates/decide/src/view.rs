@@ -473,7 +473,7 @@ fn check_view(config: &Config, senses: &HealthTracker, check: CheckId, now: Now)
     let window = state.window();
     CheckView {
         name: config.checks.name(check).to_string(),
-        layer: config.checks[check].layer.word().to_owned(),
+        layer: config.checks[check].layer.as_str().to_owned(),
         verdict: state.verdict(),
         reason: state.reason().to_owned(),
         newest: (window.newest() != state.reason() && !window.newest().is_empty())
@@ -497,7 +497,7 @@ pub fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<GroupVie
         });
         GroupView {
             name: config.groups.name(id).to_string(),
-            kind: config.clusters[group.cluster].kind.word().to_owned(),
+            kind: config.clusters[group.cluster].kind.as_str().to_owned(),
             standing: judgement.map(|judgement| judgement.verdict),
             reason: judgement.map_or("not asked yet".to_owned(), |judgement| judgement.reason.clone()),
             evidence: senses.evidence(config, id),
@@ -534,7 +534,7 @@ pub fn service(
         regions,
         policy: service.policy.text(&name),
         client: client.map(|client| {
-            let facts = setup.world.know(client.first()).facts;
+            let facts = setup.world.lookup(client.first()).facts;
             let narrows = choice.is_some_and(|choice| audience.narrows(choice));
             ClientView {
                 network: client.to_string(),

@@ -22,7 +22,7 @@ use pointsman_base::{Now, ServiceId};
 use pointsman_config::{Config, SerialPolicy, ZoneFile};
 use pointsman_table::{Answers, Change, Image};
 use pointsman_transfer::{
-    History, Records, Serial, Step, TsigKeys, ZoneState, Zones, digest as sum, soa_with_serial,
+    Delta, History, Records, Serial, TsigKeys, ZoneState, Zones, digest as sum, soa_with_serial,
 };
 use pointsman_update::{Format, ZoneUpdates};
 use pointsman_wire::Name;
@@ -424,7 +424,7 @@ fn extended(old: &ZoneState, new: &ZoneState, change: Change) -> History {
         Change::Whole => return History::default(),
     };
     let mut history = (*old.history).clone();
-    history.push(Step {
+    history.push(Delta {
         from: old.serial,
         to: new.serial,
         old_soa: old.soa.clone(),

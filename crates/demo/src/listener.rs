@@ -76,8 +76,8 @@ pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent
         };
         match traced {
             TraceEvent::Sample { check, finding } => {
-                if check.starts_with("eu-west") && new(&check, finding.word()) {
-                    let words = format!("{check}: {}: {}", finding.word(), finding.words());
+                if check.starts_with("eu-west") && new(&check, finding.as_str()) {
+                    let words = format!("{check}: {}: {}", finding.as_str(), finding.describe());
                     timeline.line(Who::Sample, "sample", &words);
                 }
             }

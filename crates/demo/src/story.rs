@@ -179,7 +179,7 @@ async fn until(
     is_so: impl Fn(&Daemon) -> bool + Copy + Send + 'static,
 ) -> Result<(), String> {
     poll_until(what, async || {
-        handle.look(move |daemon, _| is_so(daemon)).await.map_err(|gone| gone.to_string())
+        handle.query(move |daemon, _| is_so(daemon)).await.map_err(|gone| gone.to_string())
     })
     .await
 }

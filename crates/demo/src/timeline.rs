@@ -76,11 +76,11 @@ impl Timeline {
     pub fn event(&self, event: &Event) {
         match event {
             Event::Verdict { check, to, reason, .. } => {
-                self.line(Who::Daemon, "verdict", &format!("{check}: {}: {reason}", to.word()));
+                self.line(Who::Daemon, "verdict", &format!("{check}: {}: {reason}", to.as_str()));
             }
             // Groups inside a region are already shown by their verdicts.
             Event::Standing { group, to, reason, .. } if !group.contains('/') => {
-                self.line(Who::Daemon, "standing", &format!("{group}: {}: {reason}", to.word()));
+                self.line(Who::Daemon, "standing", &format!("{group}: {}: {reason}", to.as_str()));
             }
             Event::Flip { region, from, to, generation, .. } => {
                 let who = if to.is_bad() { Who::Bad } else { Who::Good };
@@ -91,7 +91,7 @@ impl Timeline {
                 );
             }
             Event::Duty { region, to, .. } => {
-                self.line(Who::Daemon, "duty", &format!("{region} is {}", to.word()));
+                self.line(Who::Daemon, "duty", &format!("{region} is {}", to.as_str()));
             }
             Event::Answers { table, services } => {
                 for answer in services {

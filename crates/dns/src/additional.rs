@@ -68,7 +68,7 @@ impl<'t> Walk<'_, '_, 't> {
         let own = origin.set.is_own_target(at).then_some(self.owner);
         let at = origin.at + at;
         let given = if origin.set.rtype.is_binding() { self.given(origin, target) } else { None };
-        for rtype in origin.set.rtype.beside() {
+        for rtype in origin.set.rtype.additional_types() {
             if *rtype == origin.set.rtype && target.id() == origin.node.id() {
                 // This set is the answer itself, and no set may appear twice in a message.
                 continue;

@@ -80,8 +80,8 @@ fn reply(
             }
             finish(reply, table, asker, cookie_status, worker)
         }
-        Err(Fault::Silence) => None,
-        Err(Fault::Told { rcode, question, edns }) => {
+        Err(Fault::Ignore) => None,
+        Err(Fault::Reply { rcode, question, edns }) => {
             let mut rcode = rcode;
             if question.is_some() && rcode == Rcode::NOTIMP && is_update(message) {
                 let takes = matches!(asker.transport, Transport::Udp | Transport::Tcp | Transport::Tls);

@@ -17,7 +17,7 @@ macro_rules! counters {
             pub const ALL: &'static [Counter] = &[$(Self::$name,)*];
 
             /// The counter's name in the metrics.
-            pub fn word(self) -> &'static str {
+            pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$name => $word,)*
                 }

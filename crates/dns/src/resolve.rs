@@ -27,7 +27,7 @@ pub(super) fn resolve(
     limit: Option<&RateLimit>,
     worker: &mut WorkerState,
 ) -> Outcome {
-    let client = Client { address: client, told: reply.subnet().map(|subnet| subnet.prefix) };
+    let client = Client { address: client, subnet: reply.subnet().map(|subnet| subnet.prefix) };
     let WorkerState { rng, counts, signer, now, limiter, is_update: _ } = worker;
     let mut name = [0; NAME_OCTETS_MAX];
     let Some(lowered) = name.get_mut(..question.name.len()) else { return Ok(()) };

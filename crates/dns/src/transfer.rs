@@ -189,7 +189,7 @@ fn grant(
             reply.set_rcode(Rcode::NOTAUTH);
             let mut message = reply.finish(ending, 0);
             checked.refusal(&mut message, now);
-            let why = format!("{} with key {}", error.word(), ShowName(&tsig.key));
+            let why = format!("{} with key {}", error.as_str(), ShowName(&tsig.key));
             return Opened::Reply { message, refused: Some(Refused { zone: asked, why }) };
         }
     };

@@ -27,7 +27,7 @@ fn address(text: &str) -> IpAddr {
 }
 
 fn known(world: &World, text: &str) -> String {
-    let known = world.know(address(text));
+    let known = world.lookup(address(text));
     format!("{}: {}", known.network, known.facts)
 }
 
@@ -58,7 +58,7 @@ fn every_network_matches_the_reference_reader() {
             let text = |path: &str| record.pointer(path).and_then(|value| value.as_str()).map(str::to_owned);
             let code = |code: Option<Code>| code.map(|code| String::from_utf8(code.to_vec()).unwrap());
             for address in [network.network(), network.broadcast()] {
-                let known = world.know(address);
+                let known = world.lookup(address);
                 let (facts, at) = (known.facts, format!("{name} {address}"));
                 assert_eq!(code(facts.continent), text("/continent/code"), "{at}");
                 assert_eq!(code(facts.country), text("/country/iso_code"), "{at}");
@@ -78,28 +78,28 @@ fn every_network_matches_the_reference_reader() {
 #[test]
 fn detects_facts_that_no_database_has() {
     let world = world([layer("GeoLite2-Country-Test"), list("192.0.2.0/24 office")]);
-    assert!(world.tells(|facts| facts.country == Some(*b"GB")));
-    assert!(!world.tells(|facts| facts.country == Some(*b"ZZ")));
-    assert!(world.tells(|facts| facts.has_label("office")));
-    assert!(!world.tells(|facts| facts.asn.is_some()));
+    assert!(world.any_facts(|facts| facts.country == Some(*b"GB")));
+    assert!(!world.any_facts(|facts| facts.country == Some(*b"ZZ")));
+    assert!(world.any_facts(|facts| facts.has_label("office")));
+    assert!(!world.any_facts(|facts| facts.asn.is_some()));
 }
 
 #[test]
 fn an_embedded_ipv4_address_locates_the_client() {
     let world = world([layer("GeoLite2-Country-Test")]);
     let v4 = address("81.2.69.142");
-    let plain = world.know(v4);
+    let plain = world.lookup(v4);
     assert_eq!(plain.facts.country, Some(*b"GB"));
     for text in
         ["::ffff:81.2.69.142", "64:ff9b::81.2.69.142", "2002:5102:458e::1", "2001:0:1:2:3:4:aefd:ba71"]
     {
-        let known = world.know(address(text));
+        let known = world.lookup(address(text));
         assert_eq!((known.facts, known.network), (plain.facts, plain.network), "{text}");
         let inside = (!text.starts_with("::ffff")).then_some(v4);
         assert_eq!(known.embedded.map(IpAddr::V4), inside, "{text}");
     }
     // A database's alias of Teredo leads to the server's address, which is not used.
-    assert_eq!(world.know(address("2001:0:5102:458e::")).facts, &Facts::default());
+    assert_eq!(world.lookup(address("2001:0:5102:458e::")).facts, &Facts::default());
 }
 
 #[test]
@@ -346,7 +346,7 @@ proptest! {
             prop_assert!(alike(class.scope), "{}/{} is not of one class", address, class.scope);
             prop_assert!(class.scope == 0 || !alike(class.scope - 1), "{}/{} is not the widest", address, class.scope);
             leaves.insert(span(address, class.scope));
-            let known = world.know(address);
+            let known = world.lookup(address);
             prop_assert_eq!(label(known.facts), expected);
         }
         let leaves: Vec<_> = leaves.into_iter().collect();

@@ -134,7 +134,7 @@ impl World {
     }
 
     /// Whether the facts of any network satisfy the predicate. If none do, a rule about those facts can never match.
-    pub fn tells(&self, like: impl FnMut(&Facts) -> bool) -> bool {
+    pub fn any_facts(&self, like: impl FnMut(&Facts) -> bool) -> bool {
         self.facts.iter().any(like)
     }
 
@@ -144,7 +144,7 @@ impl World {
     }
 
     /// What is known of an address.
-    pub fn know(&self, address: IpAddr) -> Known<'_> {
+    pub fn lookup(&self, address: IpAddr) -> Known<'_> {
         let (embedded, address) = match address.to_canonical() {
             IpAddr::V6(v6) => match embedded(v6) {
                 Some(v4) => (Some(v4), IpAddr::V4(v4)),

@@ -39,7 +39,7 @@ struct ClockStep {
 
 impl Dates {
     /// Records both clocks, and detects a step of the wall clock since the previous call.
-    pub fn look(&mut self, now: Now) {
+    pub fn observe(&mut self, now: Now) {
         let Some(last) = self.last.replace(now) else { return };
         let wall = i128::from(now.wall.as_millisecond()) - i128::from(last.wall.as_millisecond());
         let apart = wall - now.mono.since(last.mono).as_millis() as i128;
@@ -81,7 +81,7 @@ mod tests {
         let mut dates = Dates::default();
         let doubts = moments.iter().map(|(mono, wall)| {
             let wall = Timestamp::from_second(1_700_000_000 + wall * 60).expect("a date");
-            dates.look(Now { mono: Mono(Duration::from_secs(mono * 60)), wall });
+            dates.observe(Now { mono: Mono(Duration::from_secs(mono * 60)), wall });
             dates.doubt().is_some()
         });
         doubts.collect()

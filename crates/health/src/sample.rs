@@ -35,7 +35,7 @@ pub enum Finding {
 
 impl Finding {
     /// The explanation for people.
-    pub fn words(&self) -> &str {
+    pub fn describe(&self) -> &str {
         let (Self::Pass(words) | Self::Fail(words) | Self::Unknown(words) | Self::Hold(words)) = self;
         words
     }
@@ -52,7 +52,7 @@ impl Finding {
     }
 
     /// The kind of finding as a metric label.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Pass(_) => "pass",
             Self::Fail(_) => "fail",

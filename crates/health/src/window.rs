@@ -38,7 +38,7 @@ impl Verdict {
     pub const ALL: [Verdict; 3] = [Verdict::Pass, Verdict::Unknown, Verdict::Fail];
 
     /// The verdict as it is written in metric labels.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Pass => "pass",
             Self::Unknown => "unknown",
@@ -102,7 +102,7 @@ impl Window {
     /// Adds one result; returns whether the verdict changed.
     pub fn take(&mut self, finding: &Finding, now: Mono) -> bool {
         let before = self.verdict();
-        finding.words().clone_into(&mut self.newest);
+        finding.describe().clone_into(&mut self.newest);
         match finding {
             Finding::Pass(words) => self.result(true, words),
             Finding::Fail(words) => self.result(false, words),
@@ -166,7 +166,7 @@ impl Window {
     }
 
     /// Whether recent results may soon change the verdict.
-    pub fn wavers(&self) -> bool {
+    pub fn may_change_soon(&self) -> bool {
         self.against > 0 || self.unknown > 0
     }
 
@@ -324,9 +324,9 @@ mod tests {
         assert_eq!(window.could_change_in(), SECOND * 2);
         run(&mut window, "f");
         assert_eq!(window.could_change_in(), SECOND);
-        assert!(window.wavers());
+        assert!(window.may_change_soon());
         run(&mut window, "f");
-        assert_eq!((window.could_change_in(), window.wavers()), (SECOND * 3, false));
+        assert_eq!((window.could_change_in(), window.may_change_soon()), (SECOND * 3, false));
         run(&mut window, "pp");
         assert_eq!(window.could_change_in(), SECOND);
     }

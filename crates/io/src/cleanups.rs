@@ -32,7 +32,7 @@ impl Cleanups {
     }
 
     /// Runs all cleanups concurrently.
-    pub async fn say(&self, deadline: Deadline) {
+    pub async fn run_all(&self, deadline: Deadline) {
         let kept = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         let mut running: tokio::task::JoinSet<()> = kept.into_values().collect();
         let all = async { while running.join_next().await.is_some() {} };

@@ -47,7 +47,7 @@ impl Phases {
 impl Phases {
     /// Time taken by each phase, such as "connect 2ms, TLS 11ms, first byte 3ms". A name resolution of less
     /// than 1 ms is left out: the name needed no lookup.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         let mut words: Vec<String> = Vec::new();
         let mut before = self.begun;
         for (name, at, least) in [
@@ -75,7 +75,7 @@ pub struct Note {
     /// Phase to which the event belongs.
     pub phase: &'static str,
     /// Description of the event.
-    pub words: String,
+    pub description: String,
 }
 
 /// How to close a connection.
@@ -123,7 +123,7 @@ impl Contact {
         let at = self.took();
         if let Some(notes) = self.notes.as_mut().filter(|notes| notes.len() < NOTES_MAX) {
             let words = legible_lines(&words()).into_owned();
-            notes.push(Note { at, phase, words });
+            notes.push(Note { at, phase, description: words });
         }
     }
 
@@ -210,7 +210,7 @@ impl Contact {
                     return Ok(stream);
                 }
                 Err(failure) => {
-                    self.note("connect", || failure.words.clone());
+                    self.note("connect", || failure.description.clone());
                     addresses.failed(failure);
                 }
             }
@@ -365,7 +365,7 @@ mod tests {
         let stream = contact.connect(&net, &at("127.0.0.1", port), Close::Gracefully).await.unwrap();
         let failure = contact.bound(std::future::pending::<()>()).await.unwrap_err();
         assert_eq!(failure.class, Class::Silent);
-        assert!(failure.words.starts_with("no answer within 100ms (connected after "), "{failure}");
+        assert!(failure.description.starts_with("no answer within 100ms (connected after "), "{failure}");
         drop(stream);
 
         drop(listener);

@@ -70,7 +70,7 @@ pub enum Answer {
     /// The rows of the result.
     Rows(Vec<Row>),
     /// The node returned an error.
-    Error(Complaint),
+    Error(ServerError),
 }
 
 /// The cells of a row in the order of the query's columns; `None` for null.
@@ -78,17 +78,17 @@ pub type Row = Vec<Option<Vec<u8>>>;
 
 /// An error (§9 of the specification), with the numbers of replicas that it reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Complaint {
+pub struct ServerError {
     /// Error code.
     pub code: u32,
     /// The node's message.
-    pub words: String,
+    pub description: String,
     /// The number of replicas required, and the number available: for `Unavailable` those that the node's gossip
     /// shows as alive, for a timeout or a failure those that answered.
     pub replicas: Option<(i32, i32)>,
 }
 
-impl Complaint {
+impl ServerError {
     /// `Unavailable`: the node's gossip shows too few live replicas, so it asked none.
     pub const UNAVAILABLE: u32 = 0x1000;
     /// `Read_timeout`: too few replicas answered the node in time.
@@ -103,7 +103,7 @@ impl Complaint {
 
     /// The error as one line for people.
     pub fn line(&self) -> String {
-        let Self { code, words, replicas } = self;
+        let Self { code, description: words, replicas } = self;
         match (*code, replicas) {
             (Self::UNAVAILABLE, Some((required, alive))) => {
                 format!("Unavailable, {alive} of {required} replicas are alive according to its gossip")
@@ -151,7 +151,7 @@ pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) ->
     session.wire.send(contact, &frame(opcode::AUTH_RESPONSE, 0, &answer)).await?;
     let Frame { opcode, body, .. } = match session.receive(contact).await {
         // The node answered before, so now it is waiting for the replicas of `system_auth`.
-        Err(failure) if contact.deadline().over() => return Ok(Login::Lost(failure.words)),
+        Err(failure) if contact.deadline().over() => return Ok(Login::Lost(failure.description)),
         heard => heard?,
     };
     match opcode {
@@ -171,11 +171,11 @@ pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) ->
 /// Whether a login failed because replicas of `system_auth` did not answer. Cassandra 5.0 reports both
 /// "Unable to perform authentication: Cannot achieve consistency level LOCAL_QUORUM" and "… Operation timed
 /// out - received only 1 responses." as `Bad credentials`.
-fn is_lost(complaint: &Complaint) -> bool {
+fn is_lost(complaint: &ServerError) -> bool {
     match complaint.code {
-        Complaint::UNAVAILABLE | Complaint::READ_TIMEOUT | Complaint::READ_FAILURE => true,
-        Complaint::BAD_CREDENTIALS => {
-            let says = |words: &str| complaint.words.contains(words);
+        ServerError::UNAVAILABLE | ServerError::READ_TIMEOUT | ServerError::READ_FAILURE => true,
+        ServerError::BAD_CREDENTIALS => {
+            let says = |words: &str| complaint.description.contains(words);
             says("Unable to perform authentication")
                 && (says("consistency level") || says("timed out") || says("failed"))
         }
@@ -244,7 +244,7 @@ impl Session<'_> {
         Ok(Frame { opcode, stream: i16::from_be_bytes([high, low]), body })
     }
 
-    fn complaint(&self, body: &[u8]) -> Result<Complaint, Failure> {
+    fn complaint(&self, body: &[u8]) -> Result<ServerError, Failure> {
         complaint(body).ok_or_else(|| self.invalid_response("an error"))
     }
 
@@ -293,23 +293,23 @@ fn consistency(level: Level) -> u16 {
 
 /// Decodes an error: `<code><message>`, then for those that report replicas `<cl><required><alive>` or
 /// `<cl><received><blockfor>` (§9).
-fn complaint(body: &[u8]) -> Option<Complaint> {
+fn complaint(body: &[u8]) -> Option<ServerError> {
     let mut reader = Reader(body);
     let code = u32::from_be_bytes(reader.bytes(4)?.try_into().ok()?);
     let words: String = String::from_utf8_lossy(reader.string()?).chars().take(MESSAGE_CHARS_MAX).collect();
     let replicas = match code {
-        Complaint::UNAVAILABLE => {
+        ServerError::UNAVAILABLE => {
             reader.u16()?;
             Some((reader.i32()?, reader.i32()?))
         }
-        Complaint::READ_TIMEOUT | Complaint::READ_FAILURE => {
+        ServerError::READ_TIMEOUT | ServerError::READ_FAILURE => {
             reader.u16()?;
             let received = reader.i32()?;
             Some((reader.i32()?, received))
         }
         _ => None,
     };
-    Some(Complaint { code, words, replicas })
+    Some(ServerError { code, description: words, replicas })
 }
 
 /// Decodes a result of the kind `Rows` (§4.2.5.2). Any other kind has no rows.

@@ -59,7 +59,7 @@ pub async fn ask_server(
 
 /// Why a server did not answer an update message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum NotTold {
+pub enum SendError {
     /// The message was not sent.
     Before(String),
     /// The message was sent and may have arrived.
@@ -70,8 +70,12 @@ pub enum NotTold {
 ///
 /// # Errors
 /// There is no response in time.
-pub async fn tell_server(server: SocketAddr, message: &[u8], deadline: Deadline) -> Result<Vec<u8>, NotTold> {
-    let before = |why: String| NotTold::Before(format!("{server}: {why}"));
+pub async fn send_message(
+    server: SocketAddr,
+    message: &[u8],
+    deadline: Deadline,
+) -> Result<Vec<u8>, SendError> {
+    let before = |why: String| SendError::Before(format!("{server}: {why}"));
     let length = u16::try_from(message.len()).map_err(|_| before("the message is too long".to_owned()))?;
     let connected = deadline.bound(TcpStream::connect(server)).await;
     let connected = connected.map_err(|_| before("no connection in time".to_owned()))?;
@@ -82,7 +86,7 @@ pub async fn tell_server(server: SocketAddr, message: &[u8], deadline: Deadline)
         let mut answer = vec![0; usize::from(length)];
         connection.read_exact(&mut answer).await.map(|_| answer)
     };
-    let after = |why: String| NotTold::After(format!("{server} accepted the message, and then: {why}"));
+    let after = |why: String| SendError::After(format!("{server} accepted the message, and then: {why}"));
     let answer = deadline.bound(talk).await.map_err(|_| after("no answer in time".to_owned()))?;
     answer.map_err(|why| after(why.to_string()))
 }
@@ -126,7 +130,7 @@ pub async fn query(
                 return query_over_tcp(contact, net, server, &query, question).await;
             }
             Err(failure) => {
-                contact.note("ask", || failure.words.clone());
+                contact.note("ask", || failure.description.clone());
                 addresses.failed(failure);
             }
         }
@@ -290,6 +294,6 @@ mod tests {
             assert!(!asked([dead, "127.0.0.1"]).await.unwrap().over_tcp, "{dead}");
         }
         let failure = asked(["255.255.255.255", "127.0.0.9"]).await.unwrap_err();
-        assert_eq!(failure.words, format!("no answer from 127.0.0.9:{port} to 3 queries over UDP"));
+        assert_eq!(failure.description, format!("no answer from 127.0.0.9:{port} to 3 queries over UDP"));
     }
 }

@@ -33,7 +33,7 @@ pub enum Class {
 
 impl Class {
     /// Name of the class in metric labels.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Unmeasured => "unmeasured",
             Self::Denied => "denied",
@@ -46,12 +46,12 @@ impl Class {
 
 /// Why a request to a target failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{words}")]
+#[error("{description}")]
 pub struct Failure {
     /// Kind of the failure.
     pub class: Class,
     /// Description for people, which names the target.
-    pub words: String,
+    pub description: String,
 }
 
 impl Failure {
@@ -59,8 +59,8 @@ impl Failure {
     fn new(class: Class, words: impl Into<String>) -> Self {
         let words = words.into();
         match legible(&words) {
-            Cow::Owned(words) => Self { class, words },
-            Cow::Borrowed(_) => Self { class, words },
+            Cow::Owned(words) => Self { class, description: words },
+            Cow::Borrowed(_) => Self { class, description: words },
         }
     }
 
@@ -254,7 +254,7 @@ mod tests {
         ] {
             let failure = refused(why);
             assert_eq!(failure.class, Class::Rubbish, "{failure}");
-            assert!(failure.words.contains(words), "{failure}");
+            assert!(failure.description.contains(words), "{failure}");
         }
         // A server that expects TLS answers clear text with an alert; other answers are not alerts.
         assert!(is_tls(&[0x15, 3, 3, 0, 2, 2, 50]) && is_tls(&[0x15, 3, 1]));

@@ -191,9 +191,9 @@ mod tests {
         );
         let denied = denied.unwrap_err();
         assert_eq!(denied.class, Class::Denied);
-        assert_eq!(denied.words, "oauth2 as x: no token: 400 invalid_grant Invalid JWT Signature.");
+        assert_eq!(denied.description, "oauth2 as x: no token: 400 invalid_grant Invalid JWT Signature.");
         assert_eq!(given(&answer(503, ""), "x").unwrap_err().class, Class::Unmeasured);
         let rubbish = given(&answer(200, r#"{"access_token":"hunter2"}"#), "x").unwrap_err();
-        assert!(rubbish.class == Class::Rubbish && !rubbish.words.contains("hunter2"));
+        assert!(rubbish.class == Class::Rubbish && !rubbish.description.contains("hunter2"));
     }
 }

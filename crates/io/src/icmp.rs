@@ -49,7 +49,7 @@ pub enum Kind {
 
 impl Kind {
     /// Name of the kind for people.
-    pub fn words(self) -> &'static str {
+    pub fn describe(self) -> &'static str {
         match self {
             Self::Datagram => "unprivileged socket",
             Self::Raw => "raw socket",

@@ -163,13 +163,13 @@ impl<S: Wire> Broker<S> {
     async fn log_in(&mut self, contact: &Contact, login: Login<'_>) -> Result<(), Failure> {
         let Login { mechanism, user, password } = login;
         let mut request = Vec::new();
-        string(&mut request, mechanism.word());
+        string(&mut request, mechanism.as_str());
         let answer = contact.bound(self.ask(SASL_HANDSHAKE, &request)).await??;
         let mut reader = Reader(&answer);
         match (reader.i16(), reader.array(Reader::string)) {
             (Some(0), _) => {}
             (Some(UNSUPPORTED_SASL_MECHANISM), Some(offered)) => {
-                let (peer, wanted) = (&self.peer, mechanism.word());
+                let (peer, wanted) = (&self.peer, mechanism.as_str());
                 let offered = offered.join(", ");
                 return Err(Failure::denied(format!("{peer} does not offer {wanted}, but {offered}")));
             }

@@ -45,7 +45,7 @@ pub struct Ended {
 
 impl Ended {
     /// Describes the result, such as "`promote.sh` exited with 1; stderr: …". `after` is the program's time limit.
-    pub fn words(&self, after: Duration) -> String {
+    pub fn describe(&self, after: Duration) -> String {
         let mut words = match self.status.map(|status| (status.code(), status.signal())) {
             None => format!("`{}` was killed after {}: its time was up", self.name, show(after)),
             Some((Some(code), _)) => format!("`{}` exited with {code}", self.name),

@@ -224,7 +224,7 @@ mod tests {
             let failure = parse(bytes).await.unwrap_err();
             assert_ne!(failure.class, super::super::Class::Silent, "{failure}");
         }
-        assert!(parse(b"").await.unwrap_err().words.contains("closed"));
+        assert!(parse(b"").await.unwrap_err().description.contains("closed"));
     }
 
     #[test]

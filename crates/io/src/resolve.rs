@@ -165,10 +165,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_that_is_not_there_is_our_own_trouble() {
+    async fn a_name_that_does_not_resolve_is_unmeasured() {
+        // The C library rejects the empty label without asking a name server.
         let resolver = Resolver::default();
-        let failure = resolver.resolve("no-such-host.invalid", 80, soon()).await.unwrap_err();
+        let failure = resolver.resolve("no-such-host..invalid", 80, soon()).await.unwrap_err();
         assert_eq!(failure.class, Class::Unmeasured);
-        assert!(failure.words.contains("no-such-host.invalid"), "{failure}");
+        assert!(failure.description.contains("no-such-host..invalid"), "{failure}");
     }
 }

@@ -123,21 +123,27 @@ mod tests {
         std::fs::write(&path, b"hunter2\xff").unwrap();
         let failure = read(&SecretRef::File(path.clone())).await.unwrap_err();
         assert_eq!(failure.class, Class::Unmeasured);
-        assert!(failure.words.contains("odd") && !failure.words.contains("hunter2"), "{failure}");
+        assert!(failure.description.contains("odd") && !failure.description.contains("hunter2"), "{failure}");
 
         std::fs::write(&path, "x".repeat(SECRET_BYTES_MAX as usize + 1)).unwrap();
-        assert!(read(&SecretRef::File(path.clone())).await.unwrap_err().words.contains("larger"));
+        assert!(read(&SecretRef::File(path.clone())).await.unwrap_err().description.contains("larger"));
         std::fs::write(&path, "\n").unwrap();
-        assert!(read(&SecretRef::File(path.clone())).await.unwrap_err().words.contains("empty"));
+        assert!(read(&SecretRef::File(path.clone())).await.unwrap_err().description.contains("empty"));
         std::fs::remove_file(&path).unwrap();
-        assert!(read(&SecretRef::File(path)).await.unwrap_err().words.contains("No such file"));
+        assert!(read(&SecretRef::File(path)).await.unwrap_err().description.contains("No such file"));
 
         let variable = SecretRef::Env("POINTSMAN_NO_SUCH_VARIABLE".to_owned());
         assert!(
-            read(&variable).await.unwrap_err().words.contains("POINTSMAN_NO_SUCH_VARIABLE: it is not set")
+            read(&variable)
+                .await
+                .unwrap_err()
+                .description
+                .contains("POINTSMAN_NO_SUCH_VARIABLE: it is not set")
         );
         assert!(read(&SecretRef::Credential("../passwd".to_owned())).await.is_err());
-        assert!(read(&SecretRef::File("/dev/zero".into())).await.unwrap_err().words.contains("regular"));
+        assert!(
+            read(&SecretRef::File("/dev/zero".into())).await.unwrap_err().description.contains("regular")
+        );
     }
 
     #[tokio::test]

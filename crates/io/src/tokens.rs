@@ -178,12 +178,12 @@ mod tests {
         here.denied("wrong password");
         let failure = here.token(&secret("wrong")).unwrap_err();
         assert_eq!(failure.class, Class::Denied);
-        assert!(failure.words.contains("wrong password; the next login is in"), "{failure}");
+        assert!(failure.description.contains("wrong password; the next login is in"), "{failure}");
         assert_eq!(here.token(&secret("right")).unwrap(), None, "a new password is tried at once");
         here.keep(secret("token"), None);
         here.refused(&secret("token"), "invalid");
         let failure = here.token(&secret("right")).unwrap_err();
-        assert!(failure.words.contains("just issued is refused: invalid"), "{failure}");
+        assert!(failure.description.contains("just issued is refused: invalid"), "{failure}");
     }
 
     #[tokio::test]

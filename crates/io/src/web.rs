@@ -188,7 +188,10 @@ fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {
         )));
     }
     let failed = Failure::of_talk(error, place, false);
-    NoAnswer::Lost(Failure { words: format!("the request was sent, and then: {}", failed.words), ..failed })
+    NoAnswer::Lost(Failure {
+        description: format!("the request was sent, and then: {}", failed.description),
+        ..failed
+    })
 }
 
 fn connect_failure(error: &reqwest::Error, place: &str) -> Failure {

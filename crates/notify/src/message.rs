@@ -76,7 +76,7 @@ mod tests {
         assert_eq!((message.id, message.opcode()), (7, Opcode::NOTIFY));
         assert_eq!(message.questions[0].1, RecordType::SOA);
         assert_eq!(message.sections[0].len(), 1);
-        assert_eq!(message.flag_words().collect::<Vec<_>>(), ["aa"]);
+        assert_eq!(message.flag_names().collect::<Vec<_>>(), ["aa"]);
     }
 
     #[test]

@@ -24,7 +24,7 @@ fn sample(check: CheckId, finding: Finding, contact: &Contact) -> Sample {
 }
 
 /// Does the same as [`check`], and also returns notes on each phase, for an operator who examines a check.
-pub async fn look(
+pub async fn check_with_notes(
     net: &Net,
     id: CheckId,
     kind: &CheckKind,
@@ -50,7 +50,7 @@ async fn probe(net: &Net, kind: &CheckKind, contact: &mut Contact) -> Option<Fin
         CheckKind::Push(_) | CheckKind::Alertmanager(_) | CheckKind::Cluster(_) => return None,
     };
     // The description may quote the target, so make it safe to print.
-    Some(match legible(finding.words()) {
+    Some(match legible(finding.describe()) {
         Cow::Borrowed(_) => finding,
         Cow::Owned(words) => finding.with(words),
     })

@@ -54,7 +54,7 @@ pub(super) async fn launch(
         NotRun::Start(why) => Failure::unmeasured(format!("cannot run `{program}`: {why}")),
         NotRun::Wait(why) => Failure::unmeasured(format!("cannot tell how `{program}` ended: {why}")),
     })?;
-    contact.note("end", || ended.words(budget));
+    contact.note("end", || ended.describe(budget));
     Ok(ended)
 }
 
@@ -69,7 +69,7 @@ pub(super) fn judge(check: &ExecCheck, ended: &Ended, contact: &Contact) -> Find
         ));
     };
     let Some(code) = status.code() else {
-        return Finding::Unknown(ended.words(contact.budget()));
+        return Finding::Unknown(ended.describe(contact.budget()));
     };
     let words =
         format!("`{name}` exited with {code} after {}{}", show(contact.took()), output_summary(ended));

@@ -7,7 +7,7 @@ use pointsman_io::{Class, Failure};
 /// get it too. (Voters of a cluster are judged more cautiously.)
 pub(super) fn finding(failure: Failure) -> Finding {
     match failure.class {
-        Class::Refused | Class::Silent | Class::Rubbish => Finding::Fail(failure.words),
-        Class::Denied | Class::Unmeasured => Finding::Unknown(failure.words),
+        Class::Refused | Class::Silent | Class::Rubbish => Finding::Fail(failure.description),
+        Class::Denied | Class::Unmeasured => Finding::Unknown(failure.description),
     }
 }

@@ -85,7 +85,7 @@ fn judge(check: &GrpcCheck, exchange: &Exchange, contact: &Contact) -> Finding {
     match status {
         code::OK => match serving(&answer.body) {
             Some(1) => {
-                let (took, phases) = (show(contact.took()), contact.phases.words());
+                let (took, phases) = (show(contact.took()), contact.phases.describe());
                 Finding::Pass(format!("{service} is SERVING in {took} ({phases})"))
             }
             Some(2) => Finding::Fail(format!("{service} is NOT_SERVING")),

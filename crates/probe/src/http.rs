@@ -230,7 +230,7 @@ fn passes(check: &HttpCheck, status: StatusCode) -> bool {
 fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
     let status = answer.status.as_u16();
     if passes(check, answer.status) {
-        let (took, phases) = (show(contact.took()), contact.phases.words());
+        let (took, phases) = (show(contact.took()), contact.phases.describe());
         return match content(check, answer) {
             Ok(()) => Finding::Pass(format!("status {status} in {took} ({phases})")),
             Err(why) => Finding::Fail(format!("status {status}, but {why}")),
@@ -298,14 +298,17 @@ fn with_redirects(redirects_followed: &[String], finding: Finding) -> Finding {
     let redirects_followed = rest
         .iter()
         .fold(format!("from {first}"), |redirects_followed, hop| format!("{redirects_followed} to {hop}"));
-    let words = format!("{} (redirected {redirects_followed})", finding.words());
+    let words = format!("{} (redirected {redirects_followed})", finding.describe());
     finding.with(words)
 }
 
 fn failure_with_redirects(redirects_followed: &[String], failure: Failure) -> Failure {
     match redirects_followed.last() {
         None => failure,
-        Some(last) => Failure { words: format!("{} (redirected there by {last})", failure.words), ..failure },
+        Some(last) => Failure {
+            description: format!("{} (redirected there by {last})", failure.description),
+            ..failure
+        },
     }
 }
 

@@ -29,7 +29,7 @@ async fn ping(net: &Net, check: &IcmpCheck, contact: &mut Contact) -> Result<Fin
         match ping_one(net, check, contact, address.ip(), share).await {
             Ok(words) => return Ok(Finding::Pass(words)),
             Err(failure) => {
-                contact.note("reply", || failure.words.clone());
+                contact.note("reply", || failure.description.clone());
                 addresses.failed(failure);
             }
         }
@@ -47,7 +47,7 @@ async fn ping_one(
 ) -> Result<String, Failure> {
     let (began, until) = (Clock.mono(), contact.deadline().within(share));
     let echo = Echo::open(peer, net.source().towards(peer)).await?;
-    contact.note("open", || echo.kind().words().to_owned());
+    contact.note("open", || echo.kind().describe().to_owned());
 
     let count = usize::from(check.count);
     let needed = count - usize::from(check.lost_max);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use pointsman_config::KubernetesCheck;
 use pointsman_health::Finding;
-use pointsman_io::kubernetes::{self, Trouble};
+use pointsman_io::kubernetes::{self, ApiError};
 use pointsman_io::{Contact, Net};
 use reqwest::StatusCode;
 use serde_json::Value;
@@ -27,7 +27,7 @@ pub(super) async fn probe(net: &Net, check: &KubernetesCheck, contact: &mut Cont
     }
 }
 
-async fn list(net: &Net, check: &KubernetesCheck, contact: &mut Contact) -> Result<Vec<Node>, Trouble> {
+async fn list(net: &Net, check: &KubernetesCheck, contact: &mut Contact) -> Result<Vec<Node>, ApiError> {
     let path = format!("/api/v1/nodes?labelSelector={}", form_encoded(&check.selector));
     // From the API server's cache, so that frequent checks put no load on its etcd. The cache gives no pages.
     match kubernetes::read(net, &check.cluster, &format!("{path}&resourceVersion=0"), contact).await {
@@ -111,6 +111,6 @@ mod tests {
             Finding::Pass("2 of 4 nodes are ready (a: 2 of 2, b: 0 of 2)".to_owned())
         );
         let words = [found("AAbb", 51, 1), found("AAbb", 50, 2), found("AaBb", 50, 2), found("", 50, 1)];
-        assert_eq!(words.map(|found| found.word()), ["fail", "fail", "pass", "unknown"]);
+        assert_eq!(words.map(|found| found.as_str()), ["fail", "fail", "pass", "unknown"]);
     }
 }

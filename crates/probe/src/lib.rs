@@ -21,7 +21,7 @@ mod tcp;
 mod timetable;
 mod tls;
 
-pub use checks::{check, look};
-pub use inbox::{Inbox, Notification, Refusal, Said, Says};
+pub use checks::{check, check_with_notes};
+pub use inbox::{Inbox, Notification, PushReport, PushStatus, Refusal};
 pub use report::Report;
 pub use schedule::Probes;

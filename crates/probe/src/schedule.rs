@@ -76,7 +76,7 @@ impl Probes {
 
     /// Requests probes of targets before their turn. If too many requests are waiting, these are dropped: each
     /// target still has its regular turn.
-    pub fn look(&self, early_probes: Vec<EarlyProbe>) {
+    pub fn probe_early(&self, early_probes: Vec<EarlyProbe>) {
         if !early_probes.is_empty() {
             let _ = self.early_probes.try_send(early_probes);
         }
@@ -86,7 +86,7 @@ impl Probes {
     pub async fn stop(self) {
         let net = self.net.clone();
         self.finish().await;
-        net.cleanups().say(Clock.deadline(CLEANUP_MAX)).await;
+        net.cleanups().run_all(Clock.deadline(CLEANUP_MAX)).await;
     }
 
     fn resume(
@@ -322,7 +322,7 @@ impl Running {
         let inbox = self.inbox.clone();
         let task = match what {
             // Judge silence as of `now`, when this process was known to be running.
-            TargetKind::Check(id) if config.checks[id].kind.is_told() => self.probing.spawn(async move {
+            TargetKind::Check(id) if config.checks[id].kind.is_passive() => self.probing.spawn(async move {
                 if let Some(sample) = inbox.current_sample(id, now) {
                     deliver(&reports, Report::Sample(sample)).await;
                 }
@@ -465,7 +465,9 @@ fn schedule(config: &Config, what: &TargetKind) -> Schedule {
 fn pace(config: &Config, what: &TargetKind) -> Pace {
     let schedule = schedule(config, what);
     let (unanswered, at_once) = match what {
-        TargetKind::Check(check) if schedule.is_eager() && config.checks[*check].kind.stands_two() => {
+        TargetKind::Check(check)
+            if schedule.is_eager() && config.checks[*check].kind.allows_concurrent_probes() =>
+        {
             (schedule.timeout / 2, schedule.fall.min(PARALLEL_PROBES_MAX))
         }
         TargetKind::Check(_) => (Duration::ZERO, 1),
@@ -487,5 +489,5 @@ fn describe(config: &Config, what: &TargetKind) -> String {
 fn describe_group(config: &Config, id: GroupId) -> String {
     let group = &config.groups[id];
     let endpoints: Vec<String> = group.members.iter().map(|member| member.endpoint.to_string()).collect();
-    format!("{} {}", config.clusters[group.cluster].kind.word(), endpoints.join(" "))
+    format!("{} {}", config.clusters[group.cluster].kind.as_str(), endpoints.join(" "))
 }

@@ -192,7 +192,7 @@ impl Findings {
 
     fn refusals(&mut self, refusals: Vec<Refusal>, stops: bool, to: Option<String>) {
         for Refusal { what, fix, .. } in refusals {
-            self.add(Finding { stops, to: to.clone(), ..Finding::advice(what).cure(fix) });
+            self.add(Finding { stops, to: to.clone(), ..Finding::advice(what).with_fix(fix) });
         }
     }
 

@@ -117,7 +117,7 @@ impl CheckState {
         Bearing {
             verdict: self.verdict(),
             could_change_in: self.window.could_change_in(),
-            wavers: self.window.wavers(),
+            wavers: self.window.may_change_soon(),
             seen: self.window.seen(),
         }
     }
@@ -285,7 +285,7 @@ mod tests {
                     &Sample { check: id, finding, heard: true, dated: false, took: SECOND },
                     Mono::default(),
                 );
-                votes.push((checks.push(&format!("{}-{}", layer.word(), votes.len()), state).unwrap(), 1));
+                votes.push((checks.push(&format!("{}-{}", layer.as_str(), votes.len()), state).unwrap(), 1));
             }
             let checks = votes.iter().map(|(check, _)| *check).collect();
             bound.insert(*layer, LayerChecks { checks, votes, needed: *needed });

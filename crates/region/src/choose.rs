@@ -406,7 +406,7 @@ mod tests {
             };
             eligibility.push(name, own).ok();
             let fit_since = (state == 'w').then_some(Mono(SECOND));
-            let out = Membership::Out { had_place: true, fit_since, released: false };
+            let out = Membership::Out { was_member: true, fit_since, released: false };
             members.insert(id, if "hdu?".contains(state) { Membership::In } else { out });
         }
         let scene = Scene {

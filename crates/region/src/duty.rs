@@ -23,7 +23,7 @@ impl Duty {
     pub const ALL: [Duty; 5] = [Duty::Active, Duty::Drained, Duty::Forced, Duty::Held, Duty::Quarantined];
 
     /// The duty as a metric label.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",
             Self::Drained => "drained",
@@ -48,7 +48,7 @@ pub enum OverrideKind {
 
 impl OverrideKind {
     /// As written on the command line.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Drain => "drain",
             Self::Force => "force",
@@ -74,6 +74,6 @@ pub struct Override {
 
 impl std::fmt::Display for Override {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} by {} until {}: {}", self.kind.word(), self.owner, self.expires, self.reason)
+        write!(f, "{} by {} until {}: {}", self.kind.as_str(), self.owner, self.expires, self.reason)
     }
 }

@@ -23,16 +23,16 @@ pub struct Reason {
 }
 
 /// The rule that decided, as text.
-pub fn rule_words(service: &Service, scene: &Scene<'_>, rule: Rule) -> String {
+pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String {
     let by = |dialled: bool| match scene.dial {
         Some(dial) if dialled => {
             let until = dial.expires.map(|expires| format!(" until {expires}"));
             format!("dialled by {}{}: {}", dial.by, until.unwrap_or_default(), dial.reason)
         }
         Some(dial) => {
-            format!("policy {}; the regions that {} dialled cannot serve", service.policy.word(), dial.by)
+            format!("policy {}; the regions that {} dialled cannot serve", service.policy.as_str(), dial.by)
         }
-        None => format!("policy {}", service.policy.word()),
+        None => format!("policy {}", service.policy.as_str()),
     };
     match rule {
         Rule::Dial { dialled: true } => by(true),
@@ -176,7 +176,7 @@ fn describe_health(
     let waiting = scene
         .members
         .get(&region)
-        .and_then(|member| member.words(service.failback, eligibility.held, scene.now));
+        .and_then(|member| member.describe(service.failback, eligibility.held, scene.now));
     let detail = if eligibility.quarantined {
         "quarantined: it has an open obligation".to_owned()
     } else if eligibility.drained {

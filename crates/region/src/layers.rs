@@ -79,7 +79,7 @@ pub fn breaks_in(
 
 /// The minimum time until a layer could pass again, where `span` is the minimum time until a check can pass; zero if
 /// the layer passes.
-pub fn mends_in(
+pub fn recovers_in(
     layer: &LayerChecks,
     verdict: impl Fn(CheckId) -> Verdict,
     span: impl Fn(CheckId) -> Duration,
@@ -161,7 +161,7 @@ mod tests {
         let none = layer(&[], 0);
         assert_eq!(Tally::of(&none, |_| Verdict::Fail).verdict(), Verdict::Pass);
         assert_eq!(breaks_in(&none, |_| Verdict::Pass, |_| SECOND), Duration::MAX);
-        assert_eq!(mends_in(&none, |_| Verdict::Pass, |_| SECOND), Duration::ZERO);
+        assert_eq!(recovers_in(&none, |_| Verdict::Pass, |_| SECOND), Duration::ZERO);
     }
 
     /// No sequence of failures breaks the layer sooner than `breaks_in` says, and some sequence breaks it exactly
@@ -193,7 +193,7 @@ mod tests {
                     "{layer:?} {verdicts:?} {spans:?} {breaks:?}"
                 );
             }
-            let recovers = mends_in(&layer, verdict, span);
+            let recovers = recovers_in(&layer, verdict, span);
             let passes = |time: Duration| after(time, Verdict::Pass).verdict() == Verdict::Pass;
             assert!(passes(recovers), "{layer:?} {verdicts:?} {spans:?} {recovers:?}");
             assert!(

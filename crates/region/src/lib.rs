@@ -29,10 +29,10 @@ pub use bounds::{Detection, Guarantee, Waits, detection, guarantee, place_detect
 pub use choice::{Among, Choice, Outcome, Pick, Rule, Sticky};
 pub use choose::{Dial, Scene, Serving, choose, initial, last_resort};
 pub use duty::{Duty, Override, OverrideKind};
-pub use explain::{Reason, branch, reasons, rule_words, share};
+pub use explain::{Reason, branch, describe_rule, reasons, share};
 pub use flip::{Flip, Known, RegionState};
 pub use idle::idle_rules;
-pub use layers::{Tally, breaks_in, mends_in};
+pub use layers::{Tally, breaks_in, recovers_in};
 pub use membership::{Eligibility, Membership};
 pub use note::Note;
 pub use probe_targets::{JITTER, ProbeTargets, TargetOwner, late_domains};

@@ -22,7 +22,7 @@ pub enum Membership {
     /// The region is not a member.
     Out {
         /// It was a member before, so its return is a failback and follows those rules.
-        had_place: bool,
+        was_member: bool,
         /// Since when it is fit again; `None` while it is not.
         fit_since: Option<Mono>,
         /// An operator has released the region, so it returns as soon as it is fit.
@@ -68,13 +68,13 @@ impl Membership {
     pub fn initial(eligibility: &Eligibility) -> Self {
         match eligibility.fit() {
             true => Self::In,
-            false => Self::Out { had_place: false, fit_since: None, released: false },
+            false => Self::Out { was_member: false, fit_since: None, released: false },
         }
     }
 
     /// The state of a region that was out according to the store.
     pub fn restored_out() -> Self {
-        Self::Out { had_place: true, fit_since: None, released: false }
+        Self::Out { was_member: true, fit_since: None, released: false }
     }
 
     /// Moves to the next state. `alone`: no other region of the service is fully fit, so that a degraded one may
@@ -82,10 +82,10 @@ impl Membership {
     pub fn step(&mut self, eligibility: &Eligibility, failback: Failback, alone: bool, now: Mono) {
         match self {
             Self::In if !eligibility.fit() => {
-                *self = Self::Out { had_place: true, fit_since: None, released: false }
+                *self = Self::Out { was_member: true, fit_since: None, released: false }
             }
             Self::In => {}
-            Self::Out { had_place, fit_since, released } => {
+            Self::Out { was_member, fit_since, released } => {
                 let may_return = eligibility.fully_fit()
                     || (alone && eligibility.fit() && !eligibility.unmeasured && eligibility.known.is_some());
                 if !may_return {
@@ -97,7 +97,7 @@ impl Membership {
                     return;
                 }
                 let fit_for = now.since(*fit_since.get_or_insert(now));
-                let back = !*had_place
+                let back = !*was_member
                     || eligibility.forced
                     || (!eligibility.held
                         && (*released
@@ -126,12 +126,12 @@ impl Membership {
 
     /// Whether the region is healthy again, and still waits for an operator or for time to pass.
     pub fn is_held(&self) -> bool {
-        matches!(self, Self::Out { had_place: true, fit_since: Some(_), .. })
+        matches!(self, Self::Out { was_member: true, fit_since: Some(_), .. })
     }
 
     /// Whether the region was a member and is out. This is kept in the store.
-    pub fn had_place_and_lost_it(&self) -> bool {
-        matches!(self, Self::Out { had_place: true, .. })
+    pub fn was_member_and_lost_it(&self) -> bool {
+        matches!(self, Self::Out { was_member: true, .. })
     }
 
     /// The time until a fit region returns automatically; `None` if it will not.
@@ -145,7 +145,7 @@ impl Membership {
     }
 
     /// Why the region is out, as text for operators; `None` if it is a member.
-    pub fn words(&self, failback: Failback, held: bool, now: Mono) -> Option<String> {
+    pub fn describe(&self, failback: Failback, held: bool, now: Mono) -> Option<String> {
         let Self::Out { fit_since, .. } = self else { return None };
         let Some(since) = fit_since else { return Some("out until it is fit again".to_owned()) };
         let for_ = rounded_span(Duration::from_secs(now.since(*since).as_secs()));

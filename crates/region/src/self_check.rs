@@ -102,7 +102,7 @@ pub struct Blindness {
     /// When the site became blind.
     pub since: Mono,
     /// Describes which failure domains fell silent together.
-    pub words: String,
+    pub description: String,
     /// Since when enough targets have been answering again.
     back: Option<Mono>,
     /// Failure domains that have only indirect reports are dark too.

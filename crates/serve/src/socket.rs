@@ -159,7 +159,7 @@ impl Sockets {
     }
 
     /// Sets the certificate for TLS, HTTPS and QUIC.
-    pub fn show(&mut self, certificate: Arc<Certificate>) {
+    pub fn set_certificate(&mut self, certificate: Arc<Certificate>) {
         self.certificate = Some(certificate);
     }
 

@@ -21,7 +21,7 @@ type Digest = [u8; DIGEST_OCTETS];
 
 /// One signature.
 #[derive(Clone, Copy, Debug)]
-pub struct Made {
+pub struct CachedSignature {
     digest: Digest,
     pub(super) inception: u32,
     pub(super) expiration: u32,
@@ -30,10 +30,10 @@ pub struct Made {
 
 /// Signatures by the digest of what they sign.
 #[derive(Debug, Default)]
-pub struct Kept(HashMap<Digest, Made>);
+pub struct SignatureCache(HashMap<Digest, CachedSignature>);
 
-impl Kept {
-    /// Parses the output of [`Kept::octets`]. Damaged data gives an empty cache.
+impl SignatureCache {
+    /// Parses the output of [`SignatureCache::octets`]. Damaged data gives an empty cache.
     pub fn read(octets: &[u8]) -> Self {
         let whole =
             octets.split_last_chunk::<32>().filter(|(rest, sum)| digest(&SHA256, rest).as_ref() == *sum);
@@ -45,24 +45,29 @@ impl Kept {
             let (inception, expiration) = (number(times), number(&times[4..]));
             Some((
                 *digest,
-                Made { digest: *digest, inception, expiration, signature: *signature.first_chunk()? },
+                CachedSignature {
+                    digest: *digest,
+                    inception,
+                    expiration,
+                    signature: *signature.first_chunk()?,
+                },
             ))
         });
         Self(made.collect())
     }
 
     /// These signatures together with newer ones, which replace those over the same data.
-    pub fn with(&self, newer: Vec<Made>) -> Vec<Made> {
+    pub fn with(&self, newer: Vec<CachedSignature>) -> Vec<CachedSignature> {
         let mut all = self.0.clone();
         all.extend(newer.into_iter().map(|made| (made.digest, made)));
         all.into_values().collect()
     }
 
     /// The content of the file that keeps these signatures.
-    pub fn octets(made: &[Made]) -> Vec<u8> {
+    pub fn octets(made: &[CachedSignature]) -> Vec<u8> {
         let mut octets = Vec::with_capacity(HEAD.len() + made.len() * ENTRY + 32);
         octets.extend_from_slice(HEAD);
-        for Made { digest, inception, expiration, signature } in made {
+        for CachedSignature { digest, inception, expiration, signature } in made {
             octets.extend_from_slice(digest);
             octets.extend(inception.to_be_bytes());
             octets.extend(expiration.to_be_bytes());
@@ -74,7 +79,12 @@ impl Kept {
     }
 
     /// The signature with this digest, if it stays valid for long enough.
-    pub(super) fn find(&self, digest: &Digest, validity: Validity, times: SignatureTimes) -> Option<&Made> {
+    pub(super) fn find(
+        &self,
+        digest: &Digest,
+        validity: Validity,
+        times: SignatureTimes,
+    ) -> Option<&CachedSignature> {
         let made = self.0.get(digest)?;
         let now = validity.inception.wrapping_add(SKEW);
         let seconds = |span: Duration| i64::try_from(span.as_secs()).unwrap_or(i64::MAX);
@@ -88,7 +98,7 @@ impl Kept {
     }
 }
 
-impl Made {
+impl CachedSignature {
     pub(super) fn new(digest: Digest, validity: Validity, signature: Signature) -> Self {
         Self { digest, inception: validity.inception, expiration: validity.expiration, signature }
     }

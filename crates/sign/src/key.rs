@@ -48,7 +48,7 @@ impl Algorithm {
     }
 
     /// Name in the configuration and in the stored state of keys.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::EcdsaP256Sha256 => "ecdsap256sha256",
             Self::Ed25519 => "ed25519",
@@ -58,7 +58,7 @@ impl Algorithm {
 
 impl fmt::Display for Algorithm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 

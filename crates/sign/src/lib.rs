@@ -22,11 +22,13 @@ mod tests;
 mod view;
 mod zone_keys;
 
-pub use kept::{Kept, Made};
+pub use kept::{CachedSignature, SignatureCache};
 pub use key::{Algorithm, Flags, KeyError, Pkcs8, SIGNATURE_OCTETS, Signature, SigningKey};
-pub use life::{KEPT_AFTER_REMOVAL, KeyRecord, KeyState, Life, Refused, Turn, Unsign, Wait, WaitFor};
+pub use life::{
+    KEPT_AFTER_REMOVAL, KeyRecord, KeyState, KeyTransition, Life, Refused, Unsign, Wait, WaitFor,
+};
 pub use nsec::{NXNAME_BITMAP, push_bitmap, push_nsec};
-pub use parent::{ParentSays, ParentView};
+pub use parent::{ParentDsSets, ParentView};
 pub use policy::{KeyPolicy, Layout, Lifetimes, Role, Timing};
 pub use rollover::KeyRing;
 pub use rrset::{Account, SetName, Signer};

@@ -31,7 +31,7 @@ pub enum KeyState {
 
 impl KeyState {
     /// Name of the state, as shown to operators.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Generated => "generated",
             Self::Published => "published",
@@ -139,7 +139,7 @@ pub struct Unsign {
 
 /// A change of a key's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Turn {
+pub struct KeyTransition {
     /// Tag of the key.
     pub tag: u16,
     /// Role of the key.
@@ -196,7 +196,7 @@ pub enum Refused {
     /// The parent must not publish the DS record yet, because caches may not know the key.
     #[error(
         "key {0} is {word}, not ready: until all caches know it, a DS at the parent would break the zone; remove the DS record",
-        word = .1.word()
+        word = .1.as_str()
     )]
     NotReady(u16, KeyState),
     /// The zone is being unsigned.

@@ -36,7 +36,7 @@ pub enum ParentView {
 
 impl ParentView {
     /// Name of the state in metrics.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
             Self::Without { .. } => "without",
@@ -46,19 +46,19 @@ impl ParentView {
     }
 
     /// The names of all states.
-    pub const WORDS: [&str; 4] = ["unknown", "without", "agrees", "differs"];
+    pub const NAMES: [&str; 4] = ["unknown", "without", "agrees", "differs"];
 }
 
 /// The DS sets that the parent's name servers returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ParentSays {
+pub struct ParentDsSets {
     /// RDATA of the DS records, one list for each server that answered.
     pub sets: Vec<Vec<Vec<u8>>>,
     /// Whether every server of the parent was asked, and has answered.
     pub all: bool,
 }
 
-impl ParentSays {
+impl ParentDsSets {
     /// Whether every server of the parent has a DS for this key.
     pub fn all_name(&self, zone: &Name, key: &SigningKey) -> bool {
         let names = |set: &Vec<Vec<u8>>| set.iter().any(|ds| key.is_named_by(zone, ds));
@@ -123,17 +123,17 @@ mod tests {
         let mut ring = KeyRing::new();
         ring.keys.push(KeyRecord::new(ours.tag(), ours.algorithm(), Role::Csk, at));
         let ds = |key: &SigningKey| key.ds_rdata(&zone);
-        let says = |sets: &[&[Vec<u8>]]| ParentSays {
+        let says = |sets: &[&[Vec<u8>]]| ParentDsSets {
             sets: sets.iter().map(|set| set.to_vec()).collect(),
             all: true,
         };
-        let compare = |says: &ParentSays, ring: &KeyRing| says.compare(&zone, ring, &[&ours], at);
+        let compare = |says: &ParentDsSets, ring: &KeyRing| says.compare(&zone, ring, &[&ours], at);
 
         assert_eq!(compare(&says(&[]), &ring), ParentView::Unknown);
         let agrees = says(&[&[ds(&theirs), ds(&ours)], &[ds(&ours)]]);
         assert_eq!(compare(&agrees, &ring), ParentView::Agrees { at, tags: vec![ours.tag()] });
         assert!(agrees.all_name(&zone, &ours) && !agrees.all_name(&zone, &theirs));
-        assert!(!ParentSays { all: false, ..agrees }.all_name(&zone, &ours));
+        assert!(!ParentDsSets { all: false, ..agrees }.all_name(&zone, &ours));
         let differs = says(&[&[ds(&ours)], &[ds(&theirs)]]);
         let ParentView::Differs { why, .. } = compare(&differs, &ring) else { panic!("one leads nowhere") };
         assert!(why.contains(&theirs.tag().to_string()), "{why}");

@@ -37,7 +37,7 @@ impl Role {
     }
 
     /// Name in the configuration and in the stored state of keys.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Csk => "csk",
             Self::Ksk => "ksk",
@@ -48,7 +48,7 @@ impl Role {
 
 impl fmt::Display for Role {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 

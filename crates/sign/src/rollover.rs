@@ -30,8 +30,8 @@ use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    KEPT_AFTER_REMOVAL, KeyPolicy, KeyRecord, KeyState, KeyUse, Refused, Role, SigningKey, Timing, Turn,
-    Unsign, Wait, WaitFor, ZoneKeys, ZoneKeysError,
+    KEPT_AFTER_REMOVAL, KeyPolicy, KeyRecord, KeyState, KeyTransition, KeyUse, Refused, Role, SigningKey,
+    Timing, Unsign, Wait, WaitFor, ZoneKeys, ZoneKeysError,
 };
 
 /// All keys of a zone, and their states.
@@ -91,7 +91,7 @@ impl KeyRing {
     }
 
     /// Makes all changes that are due. Nothing changes while the last change is not in force.
-    pub fn step(&mut self, policy: &KeyPolicy, now: Timestamp) -> Vec<Turn> {
+    pub fn step(&mut self, policy: &KeyPolicy, now: Timestamp) -> Vec<KeyTransition> {
         self.keep_timing(policy.timing, now);
         if !self.in_force {
             return Vec::new();
@@ -126,7 +126,7 @@ impl KeyRing {
             let forgotten =
                 state == KeyState::Removed && !key.pending && now >= later(since, KEPT_AFTER_REMOVAL);
             if forgotten {
-                turns.push(Turn { tag: key.tag, role: key.role, to: None });
+                turns.push(KeyTransition { tag: key.tag, role: key.role, to: None });
             }
             !forgotten
         });
@@ -147,15 +147,15 @@ impl KeyRing {
         self.in_force = true;
     }
 
-    fn turn(&mut self, at: usize, to: KeyState, now: Timestamp, turns: &mut Vec<Turn>) {
+    fn turn(&mut self, at: usize, to: KeyState, now: Timestamp, turns: &mut Vec<KeyTransition>) {
         let key = &mut self.keys[at];
         key.enter(to, now);
-        turns.push(Turn { tag: key.tag, role: key.role, to: Some(to) });
+        turns.push(KeyTransition { tag: key.tag, role: key.role, to: Some(to) });
         self.in_force = false;
     }
 
     /// Puts a key into use; other keys of its role that are active or ready retire.
-    fn activate(&mut self, at: usize, now: Timestamp, turns: &mut Vec<Turn>) {
+    fn activate(&mut self, at: usize, now: Timestamp, turns: &mut Vec<KeyTransition>) {
         let role = self.keys[at].role;
         for other in 0..self.keys.len() {
             let rival = matches!(self.keys[other].state().0, KeyState::Ready | KeyState::Active);
@@ -261,7 +261,7 @@ impl KeyRing {
     ///
     /// # Errors
     /// The key cannot have a DS record, or must not have one yet.
-    pub fn ds_seen(&mut self, tag: u16, now: Timestamp) -> Result<Vec<Turn>, Refused> {
+    pub fn ds_seen(&mut self, tag: u16, now: Timestamp) -> Result<Vec<KeyTransition>, Refused> {
         let at = self.keys.iter().position(|key| key.tag == tag).ok_or(Refused::NoSuchKey(tag))?;
         let key = &self.keys[at];
         if !key.role.is_entry() {
@@ -373,7 +373,7 @@ impl KeyRing {
 
     /// Resets published keys without a DS record at the parent, so that their waiting periods restart. Returns false
     /// if there are no such keys.
-    pub fn begin_anew(&mut self) -> bool {
+    pub fn restart_waits(&mut self) -> bool {
         let in_zone = self.keys.iter().any(|key| key.state().0.is_published());
         let forgotten = self.unsign.is_some_and(|unsign| unsign.ds_gone.is_some());
         if !in_zone || (self.is_entered() && !forgotten) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use pointsman_wire::{Class, RecordType, is_wildcard, label_count};
 
-use super::kept::{Kept, Made, digest_of};
+use super::kept::{CachedSignature, SignatureCache, digest_of};
 use super::validity::{SKEW, Validity};
 use super::{Signature, ZoneKeys};
 
@@ -34,8 +34,8 @@ pub struct SetName<'a> {
 #[derive(Debug, Default)]
 pub struct Signer {
     message: Vec<u8>,
-    kept: Option<Arc<Kept>>,
-    made: Vec<Made>,
+    kept: Option<Arc<SignatureCache>>,
+    made: Vec<CachedSignature>,
     new_signatures: usize,
     due_in: Option<u32>,
 }
@@ -44,9 +44,9 @@ pub struct Signer {
 #[derive(Debug, Default)]
 pub struct Account {
     /// All signatures that are in use.
-    pub made: Vec<Made>,
+    pub made: Vec<CachedSignature>,
     /// How many of them are new.
-    pub anew: usize,
+    pub new_signatures: usize,
     /// In how many seconds the first of them must be renewed.
     pub due_in: Option<u32>,
 }
@@ -55,21 +55,25 @@ impl Account {
     /// Adds the account of another signer.
     pub fn add(&mut self, other: Self) {
         self.made.extend(other.made);
-        self.anew += other.anew;
+        self.new_signatures += other.new_signatures;
         self.due_in = self.due_in.into_iter().chain(other.due_in).min();
     }
 }
 
 impl Signer {
     /// A signer that reuses earlier signatures.
-    pub fn knowing(kept: Arc<Kept>) -> Self {
+    pub fn with_cache(kept: Arc<SignatureCache>) -> Self {
         Self { kept: Some(kept), ..Self::default() }
     }
 
     /// The account of everything that was signed since the last call.
     pub fn account(&mut self) -> Account {
         let Self { made, new_signatures, due_in, .. } = self;
-        Account { made: std::mem::take(made), anew: std::mem::take(new_signatures), due_in: due_in.take() }
+        Account {
+            made: std::mem::take(made),
+            new_signatures: std::mem::take(new_signatures),
+            due_in: due_in.take(),
+        }
     }
 
     /// Signs a set with each key that signs such sets, and passes the RDATA of each RRSIG record to `each`:
@@ -122,7 +126,7 @@ impl Signer {
             let digest = digest_of(message, TIMES, key);
             let known = kept.find(&digest, whole, times).copied().unwrap_or_else(|| {
                 *new_signatures += 1;
-                Made::new(digest, validity, key.sign(message))
+                CachedSignature::new(digest, validity, key.sign(message))
             });
             let left = known.expiration.wrapping_sub(whole.inception.wrapping_add(SKEW));
             let due = left.saturating_sub(u32::try_from(times.refresh.as_secs()).unwrap_or(u32::MAX));

@@ -22,7 +22,7 @@ fn seconds(span: u64) -> Duration {
 }
 
 /// Makes the changes that are due, and puts them in force as the daemon does.
-fn settle(ring: &mut KeyRing, policy: &KeyPolicy, now: Timestamp) -> Vec<Turn> {
+fn settle(ring: &mut KeyRing, policy: &KeyPolicy, now: Timestamp) -> Vec<KeyTransition> {
     let turns = ring.step(policy, now);
     ring.put_in_force(now);
     turns
@@ -98,7 +98,7 @@ fn a_combined_key_comes_and_goes() {
     assert_eq!(states(&ring), [(1, KeyState::Removed), (2, KeyState::Active)]);
     let month = KEPT_AFTER_REMOVAL.as_secs() as i64;
     let turns = settle(&mut ring, &policy, at(gone + month));
-    assert_eq!(turns, [Turn { tag: 1, role: Role::Csk, to: None }]);
+    assert_eq!(turns, [KeyTransition { tag: 1, role: Role::Csk, to: None }]);
     assert_eq!(states(&ring), [(2, KeyState::Active)]);
 }
 
@@ -174,7 +174,7 @@ fn the_way_back_to_unsigned() {
     assert_eq!(ring.can_roll(Role::Csk), Err(Refused::Unsigning));
     // The zone was served without signatures meanwhile: caches must forget that before the parent is asked for a DS.
     let mut later = ring.clone();
-    assert!(later.begin_anew());
+    assert!(later.restart_waits());
     later.step(&policy, at(500_000));
     later.put_in_force(at(500_000));
     assert_eq!(later.step(&policy, at(500_001)), []);
@@ -182,7 +182,7 @@ fn the_way_back_to_unsigned() {
     assert!(later.signs_zone(1));
     // The operator keeps the zone signed after all: the parent must be asked again.
     ring.stay_signed().unwrap();
-    assert!(!ring.clone().begin_anew(), "keys that a parent may know are kept");
+    assert!(!ring.clone().restart_waits(), "keys that a parent may know are kept");
     assert_eq!(states(&ring), [(1, KeyState::Ready)]);
     assert!(ring.signs_zone(1));
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// What the store of one daemon has kept over its processes.
 #[derive(Clone, Debug, Default)]
-pub struct Kept {
+pub struct SimulatedStore {
     /// The journal's records that belong to threads; the others are never read back.
     entries: Vec<(Token, Entry)>,
     /// How many records were written.
@@ -19,7 +19,7 @@ pub struct Kept {
     epoch: u64,
 }
 
-impl Kept {
+impl SimulatedStore {
     /// Processes a write as a whole. Returns the index of its first record.
     pub fn write(&mut self, write: Write) -> u64 {
         let first = self.written + 1;

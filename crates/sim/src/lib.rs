@@ -15,7 +15,7 @@ mod run;
 mod scenario;
 mod world;
 
-pub use kept::Kept;
+pub use kept::SimulatedStore;
 pub use run::{Load, run};
 pub use scenario::{Scenario, parse};
 pub use world::World;

@@ -12,9 +12,9 @@ use pointsman_decide::oversight::DatabaseEvent;
 use pointsman_decide::{Daemon, EvenIf, Event, Guard, Order, OrderKind, OrderResult, Setup, Write, command};
 use pointsman_health::{EarlyProbe, Target};
 use pointsman_region::OverrideKind;
-use pointsman_workflow::{Call, ObligationId, Op, Outcome, Subject, Word};
+use pointsman_workflow::{Call, ObligationId, Op, OrderVerb, Outcome, Subject};
 
-use super::kept::Kept;
+use super::kept::SimulatedStore;
 use super::reported::Reported;
 use super::scenario::{Act, Scenario};
 use super::world::{World, show};
@@ -61,7 +61,7 @@ struct Run<'a> {
     setup: Arc<Setup>,
     world: World,
     reported: Reported,
-    kept: Kept,
+    kept: SimulatedStore,
     /// Why the store takes no writes; `None` if it does.
     store_fails: Option<String>,
     daemon: Daemon,
@@ -77,7 +77,7 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn new(scenario: &'a Scenario, setup: &Arc<Setup>, load: Load<'a>) -> Self {
         let now = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
-        let mut kept = Kept::default();
+        let mut kept = SimulatedStore::default();
         let daemon = kept.begin(setup, 0, now);
         Self {
             scenario,
@@ -209,7 +209,7 @@ impl<'a> Run<'a> {
                 self.plan(self.now.mono + takes, Due::Outcome(Box::new(call), Box::new(outcome)));
             }
         }
-        for EarlyProbe { target, at } in effects.looks {
+        for EarlyProbe { target, at } in effects.early_probes {
             let at = at.max(self.now.mono + Duration::from_millis(1));
             if self.turns.get(&target).is_some_and(|turn| at < *turn) {
                 self.probe(target, at);
@@ -316,7 +316,7 @@ impl<'a> Run<'a> {
 
     fn give(&mut self, order: Order) {
         match self.daemon.order(order, self.now) {
-            Ok(OrderResult::Done { words, ticket }) => {
+            Ok(OrderResult::Done { message: words, ticket }) => {
                 let said =
                     self.daemon.answer(&words, ticket, self.now.mono).and_then(Result::ok).unwrap_or(words);
                 self.line("reply", &said);
@@ -362,7 +362,7 @@ impl<'a> Run<'a> {
         let even_if = EvenIf::default();
         let span = |text: &str| pointsman_base::parse_span(text);
         let expires = |text: &str| Ok::<_, String>(self.now.after(span(text)?).wall);
-        let steer = |word: Word, of: Subject| OrderKind::Steer { of, word, even_if };
+        let steer = |word: OrderVerb, of: Subject| OrderKind::Steer { of, word, even_if };
         let subject = |execution: &str, stage: Option<&&str>| -> Result<Subject, String> {
             if let Ok(number) = execution.parse() {
                 return Ok(Subject::Obligation(ObligationId(number)));
@@ -423,15 +423,15 @@ impl<'a> Run<'a> {
             },
             [word, execution, rest @ ..] => {
                 let word = match *word {
-                    "approve" => Word::Approve,
-                    "decline" => Word::Decline,
-                    "pause" => Word::Pause,
-                    "resume" => Word::Resume,
-                    "cancel" => Word::Cancel,
-                    "retry" => Word::Retry,
-                    "skip" => Word::Skip,
-                    "applied" => Word::Applied,
-                    "not-applied" => Word::NotApplied,
+                    "approve" => OrderVerb::Approve,
+                    "decline" => OrderVerb::Decline,
+                    "pause" => OrderVerb::Pause,
+                    "resume" => OrderVerb::Resume,
+                    "cancel" => OrderVerb::Cancel,
+                    "retry" => OrderVerb::Retry,
+                    "skip" => OrderVerb::Skip,
+                    "applied" => OrderVerb::Applied,
+                    "not-applied" => OrderVerb::NotApplied,
                     other => return Err(format!("`{other}` is not an order")),
                 };
                 steer(word, subject(execution, rest.first())?)
@@ -483,7 +483,9 @@ fn describe_event(event: &Event) -> Option<(&'static str, String)> {
         Event::Place { service, region, from, to, why } => {
             ("place", format!("{service} in {region} {from} -> {to}: {why}"))
         }
-        Event::Duty { region, from, to } => ("duty", format!("{region} {} -> {}", from.word(), to.word())),
+        Event::Duty { region, from, to } => {
+            ("duty", format!("{region} {} -> {}", from.as_str(), to.as_str()))
+        }
         Event::Answers { table, services } => {
             let each = services.iter().map(|answer| {
                 let regions = describe_regions(&answer.regions);

@@ -380,7 +380,7 @@ fn redis_view(letter: char) -> NodeView {
     NodeView::Answered(match letter {
         's' | 'c' => Facts::Sentinel(SentinelFacts {
             reaches: letter == 's',
-            words: if letter == 's' { "OK" } else { "NOQUORUM" }.to_owned(),
+            description: if letter == 's' { "OK" } else { "NOQUORUM" }.to_owned(),
             master: "world".to_owned(),
             run_id: "m".to_owned(),
             epoch: 2,

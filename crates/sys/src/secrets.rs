@@ -30,7 +30,7 @@ pub(super) fn cookie_secrets(config: &Config, diagnostics: &mut Diagnostics) -> 
                 }
             },
             Err(why) => {
-                diagnostics.error(location, why.words);
+                diagnostics.error(location, why.description);
             }
         }
     }

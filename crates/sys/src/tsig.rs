@@ -18,7 +18,7 @@ pub(super) fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagn
         let secret = match read_secret_now(&key.secret) {
             Ok(secret) => secret,
             Err(why) => {
-                diagnostics.error(&key.place, format!("key {}: {}", key.name, why.words));
+                diagnostics.error(&key.place, format!("key {}: {}", key.name, why.description));
                 continue;
             }
         };

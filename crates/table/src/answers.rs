@@ -54,7 +54,7 @@ pub struct Client {
     /// Address of the sender, which is mostly a resolver.
     pub address: IpAddr,
     /// The subnet of the client that the resolver asks for, if the query contains it (RFC 7871).
-    pub told: Option<Prefix>,
+    pub subnet: Option<Prefix>,
 }
 
 /// What to answer this time. One draw decides for all record types.
@@ -128,7 +128,7 @@ impl Answers {
         // Where the client is: in the subnet that the resolver asks for, if there is one and the service uses
         // it, otherwise at the sender's address. With a subnet of length 0 a resolver says that its client
         // wants to stay unknown (RFC 7871 §7.1.2).
-        let subnet = client.told.filter(|subnet| types & TAKES_SUBNETS != 0 && subnet.len() > 0);
+        let subnet = client.subnet.filter(|subnet| types & TAKES_SUBNETS != 0 && subnet.len() > 0);
         let network = || subnet.unwrap_or_else(|| Prefix::host(client.address));
         let class = self.audience.as_ref().map(|audience| audience.class_of(&network()));
         // A decision by the resolver's own address is valid for all of its clients (RFC 7871 §7.2.1).

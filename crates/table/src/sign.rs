@@ -12,7 +12,7 @@ use std::time::Duration;
 use pointsman_base::{Named, ServiceId, Timestamp};
 use pointsman_config::{Records, Service};
 use pointsman_region::{Audience, Choice, Pick};
-use pointsman_sign::{Account, Kept, SetName, Signer, Validity, ZoneKeys, push_bitmap, push_nsec};
+use pointsman_sign::{Account, SetName, SignatureCache, Signer, Validity, ZoneKeys, push_bitmap, push_nsec};
 use pointsman_transfer::{Records as RecordList, Serial, soa_with_serial};
 use pointsman_wire::{NameMap, RecordType};
 
@@ -41,7 +41,7 @@ pub struct Signing<'a> {
     /// What is to be signed, with the number of its zone.
     items: Vec<(u16, Item<'a>)>,
     now: Timestamp,
-    kept: Option<Arc<Kept>>,
+    kept: Option<Arc<SignatureCache>>,
 }
 
 #[derive(Clone, Copy)]
@@ -107,7 +107,7 @@ impl<'a> Signing<'a> {
 
     /// Reuses these earlier signatures instead of making them again.
     #[must_use]
-    pub fn knowing(self, kept: Arc<Kept>) -> Self {
+    pub fn with_cache(self, kept: Arc<SignatureCache>) -> Self {
         Self { kept: Some(kept), ..self }
     }
 
@@ -285,8 +285,8 @@ struct Tools {
 }
 
 impl Tools {
-    fn knowing(kept: Arc<Kept>) -> Self {
-        let signer = Signer::knowing(Arc::clone(&kept));
+    fn knowing(kept: Arc<SignatureCache>) -> Self {
+        let signer = Signer::with_cache(Arc::clone(&kept));
         Self { signer, union: UnionSigner::knowing(kept), ..Self::default() }
     }
 }

@@ -333,7 +333,7 @@ fn count((a, aaaa): (Vec<Ipv4Addr>, Vec<Ipv6Addr>)) -> usize {
     a.len() + aaaa.len()
 }
 
-const ANYBODY: Client = Client { address: IpAddr::V4(Ipv4Addr::LOCALHOST), told: None };
+const ANYBODY: Client = Client { address: IpAddr::V4(Ipv4Addr::LOCALHOST), subnet: None };
 
 fn compile(service: &Service, pick: Pick) -> Answers {
     Answers::compile(service, &Audience::unlocated(service), &Choice::of(pick, 20))
@@ -401,7 +401,7 @@ fn the_scope_is_never_wider_than_what_sticky_takes() {
         let config = config(&format!("  s: {{names: [s.x], policy: {policy}, answers: {answers}}}\n"));
         let answers = compile(&config.services[ServiceId(0)], pick);
         ["10.1.2.3", "2001:db8::1"].map(|told| {
-            let client = Client { told: Some(told.parse().unwrap()), ..ANYBODY };
+            let client = Client { subnet: Some(told.parse().unwrap()), ..ANYBODY };
             answers.draw(&client, &mut Rng::with_seed(1)).1
         })
     };

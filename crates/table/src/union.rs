@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use pointsman_config::{Records, Service};
-use pointsman_sign::{Account, Kept, SetName, Signer};
+use pointsman_sign::{Account, SetName, SignatureCache, Signer};
 use pointsman_wire::RecordType;
 use ring::digest::{Context, SHA256};
 
@@ -96,8 +96,8 @@ pub(super) struct UnionSigner {
 
 impl UnionSigner {
     /// Reuses these earlier signatures instead of making them again.
-    pub(super) fn knowing(kept: Arc<Kept>) -> Self {
-        Self { signer: Signer::knowing(kept), ..Self::default() }
+    pub(super) fn knowing(kept: Arc<SignatureCache>) -> Self {
+        Self { signer: Signer::with_cache(kept), ..Self::default() }
     }
 
     /// See [`Signer::account`].

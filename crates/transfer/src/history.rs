@@ -13,7 +13,7 @@ const STEPS_MAX: usize = 512;
 
 /// The change from one version to the next. Records are in the form that [`Records`] reads.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Step {
+pub struct Delta {
     /// The version before the change.
     pub from: Serial,
     /// The version after the change.
@@ -39,7 +39,7 @@ pub struct Difference {
     pub added: Vec<u8>,
 }
 
-impl Step {
+impl Delta {
     fn octets(&self) -> usize {
         self.old_soa.len() + self.new_soa.len() + self.deleted.len() + self.added.len()
     }
@@ -47,12 +47,12 @@ impl Step {
 
 /// The most recent deltas, oldest first. Each starts at the version where the previous one ends.
 #[derive(Clone, Debug, Default)]
-pub struct History(VecDeque<Arc<Step>>);
+pub struct History(VecDeque<Arc<Delta>>);
 
 impl History {
     /// Adds a delta. If it does not start where the last one ends, all earlier deltas are dropped. If it alone exceeds
     /// the size limit, the history becomes empty, and every secondary has to fetch the whole zone.
-    pub fn push(&mut self, step: Step) {
+    pub fn push(&mut self, step: Delta) {
         if self.0.back().is_some_and(|last| last.to != step.from) {
             self.0.clear();
         }
@@ -127,9 +127,9 @@ mod tests {
         out
     }
 
-    fn step(from: u32, to: u32, deleted: &str, added: &str) -> Step {
+    fn step(from: u32, to: u32, deleted: &str, added: &str) -> Delta {
         let soa = |serial: u32| serial.to_be_bytes().to_vec();
-        Step {
+        Delta {
             from: Serial(from),
             to: Serial(to),
             old_soa: soa(from),

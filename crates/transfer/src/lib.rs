@@ -11,7 +11,7 @@ mod serial;
 mod signature;
 mod zones;
 
-pub use history::{Difference, History, Step};
+pub use history::{Delta, Difference, History};
 pub use key::{Key, SECRET_OCTETS_MIN, TsigKeys};
 pub use record::{Record, Records, difference, digest, push_record, soa_with_serial};
 pub use serial::Serial;

@@ -29,7 +29,7 @@ pub enum TsigError {
 
 impl TsigError {
     /// Its mnemonic.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::BadSig => "BADSIG",
             Self::BadKey => "BADKEY",

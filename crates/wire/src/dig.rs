@@ -19,7 +19,7 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, ";; ->>HEADER<<- opcode: {}, status: {}, id: {}", self.opcode(), self.rcode(), self.id)?;
         f.write_str(";; flags:")?;
-        self.flag_words().try_for_each(|word| write!(f, " {word}"))?;
+        self.flag_names().try_for_each(|word| write!(f, " {word}"))?;
         let [answers, authorities, additionals] = &self.sections;
         writeln!(
             f,

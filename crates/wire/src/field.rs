@@ -140,7 +140,7 @@ impl RecordType {
 
     /// The record types of the target that go into the additional section: addresses, and further service bindings
     /// (RFC 9460 §4.1).
-    pub fn beside(self) -> &'static [Self] {
+    pub fn additional_types(self) -> &'static [Self] {
         match self {
             Self::SVCB => &[Self::A, Self::AAAA, Self::SVCB],
             Self::HTTPS => &[Self::A, Self::AAAA, Self::HTTPS],

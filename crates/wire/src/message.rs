@@ -109,7 +109,7 @@ impl Message {
     }
 
     /// The flags that are set, as `dig` names them.
-    pub fn flag_words(&self) -> impl Iterator<Item = &'static str> {
+    pub fn flag_names(&self) -> impl Iterator<Item = &'static str> {
         const WORDS: [(u16, &str); 7] =
             [(15, "qr"), (10, "aa"), (9, "tc"), (8, "rd"), (7, "ra"), (5, "ad"), (4, "cd")];
         let flags = self.flags;

@@ -63,9 +63,9 @@ pub struct Edns<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault<'a> {
     /// Send no reply.
-    Silence,
+    Ignore,
     /// Send a reply without records.
-    Told {
+    Reply {
         /// The response code.
         rcode: Rcode,
         /// The question, as far as it could be read.
@@ -83,13 +83,13 @@ impl<'a> Query<'a> {
     #[inline]
     pub fn read(message: &'a [u8]) -> Result<Self, Fault<'a>> {
         let Some((header, rest)) = message.split_first_chunk::<HEADER_OCTETS>() else {
-            return Err(Fault::Silence);
+            return Err(Fault::Ignore);
         };
         let [_, _, flags, _, qd_high, qd_low, an_high, an_low, ns_high, ns_low, ar_high, ar_low] = *header;
         if flags & 0x80 != 0 {
-            return Err(Fault::Silence);
+            return Err(Fault::Ignore);
         }
-        let error_reply = |rcode, question, edns| Fault::Told { rcode, question, edns };
+        let error_reply = |rcode, question, edns| Fault::Reply { rcode, question, edns };
         if Opcode(flags >> 3 & 15) != Opcode::QUERY || (qd_high, qd_low) != (0, 1) {
             return Err(unusual_message_fault(header, rest));
         }
@@ -173,7 +173,7 @@ fn unusual_message_fault<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> Fa
     } else {
         Rcode::FORMERR
     };
-    Fault::Told { rcode, question, edns }
+    Fault::Reply { rcode, question, edns }
 }
 
 impl<'a> Edns<'a> {
@@ -268,8 +268,8 @@ mod tests {
     fn rcode(change: &[(usize, u8)], parts: &[&[u8]]) -> Option<Rcode> {
         match Query::read(&message(change, parts)) {
             Ok(_) => Some(Rcode::NOERROR),
-            Err(Fault::Told { rcode, .. }) => Some(rcode),
-            Err(Fault::Silence) => None,
+            Err(Fault::Reply { rcode, .. }) => Some(rcode),
+            Err(Fault::Ignore) => None,
         }
     }
 
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn ignores_messages_that_could_start_a_loop() {
-        assert_eq!(Query::read(&HEADER[..11]), Err(Fault::Silence));
+        assert_eq!(Query::read(&HEADER[..11]), Err(Fault::Ignore));
         assert_eq!(rcode(&[(2, 0x81)], &[QUESTION]), None);
         assert_eq!(rcode(&[(2, 0xa8)], &[]), None);
     }
@@ -304,7 +304,7 @@ mod tests {
     fn other_opcodes_are_parsed_as_far_as_possible() {
         let error_reply = |change: &[(usize, u8)], parts: &[&[u8]]| match Query::read(&message(change, parts))
         {
-            Err(Fault::Told { question, edns, .. }) => (question.is_some(), edns.is_some()),
+            Err(Fault::Reply { question, edns, .. }) => (question.is_some(), edns.is_some()),
             other => panic!("{other:?}"),
         };
         let update = (2, 5 << 3);
@@ -320,7 +320,7 @@ mod tests {
             next[6] = version;
             let message =
                 message(&[update, (5, 0), (11, 1)], &[&next[..9], b"\x00\x0c\x00\x0a\x00\x08clientsO"]);
-            let Err(Fault::Told { edns: Some(edns), .. }) = Query::read(&message) else {
+            let Err(Fault::Reply { edns: Some(edns), .. }) = Query::read(&message) else {
                 panic!("{message:?}")
             };
             assert_eq!(edns.options.cookie.is_some(), has_cookie);
@@ -394,6 +394,6 @@ mod tests {
         // The fault includes the client's EDNS data, so that the reply can have an OPT record.
         let message = message(&[(11, 1)], &[QUESTION, &other]);
         let fault = Query::read(&message).unwrap_err();
-        assert!(matches!(fault, Fault::Told { edns: Some(_), question: Some(_), .. }));
+        assert!(matches!(fault, Fault::Reply { edns: Some(_), question: Some(_), .. }));
     }
 }

@@ -79,7 +79,7 @@ impl Call {
 
     /// Time after which an agent that has not ended is aborted, so that it cannot act after a check
     /// has found nothing done.
-    pub fn broken_off_after(&self) -> Duration {
+    pub fn aborted_after(&self) -> Duration {
         self.timeout + CLOSE_MAX
     }
 }
@@ -188,7 +188,7 @@ impl Outcome {
     }
 
     /// The kind of outcome (a metric label), and its text.
-    pub fn words(&self) -> (&'static str, &str) {
+    pub fn kind_and_text(&self) -> (&'static str, &str) {
         match self {
             Self::Applied { detail, .. } => ("applied", detail),
             Self::NotApplied { reason, .. } => ("not_applied", reason),

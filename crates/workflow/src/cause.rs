@@ -35,7 +35,7 @@ pub struct By {
 
 impl By {
     /// The daemon itself gives the order, because of what it observes.
-    pub fn itself(why: &str) -> Self {
+    pub fn daemon(why: &str) -> Self {
         Self { who: "pointsman".to_owned(), why: why.to_owned() }
     }
 
@@ -69,7 +69,7 @@ impl fmt::Display for Cause {
 /// The orders that an operator may give.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Word {
+pub enum OrderVerb {
     /// To a stage that asks: continue.
     Approve,
     /// To a stage that asks: do not continue.
@@ -91,14 +91,14 @@ pub enum Word {
     NotApplied,
 }
 
-impl Word {
+impl OrderVerb {
     /// Whether the order is for a stage, and not for an execution as a whole.
     pub fn is_for_a_stage(self) -> bool {
         !matches!(self, Self::Pause | Self::Resume | Self::Cancel)
     }
 
     /// The order as written on the command line.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Approve => "approve",
             Self::Decline => "decline",
@@ -113,9 +113,9 @@ impl Word {
     }
 }
 
-impl fmt::Display for Word {
+impl fmt::Display for OrderVerb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 

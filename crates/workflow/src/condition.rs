@@ -52,7 +52,7 @@ pub enum End {
 
 impl End {
     /// The name as it is written in a workflow file.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Succeeded => "succeeded",
             Self::Failed => "failed",
@@ -91,7 +91,7 @@ impl Only {
     }
 
     /// Describes the condition. `stage` returns the name of the stage at a position.
-    pub fn words(&self, stage: impl Fn(usize) -> String) -> String {
+    pub fn describe(&self, stage: impl Fn(usize) -> String) -> String {
         let mut description = Vec::new();
         if !self.health.is_empty() {
             description.push(format!("the region that is left is {}", self.describe_health()));
@@ -101,14 +101,14 @@ impl Only {
             description.push(format!("{} has failed", names.join(" or ")));
         }
         if !self.ended.is_empty() {
-            let ends: Vec<&str> = self.ended.iter().map(|end| end.word()).collect();
+            let ends: Vec<&str> = self.ended.iter().map(|end| end.as_str()).collect();
             description.push(format!("the execution has {}", ends.join(" or ")));
         }
         format!("only if {}", description.join(" and "))
     }
 
     fn describe_health(&self) -> String {
-        let description: Vec<&str> = self.health.iter().map(|health| health.word()).collect();
+        let description: Vec<&str> = self.health.iter().map(|health| health.as_str()).collect();
         description.join(" or ")
     }
 }
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn describes_a_condition() {
         let only = Only { failed: vec![0, 2], ended: vec![End::Failed, End::Cancelled], ..Only::default() };
-        let description = only.words(|at| format!("s{at}"));
+        let description = only.describe(|at| format!("s{at}"));
         assert_eq!(description, "only if `s0` or `s2` has failed and the execution has failed or cancelled");
         let only = Only { health: vec![Health::Unreachable], ..Only::default() };
         assert_eq!(only.unless("fra", Health::Unreachable), None);

@@ -13,14 +13,14 @@ pub struct Contradiction {
     /// Position of the stage in the plan.
     pub stage: usize,
     /// What the stage does wrong, for operators.
-    pub words: String,
+    pub description: String,
     /// Whether the stage may lose data, or send clients to a region that cannot serve them.
     pub harms: bool,
 }
 
 impl Contradiction {
     /// The hint that fixes any contradiction.
-    pub const CURE: &str =
+    pub const HINT: &str =
         "remove the region from the stage, so that the stage follows the direction of the move";
 }
 
@@ -37,7 +37,7 @@ impl Plan {
             ops.into_iter().any(|op| matches!(op, Op::Capacity(op) if op.region == region))
         };
         let each = self.stages.iter().enumerate().filter_map(|(position, stage)| {
-            let (what, harms) = match stage.op.itself() {
+            let (what, harms) = match stage.op.inner() {
                 Op::Database(op) if op.role == DatabaseRole::Writer && op.region == from => (
                     format!("makes {from} the writer of `{}`, but {from} is the source region", op.cluster),
                     true,
@@ -68,7 +68,7 @@ impl Plan {
                 }
                 _ => return None,
             };
-            Some(Contradiction { stage: position, words: format!("`{}` {what}", stage.name), harms })
+            Some(Contradiction { stage: position, description: format!("`{}` {what}", stage.name), harms })
         });
         each.collect()
     }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use pointsman_base::{Mono, Timestamp};
 
 use super::call::CLOSE_MAX;
-use super::cause::{By, Cause, Word};
+use super::cause::{By, Cause, OrderVerb};
 use super::record::{Expired, Intent, Order, Owes, Record, Stamp, Started, Subject, Then};
 use super::stage::{Illegal, Phase, Settled, Stage};
 use super::{Act, Answer, Call, ExecutionId, OnFailure, Outcome, Plan, Retry, Token};
@@ -294,7 +294,7 @@ impl Execution {
                 Phase::Waiting | Phase::Backoff { .. } if !context.armed && changes_role(stage) => continue,
                 Phase::Waiting if !held && self.may_start(stage) => {
                     if let Some(why) = self.not_needed(stage) {
-                        let (of, what, by) = (self.subject(stage), Word::Skip, By::itself(&why));
+                        let (of, what, by) = (self.subject(stage), OrderVerb::Skip, By::daemon(&why));
                         next.records.push(Record::Order(Order { of, what, by }));
                         continue;
                     }

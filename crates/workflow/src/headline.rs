@@ -90,7 +90,7 @@ fn without_writer(
         NodeRole::Silent if shut_in(region) => format!("{region} was fenced and does not answer"),
         role => {
             hidden |= role == NodeRole::Silent;
-            format!("{region} {}", role.words())
+            format!("{region} {}", role.describe())
         }
     });
     let nodes = nodes.collect::<Vec<_>>().join(", ");

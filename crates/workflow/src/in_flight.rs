@@ -23,7 +23,7 @@ pub(super) struct InFlight {
 impl InFlight {
     /// Records that a call was dispatched, and returns when its answer is overdue.
     pub fn send(&mut self, call: &Call, now: Mono) -> Mono {
-        let overdue = now + call.broken_off_after() + OVERDUE_AFTER;
+        let overdue = now + call.aborted_after() + OVERDUE_AFTER;
         self.sent = Some((call.token.index, overdue));
         overdue
     }

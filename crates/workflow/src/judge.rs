@@ -150,7 +150,7 @@ fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
             database.cluster, database.region
         );
         // The daemon meets obligations itself, because the server may be back before its local agent is.
-        let op = case.op.itself().clone();
+        let op = case.op.inner().clone();
         return Then::Defer(Box::new(Owed { region: database.region.clone(), what, op }));
     }
     Then::Again { after: case.retry.wait(case.tries, rng).min(patience) }
@@ -169,7 +169,7 @@ fn judge_check(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> T
         _ if case.inconclusive_checks + 1 < CHECKS_MIN => Then::Look { after },
         _ if redo => again(case, &format!("outcome unknown: {}", outcome_text(outcome)), Duration::ZERO, rng),
         // If the remote agent does not know the outcome by now, it has no way to find out.
-        _ if recovery(case.op.itself()) == Recovery::Ask => Then::Unresolved,
+        _ if recovery(case.op.inner()) == Recovery::Ask => Then::Unresolved,
         // Keep checking while there is time, because the alternative is to page an operator.
         _ if after < case.left => Then::Look { after },
         _ => Then::Unresolved,

@@ -44,13 +44,13 @@ mod trace;
 mod view;
 
 pub use call::{Act, Call, ExecutionId, ObligationId, Outcome, Owed, Retry, Shut, Token};
-pub use cause::{By, Cause, Word};
+pub use cause::{By, Cause, OrderVerb};
 pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;
 pub use ends::{Ends, Wish};
 pub use engine::{
-    Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, Entry, Gate, Heard, Holder, Implausible, Mark, Receipt,
-    Refusal, SETTLED_MAX, Step, WaitId,
+    Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder, Implausible, Mark,
+    OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
 };
 pub use fence::{Fence, Memory};
 pub use file::parse;

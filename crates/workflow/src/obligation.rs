@@ -14,7 +14,7 @@ use std::time::Duration;
 use pointsman_base::{Mono, Timestamp};
 
 use super::call::ObligationId;
-use super::cause::Word;
+use super::cause::OrderVerb;
 use super::execution::{Context, Next};
 use super::in_flight::InFlight;
 use super::judge::{judge_owed, outcome_text};
@@ -183,13 +183,18 @@ impl Obligation {
     }
 
     /// Whether an operator may give this order now, and if not, why not.
-    pub fn may(&self, what: Word) -> Result<(), String> {
+    pub fn may(&self, what: OrderVerb) -> Result<(), String> {
         match (what, &self.phase) {
-            (Word::Retry | Word::Applied, Phase::Running { .. }) => {
+            (OrderVerb::Retry | OrderVerb::Applied, Phase::Running { .. }) => {
                 Err(format!("obligation {} is being tried right now: wait for its answer", self.id))
             }
-            (Word::Retry | Word::Applied, _) => Ok(()),
-            _ => Err(format!("obligation {} takes `{}` or `{}`", self.id, Word::Retry, Word::Applied)),
+            (OrderVerb::Retry | OrderVerb::Applied, _) => Ok(()),
+            _ => Err(format!(
+                "obligation {} takes `{}` or `{}`",
+                self.id,
+                OrderVerb::Retry,
+                OrderVerb::Applied
+            )),
         }
     }
 
@@ -230,7 +235,7 @@ impl Obligation {
             }
             Record::Order(Order { what, .. }) => {
                 self.may(*what).map_err(Illegal)?;
-                if *what == Word::Applied {
+                if *what == OrderVerb::Applied {
                     return Ok(true);
                 }
                 let act = match self.phase {

@@ -2,7 +2,7 @@
 
 use pointsman_base::{Mono, Timestamp};
 
-use super::cause::{By, Word};
+use super::cause::{By, OrderVerb};
 use super::execution::{Ending, Execution, Hold};
 use super::prompt::command;
 use super::record::{Order, Subject};
@@ -11,19 +11,19 @@ use super::{DatabaseOp, DatabaseRole, Op, Owed};
 
 impl Execution {
     /// Whether an operator may give this order now, and if not, why not.
-    pub fn may(&self, of: &Subject, what: Word) -> Result<(), String> {
+    pub fn may(&self, of: &Subject, what: OrderVerb) -> Result<(), String> {
         if self.is_over() {
             return Err(format!("`{}` is over", self.id));
         }
         match of {
             Subject::Execution(_) => match what {
-                Word::Pause if self.ending.is_some() => Err(format!("`{}` is ending", self.id)),
-                Word::Pause => match &self.hold {
+                OrderVerb::Pause if self.ending.is_some() => Err(format!("`{}` is ending", self.id)),
+                OrderVerb::Pause => match &self.hold {
                     None => Ok(()),
                     Some(hold) => Err(format!("`{}` is paused already ({hold})", self.id)),
                 },
-                Word::Resume if self.hold.is_some() => Ok(()),
-                Word::Resume => Err(match self.stages.iter().find(|stage| stage.waits_for_operator()) {
+                OrderVerb::Resume if self.hold.is_some() => Ok(()),
+                OrderVerb::Resume => Err(match self.stages.iter().find(|stage| stage.waits_for_operator()) {
                     None => format!("`{}` is not paused", self.id),
                     Some(stage) => {
                         let commands = stage.choices().iter().map(|order| self.command(*order, stage));
@@ -35,7 +35,7 @@ impl Execution {
                         lines(&waits, commands)
                     }
                 }),
-                Word::Cancel => match &self.ending {
+                OrderVerb::Cancel => match &self.ending {
                     None if self.main_is_over() => Err(format!(
                         "`{}` has finished its main stages: skip the remaining stages to end it",
                         self.id
@@ -55,8 +55,8 @@ impl Execution {
                     return Err(format!("`{}` has no stage `{name}`, only {}", self.id, names.join(", ")));
                 };
                 // A stage whose outcome is unknown can still be resolved or checked again while the execution ends.
-                let resolves_outcome = matches!(what, Word::Applied | Word::NotApplied)
-                    || (what == Word::Retry && self.stages[at].is_open());
+                let resolves_outcome = matches!(what, OrderVerb::Applied | OrderVerb::NotApplied)
+                    || (what == OrderVerb::Retry && self.stages[at].is_open());
                 if self.ending.is_some() && !resolves_outcome && !self.is_in_active_part(&self.stages[at]) {
                     return Err(format!("`{}` is ending", self.id));
                 }
@@ -67,7 +67,7 @@ impl Execution {
     }
 
     /// The stage that an order is for if it names none.
-    pub fn meant(&self, what: Word) -> Result<Subject, String> {
+    pub fn meant(&self, what: OrderVerb) -> Result<Subject, String> {
         let waits = |stage: &&Stage| stage.waits_for_operator() && self.concerns(stage);
         let waiting: Vec<_> = self.stages.iter().filter(waits).collect();
         let asks = |stage: &&&Stage| stage.choices().contains(&what);
@@ -76,7 +76,7 @@ impl Execution {
         if meant.is_empty() {
             meant = waiting.iter().copied().filter(|stage| takes(stage)).collect();
         }
-        if meant.is_empty() && what != Word::Skip {
+        if meant.is_empty() && what != OrderVerb::Skip {
             meant = self.stages.iter().filter(takes).collect();
         }
         match (meant.as_slice(), waiting.as_slice()) {
@@ -114,14 +114,14 @@ impl Execution {
                 let stage = self.stage_mut(&order.of)?;
                 stage.order(what, &order.by, at, now)?;
                 // Skipping a stage whose condition does not hold is not an exception.
-                if let Some(why) = not_needed.filter(|_| what == Word::Skip) {
+                if let Some(why) = not_needed.filter(|_| what == OrderVerb::Skip) {
                     stage.description = why;
                     stage.settle(Settled::LeftOut, at);
                 }
             }
-            (_, Word::Pause) => self.hold = Some(Hold::Operator(order.by.clone())),
-            (_, Word::Resume) => self.hold = None,
-            (_, Word::Cancel) => {
+            (_, OrderVerb::Pause) => self.hold = Some(Hold::Operator(order.by.clone())),
+            (_, OrderVerb::Resume) => self.hold = None,
+            (_, OrderVerb::Cancel) => {
                 self.hold = None;
                 self.ending = Some(Ending::Cancelled(order.by.clone()));
             }
@@ -133,12 +133,12 @@ impl Execution {
 
 impl Stage {
     /// Whether an operator may give this order to the stage now, and if not, why not.
-    pub fn may(&self, what: Word) -> Result<(), String> {
+    pub fn may(&self, what: OrderVerb) -> Result<(), String> {
         let (name, state) = (&self.plan.name, self.state());
         let fits = match what {
-            Word::Approve => matches!(self.phase, Phase::Asking { .. } | Phase::Declined),
-            Word::Decline => matches!(self.phase, Phase::Asking { .. }),
-            Word::Retry => matches!(
+            OrderVerb::Approve => matches!(self.phase, Phase::Asking { .. } | Phase::Declined),
+            OrderVerb::Decline => matches!(self.phase, Phase::Asking { .. }),
+            OrderVerb::Retry => matches!(
                 self.phase,
                 Phase::Failed
                     | Phase::Fenced
@@ -148,12 +148,12 @@ impl Stage {
                     | Phase::Unresolved { .. }
                     | Phase::Uncertain { .. }
             ),
-            Word::Skip => !self.is_open() && !self.is_settled(),
-            Word::Applied | Word::NotApplied => matches!(
+            OrderVerb::Skip => !self.is_open() && !self.is_settled(),
+            OrderVerb::Applied | OrderVerb::NotApplied => matches!(
                 self.phase,
                 Phase::Uncertain { .. } | Phase::Checking { .. } | Phase::Unresolved { .. }
             ),
-            Word::Pause | Word::Resume | Word::Cancel => {
+            OrderVerb::Pause | OrderVerb::Resume | OrderVerb::Cancel => {
                 return Err(format!("{what} is an order for an execution, not for a stage"));
             }
         };
@@ -168,28 +168,28 @@ impl Stage {
     }
 
     /// The orders that the stage accepts now.
-    pub fn choices(&self) -> &'static [Word] {
+    pub fn choices(&self) -> &'static [OrderVerb] {
         match self.phase {
-            Phase::Waiting => &[Word::Skip],
+            Phase::Waiting => &[OrderVerb::Skip],
             Phase::Running { .. } | Phase::Settled(_) => &[],
-            Phase::Backoff { .. } | Phase::Fenced | Phase::Failed => &[Word::Retry, Word::Skip],
+            Phase::Backoff { .. } | Phase::Fenced | Phase::Failed => &[OrderVerb::Retry, OrderVerb::Skip],
             Phase::Uncertain { .. } | Phase::Unresolved { .. } => {
-                &[Word::Retry, Word::Applied, Word::NotApplied]
+                &[OrderVerb::Retry, OrderVerb::Applied, OrderVerb::NotApplied]
             }
-            Phase::Checking { .. } => &[Word::Applied, Word::NotApplied],
-            Phase::Asking { .. } => &[Word::Approve, Word::Decline, Word::Skip],
-            Phase::Declined => &[Word::Approve, Word::Skip],
+            Phase::Checking { .. } => &[OrderVerb::Applied, OrderVerb::NotApplied],
+            Phase::Asking { .. } => &[OrderVerb::Approve, OrderVerb::Decline, OrderVerb::Skip],
+            Phase::Declined => &[OrderVerb::Approve, OrderVerb::Skip],
         }
     }
 
     /// Refuses an order with which one person would bypass an approval that needs several persons.
-    pub fn check_enough_approvers(&self, what: Word, by: &By) -> Result<(), String> {
+    pub fn check_enough_approvers(&self, what: OrderVerb, by: &By) -> Result<(), String> {
         let name = &self.plan.name;
         match what {
-            Word::Approve if self.approvers.iter().any(|approver| approver.person() == by.person()) => {
+            OrderVerb::Approve if self.approvers.iter().any(|approver| approver.person() == by.person()) => {
                 Err(format!("{} has approved `{name}` already: somebody else has to", by.who))
             }
-            Word::Skip if self.needs_several_approvers() => {
+            OrderVerb::Skip if self.needs_several_approvers() => {
                 Err(format!("`{name}` needs the approval of several persons, so one person cannot skip it"))
             }
             _ => Ok(()),
@@ -218,40 +218,40 @@ impl Stage {
     }
 
     /// Applies an operator's order.
-    pub fn order(&mut self, what: Word, by: &By, at: Timestamp, now: Mono) -> Result<(), Illegal> {
+    pub fn order(&mut self, what: OrderVerb, by: &By, at: Timestamp, now: Mono) -> Result<(), Illegal> {
         self.may(what).map_err(Illegal)?;
-        if what == Word::Approve && self.needs_more(by) {
+        if what == OrderVerb::Approve && self.needs_more(by) {
             return Ok(());
         }
         self.approvers.clear();
         match (what, &self.phase) {
-            (Word::Retry, Phase::Unresolved { apply } | Phase::Uncertain { apply, .. }) => {
+            (OrderVerb::Retry, Phase::Unresolved { apply } | Phase::Uncertain { apply, .. }) => {
                 self.inconclusive_checks = 0;
                 self.clock = self.clock.map(|_| now);
                 self.phase = Phase::Uncertain { apply: *apply, until: now };
             }
-            (Word::Approve | Word::Retry | Word::NotApplied, phase) => {
+            (OrderVerb::Approve | OrderVerb::Retry | OrderVerb::NotApplied, phase) => {
                 // Retrying a stage that asks approves nothing, and withdraws an earlier approval.
                 let is_recheck =
-                    what == Word::Retry && matches!(phase, Phase::Asking { .. } | Phase::Declined);
-                self.approved = (self.approved && !is_recheck) || what == Word::Approve;
+                    what == OrderVerb::Retry && matches!(phase, Phase::Asking { .. } | Phase::Declined);
+                self.approved = (self.approved && !is_recheck) || what == OrderVerb::Approve;
                 // For a database, "not applied" does not prove that nothing changed: a server may be fenced without a
                 // promotion.
-                self.touched &= what != Word::NotApplied || self.plan.op.database().is_some();
+                self.touched &= what != OrderVerb::NotApplied || self.plan.op.database().is_some();
                 // The stage gets all its attempts and its whole timeout again.
                 (self.tries, self.inconclusive_checks, self.clock) = (0, 0, None);
                 self.phase = Phase::Backoff { until: now };
             }
-            (Word::Decline, _) => {
+            (OrderVerb::Decline, _) => {
                 self.approved = false;
                 self.description = format!("declined by {by}");
                 self.phase = Phase::Declined;
             }
-            (Word::Skip, _) => {
+            (OrderVerb::Skip, _) => {
                 self.description = format!("skipped by {by}");
                 self.settle(Settled::Skipped, at);
             }
-            (Word::Applied, _) => {
+            (OrderVerb::Applied, _) => {
                 self.touched = true;
                 self.description = format!("marked as done by {by}");
                 if let Some(database) = self.plan.op.database()
@@ -265,7 +265,7 @@ impl Stage {
                 }
                 self.settle(Settled::Vouched, at);
             }
-            (Word::Pause | Word::Resume | Word::Cancel, _) => {}
+            (OrderVerb::Pause | OrderVerb::Resume | OrderVerb::Cancel, _) => {}
         }
         Ok(())
     }

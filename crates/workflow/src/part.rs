@@ -131,7 +131,7 @@ impl Execution {
         };
         let holds = (only.failed.is_empty() || only.failed.iter().any(failed))
             && (only.ended.is_empty() || only.ended.contains(&end));
-        (!holds).then(|| only.words(|at| self.stages[at].plan.name.clone()))
+        (!holds).then(|| only.describe(|at| self.stages[at].plan.name.clone()))
     }
 
     /// The stage that may have moved the writer of a database, which rules out a rollback.

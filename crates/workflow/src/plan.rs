@@ -95,7 +95,7 @@ impl PlannedStage {
 impl Plan {
     /// The database operations, so that the caller can add what is known at admission.
     pub fn databases_mut(&mut self) -> impl Iterator<Item = &mut DatabaseOp> {
-        self.stages.iter_mut().filter_map(|stage| match stage.op.itself_mut() {
+        self.stages.iter_mut().filter_map(|stage| match stage.op.inner_mut() {
             Op::Database(database) => Some(database),
             _ => None,
         })
@@ -134,7 +134,7 @@ impl Plan {
     /// The regions that the plan uses: the target region, and those that get a writer or traffic.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         let by_stage = self.stages.iter().flat_map(|stage| -> Vec<&str> {
-            match stage.op.itself() {
+            match stage.op.inner() {
                 Op::Database(database) if database.role == DatabaseRole::Writer => vec![&database.region],
                 Op::Dial(dial) => dial
                     .shares

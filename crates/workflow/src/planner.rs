@@ -300,7 +300,7 @@ pub fn databases(config: &Config, workflows: &[Workflow]) -> Vec<DatabaseOp> {
 fn bootstrap(config: &Config, id: ClusterId) -> Result<Op, Unplannable> {
     let (name, cluster) = (config.clusters.name(id), &config.clusters[id]);
     let ClusterKind::Galera(own) = &cluster.kind else {
-        return Err(Unplannable::new(format!("cluster `{name}` is {}, not Galera", cluster.kind.word())));
+        return Err(Unplannable::new(format!("cluster `{name}` is {}, not Galera", cluster.kind.as_str())));
     };
     let [group] = cluster.groups.as_slice() else {
         return Err(Unplannable::new(format!("cluster `{name}` consists of several groups"))
@@ -323,7 +323,7 @@ fn bootstrap(config: &Config, id: ClusterId) -> Result<Op, Unplannable> {
 fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId) -> Result<Op, Unplannable> {
     let (name, cluster) = (config.clusters.name(id), &config.clusters[id]);
     let Some(failover) = cluster.kind.failover() else {
-        let why = format!("cluster `{name}` is {}, whose writer no workflow moves", cluster.kind.word());
+        let why = format!("cluster `{name}` is {}, whose writer no workflow moves", cluster.kind.as_str());
         return Err(Unplannable::new(why));
     };
     let mut nodes: Vec<DatabaseNode> = Vec::new();

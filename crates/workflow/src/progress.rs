@@ -55,7 +55,7 @@ impl Execution {
         for (position, stage) in self.main().enumerate() {
             let done = matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
             let done = stage.ended.filter(|_| done && !self.was_undone(position));
-            match stage.plan.op.itself() {
+            match stage.plan.op.inner() {
                 Op::Database(op) => {
                     let what = Moved::Database(op.cluster.clone());
                     let known = moves.iter().position(|known| known.what == what);

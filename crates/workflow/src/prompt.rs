@@ -2,17 +2,17 @@
 
 use std::borrow::Cow;
 
-use super::Word;
+use super::OrderVerb;
 
 /// Placeholder for the reason; the command also works if it is left as it is.
 const REASON: &str = "--reason \"…\"";
 
 /// The command that gives this order to an execution, to one of its stages, or to an obligation.
-pub(super) fn command(order: Word, of: &str, stage: Option<&str>) -> String {
+pub(super) fn command(order: OrderVerb, of: &str, stage: Option<&str>) -> String {
     let (verb, resolution) = match order {
-        Word::Applied => ("resolve", " --as applied"),
-        Word::NotApplied => ("resolve", " --as not-applied"),
-        order => (order.word(), ""),
+        OrderVerb::Applied => ("resolve", " --as applied"),
+        OrderVerb::NotApplied => ("resolve", " --as not-applied"),
+        order => (order.as_str(), ""),
     };
     let stage = stage.map_or_else(String::new, |stage| format!(" {}", quoted(stage)));
     format!("pointsman workflow {verb} {}{stage}{resolution} {REASON}", quoted(of))
@@ -50,11 +50,11 @@ mod tests {
     #[test]
     fn what_is_printed_can_be_pasted() {
         assert_eq!(
-            command(Word::Approve, "move-7-k3fq", None),
+            command(OrderVerb::Approve, "move-7-k3fq", None),
             "pointsman workflow approve move-7-k3fq --reason \"…\""
         );
         assert_eq!(
-            command(Word::NotApplied, "move-7-k3fq", Some("stop the jobs")),
+            command(OrderVerb::NotApplied, "move-7-k3fq", Some("stop the jobs")),
             "pointsman workflow resolve move-7-k3fq 'stop the jobs' --as not-applied --reason \"…\""
         );
         assert_eq!(run("move", "eu", "us"), "pointsman workflow run move --from eu --to us --reason \"…\"");

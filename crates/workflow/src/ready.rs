@@ -81,7 +81,7 @@ impl Readiness {
     }
 
     /// Everything that would stop the workflow, in one line.
-    pub fn words(&self) -> String {
+    pub fn describe_obstacles(&self) -> String {
         let stops = self.findings.iter().filter(|finding| finding.stops);
         let description: Vec<String> =
             stops.map(|finding| format!("{}: {}", finding.stage, finding.what)).collect();
@@ -102,7 +102,7 @@ impl Finding {
 
     /// Adds statements that fix it.
     #[must_use]
-    pub fn cure(mut self, statements: impl IntoIterator<Item = Statement>) -> Self {
+    pub fn with_fix(mut self, statements: impl IntoIterator<Item = Statement>) -> Self {
         self.cure.extend(statements);
         self
     }
@@ -151,8 +151,8 @@ mod tests {
             sql: sql.into(),
         };
         let findings = [
-            Finding::stops("privileges").cure([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
-            Finding::advice("slow").cure([say("us", "ALTER c;"), say("eu", "GRANT a;")]),
+            Finding::stops("privileges").with_fix([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
+            Finding::advice("slow").with_fix([say("us", "ALTER c;"), say("eu", "GRANT a;")]),
         ];
         assert_eq!(
             script(&findings),
@@ -161,7 +161,7 @@ mod tests {
         );
         let at = Timestamp::UNIX_EPOCH;
         let all = Readiness::new("w".into(), at, findings.to_vec(), &BTreeSet::new());
-        assert!(!all.is_ready() && all.words() == ": privileges");
+        assert!(!all.is_ready() && all.describe_obstacles() == ": privileges");
         assert!(Readiness { findings: findings[1..].to_vec(), ..all }.is_ready());
     }
 

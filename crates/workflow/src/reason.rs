@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use pointsman_base::{Health, Mono};
 
-use super::cause::{By, Cause, Word};
+use super::cause::{By, Cause, OrderVerb};
 use super::execution::{AutomaticOrder, Execution};
 use super::prompt::command;
 use super::record::{Order, Record, Subject};
@@ -49,11 +49,11 @@ impl Execution {
         let Subject::Stage { stage: name, .. } = of else { return Ok(()) };
         let Some(stage) = self.position(name).map(|position| &self.stages[position]) else { return Ok(()) };
         stage.check_enough_approvers(*what, by)?;
-        match stage.obsolete_question.as_ref().filter(|_| *what == Word::Approve) {
+        match stage.obsolete_question.as_ref().filter(|_| *what == OrderVerb::Approve) {
             None => Ok(()),
             Some(why) => Err(format!(
                 "{why}, so there is nothing to approve any more; to continue without an approval: {}",
-                command(Word::Retry, &self.id.0, None)
+                command(OrderVerb::Retry, &self.id.0, None)
             )),
         }
     }
@@ -61,13 +61,15 @@ impl Execution {
     /// The order that the daemon gives because of `automatic_order`, if that order is still valid.
     pub fn automatic_order_record(&self) -> Option<Record> {
         let (of, what, why) = match self.automatic_order.as_ref()? {
-            AutomaticOrder::Ends(why) => (Subject::Execution(self.id.clone()), Word::Cancel, why),
-            AutomaticOrder::AsksAgain(stage, why) => (self.subject(&self.stages[*stage]), Word::Retry, why),
+            AutomaticOrder::Ends(why) => (Subject::Execution(self.id.clone()), OrderVerb::Cancel, why),
+            AutomaticOrder::AsksAgain(stage, why) => {
+                (self.subject(&self.stages[*stage]), OrderVerb::Retry, why)
+            }
             AutomaticOrder::NotDone(stage, why) => {
-                (self.subject(&self.stages[*stage]), Word::NotApplied, why)
+                (self.subject(&self.stages[*stage]), OrderVerb::NotApplied, why)
             }
         };
-        let order = Order { of, what, by: By::itself(why) };
+        let order = Order { of, what, by: By::daemon(why) };
         self.may(&order.of, order.what).is_ok().then_some(Record::Order(order))
     }
 
@@ -148,7 +150,7 @@ impl Execution {
 
     /// Whether the stage has left no change behind. Added capacity, notifications and waits are harmless.
     fn is_as_before(&self, stage: &Stage, seen: &Seen, now: Mono) -> bool {
-        match stage.plan.op.itself() {
+        match stage.plan.op.inner() {
             Op::Approval(_) | Op::Capacity(_) | Op::Notify(_) | Op::Wait(_) => true,
             Op::Dial(dial) => {
                 let done = matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
@@ -174,7 +176,7 @@ impl Execution {
 
     /// The stage that promotes a node of a database, and the region of that node.
     pub fn promotion(&self, cluster: &str) -> Option<(&Stage, &str)> {
-        self.stages.iter().find_map(|stage| match stage.plan.op.itself() {
+        self.stages.iter().find_map(|stage| match stage.plan.op.inner() {
             Op::Database(op) if op.cluster == cluster && op.role == DatabaseRole::Writer => {
                 Some((stage, op.region.as_str()))
             }
@@ -186,7 +188,7 @@ impl Execution {
     /// Returns a description, and since when this process has observed the writer.
     fn answers_again(&self, stage: &Stage, seen: &Seen) -> Option<(String, Mono)> {
         let (Op::Database(op), Phase::Asking { .. } | Phase::Declined) =
-            (stage.plan.op.itself(), &stage.phase)
+            (stage.plan.op.inner(), &stage.phase)
         else {
             return None;
         };
@@ -212,7 +214,7 @@ impl Execution {
     /// While the execution is ending: a promotion with an unknown outcome has turned out not to have happened.
     fn not_done(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
         self.stages.iter().enumerate().find_map(|(position, stage)| {
-            match (stage.plan.op.itself(), &stage.phase) {
+            match (stage.plan.op.inner(), &stage.phase) {
                 (Op::Database(database), Phase::Unresolved { .. }) => {
                     let region = self.still_writes(database, seen, now)?;
                     let why = format!("applications still write to `{}` in {region}", database.cluster);

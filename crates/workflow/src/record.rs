@@ -13,7 +13,7 @@ use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::call::ObligationId;
-use super::cause::{By, Cause, Word};
+use super::cause::{By, Cause, OrderVerb};
 use super::view::ExecutionView;
 use super::{Act, ExecutionId, Outcome, Owed, Plan, Token};
 
@@ -151,7 +151,7 @@ pub struct Order {
     /// What the order is about.
     pub of: Subject,
     /// The order itself.
-    pub what: Word,
+    pub what: OrderVerb,
     /// Who gave the order, and why.
     pub by: By,
 }
@@ -277,7 +277,7 @@ impl Record {
                 (of, _) => of.thread().into_iter().collect(),
             },
             Self::Order(order) => match (&order.of, order.what) {
-                (Subject::Obligation(id), Word::Applied) => vec![Thread::Ends(obligation(id))],
+                (Subject::Obligation(id), OrderVerb::Applied) => vec![Thread::Ends(obligation(id))],
                 (of, _) => of.thread().into_iter().collect(),
             },
             Self::Intent(Intent { of, .. }) | Self::Expired(Expired { of }) => {

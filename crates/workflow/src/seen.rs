@@ -84,7 +84,7 @@ impl NodeRole {
     }
 
     /// A description that follows a region's name.
-    pub fn words(self) -> &'static str {
+    pub fn describe(self) -> &'static str {
         match self {
             Self::Writer => "takes writes",
             Self::Stuck => "is a primary whose commits do not complete",

@@ -2,7 +2,7 @@
 
 use pointsman_base::Now;
 
-use super::cause::Word;
+use super::cause::OrderVerb;
 use super::execution::{Ending, Execution, Hold};
 use super::headline::headline;
 use super::obligation::Obligation;
@@ -99,7 +99,7 @@ impl Execution {
 
     fn decisions(&self) -> Vec<Decision> {
         let whole = self.hold.as_ref().map(|hold| {
-            let choices = vec![Word::Resume, Word::Cancel];
+            let choices = vec![OrderVerb::Resume, OrderVerb::Cancel];
             let commands = choices.iter().map(|order| command(*order, &self.id.0, None)).collect();
             Decision { stage: None, what: format!("paused ({hold})"), choices, commands, hazards: Vec::new() }
         });
@@ -107,17 +107,17 @@ impl Execution {
         // In a part that is no longer active, only a stage with an unknown outcome still needs an order.
         let stages = self.stages.iter().filter(|stage| stage.waits_for_operator() && self.concerns(stage));
         let stages = stages.map(|stage| {
-            let mut choices: Vec<Word> = stage.choices().to_vec();
-            choices.retain(|order| *order != Word::Skip || !stage.needs_several_approvers());
+            let mut choices: Vec<OrderVerb> = stage.choices().to_vec();
+            choices.retain(|order| *order != OrderVerb::Skip || !stage.needs_several_approvers());
             let mut what = format!("{}: {}", stage.state(), stage.description);
             if let Some(why) = &stage.obsolete_question {
                 // There is nothing left to approve: the first choice is to check again.
-                choices.retain(|order| *order != Word::Approve);
-                choices.insert(0, Word::Retry);
+                choices.retain(|order| *order != OrderVerb::Approve);
+                choices.insert(0, OrderVerb::Retry);
                 what.push_str(&format!(" (Since then: {why})"));
             }
             if !ending {
-                choices.push(Word::Cancel);
+                choices.push(OrderVerb::Cancel);
             }
             let commands = choices.iter().map(|order| self.command(*order, stage)).collect();
             let hazards = stage.hazards.clone().filter(|_| matches!(stage.phase, Phase::Asking { .. }));
@@ -133,8 +133,8 @@ impl Execution {
     }
 
     /// The command that gives this order to a stage. It names the stage only where that is necessary.
-    pub fn command(&self, order: Word, stage: &Stage) -> String {
-        let plain = order == Word::Cancel || self.meant(order).is_ok_and(|of| of == self.subject(stage));
+    pub fn command(&self, order: OrderVerb, stage: &Stage) -> String {
+        let plain = order == OrderVerb::Cancel || self.meant(order).is_ok_and(|of| of == self.subject(stage));
         command(order, &self.id.0, (!plain).then_some(&stage.plan.name))
     }
 

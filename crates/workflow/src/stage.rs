@@ -27,7 +27,7 @@ use std::time::Duration;
 use pointsman_base::{Mono, Timestamp};
 
 use super::call::Shut;
-use super::cause::{By, Word};
+use super::cause::{By, OrderVerb};
 use super::in_flight::InFlight;
 use super::judge::{self, Case, DEFER_AFTER, deferrable};
 use super::outputs::has_fenced;
@@ -298,8 +298,8 @@ impl Stage {
                 Some(Record::Answer(Box::new(Answer { of, intent: *apply, outcome, then, lost: false })))
             }
             Phase::Asking { .. } | Phase::Declined | Phase::Fenced => {
-                let by = By::itself("`on_failure` is `continue`");
-                Some(Record::Order(Order { of, what: Word::Skip, by }))
+                let by = By::daemon("`on_failure` is `continue`");
+                Some(Record::Order(Order { of, what: OrderVerb::Skip, by }))
             }
             _ => None,
         }
@@ -398,7 +398,7 @@ impl Stage {
             let mut all = owed.as_deref().into_iter().chain(also_owed);
             self.left_unfenced = all.find(|owed| owed.within().is_none()).map(|owed| owed.region.clone());
         }
-        self.touched = match (&answer.outcome, self.plan.op.itself()) {
+        self.touched = match (&answer.outcome, self.plan.op.inner()) {
             // A node that already was a reader has not changed, unless it was fenced.
             (Outcome::Applied { outputs, .. }, Op::Database(op)) if op.role == DatabaseRole::Reader => {
                 self.touched || has_fenced(outputs)

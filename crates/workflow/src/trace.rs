@@ -32,7 +32,7 @@ pub fn spans(view: &ExecutionView, site: &str) -> Value {
         text("pointsman.execution", &view.id.0),
         text("pointsman.from", &view.deactivate),
         text("pointsman.to", &view.activate),
-        text("pointsman.state", view.state.words()),
+        text("pointsman.state", view.state.describe()),
         text("pointsman.cause", &view.cause.to_string()),
     ];
     attributes.extend(view.why.as_ref().map(|why| text("pointsman.why", why)));

@@ -7,7 +7,7 @@ use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::call::ObligationId;
-use super::cause::{Cause, Word};
+use super::cause::{Cause, OrderVerb};
 use super::moves::Move;
 use super::seen::moment;
 use super::{CountedLoss, Drill, ExecutionId, Hazard};
@@ -36,7 +36,7 @@ pub enum State {
 
 impl State {
     /// The state as shown to people.
-    pub fn words(self) -> &'static str {
+    pub fn describe(self) -> &'static str {
         match self {
             Self::Running => "running",
             Self::Paused => "paused",
@@ -115,7 +115,7 @@ pub struct Decision {
     /// Description of the decision.
     pub what: String,
     /// The orders that an operator may give.
-    pub choices: Vec<Word>,
+    pub choices: Vec<OrderVerb>,
     /// The same orders as commands, the most likely one first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<String>,

@@ -35,7 +35,7 @@ pub fn agreement(site: &Site, now: Mono) -> BTreeMap<String, String> {
     let mut all = in_force(site);
     let Some(daemon) = &site.daemon else { return all };
     for execution in daemon.executions(site.now(now), ENDED_MAX) {
-        let state = if execution.state.is_over() { execution.state.words() } else { "open" };
+        let state = if execution.state.is_over() { execution.state.describe() } else { "open" };
         all.insert(format!("execution {}", execution.id), state.to_owned());
     }
     for owed in daemon.obligations(site.now(now)) {

@@ -2,7 +2,7 @@
 
 use pointsman_base::Now;
 use pointsman_decide::{Daemon, EvenIf, OrderKind};
-use pointsman_workflow::{Subject, Word};
+use pointsman_workflow::{OrderVerb, Subject};
 
 use super::targets::Targets;
 
@@ -29,20 +29,24 @@ pub fn wise_order(
             let has = |word| decision.choices.contains(&word);
             let id = execution.id.clone();
             let Some(stage) = decision.stage.clone() else {
-                let word = [Word::Resume, Word::Retry, Word::Cancel].into_iter().find(|word| has(*word));
+                let word = [OrderVerb::Resume, OrderVerb::Retry, OrderVerb::Cancel]
+                    .into_iter()
+                    .find(|word| has(*word));
                 return word.and_then(|word| steer(Subject::Execution(id), word));
             };
             let key = format!("{id}/{stage}");
             let word = match () {
-                () if has(Word::Applied) && may_land(&key) => continue,
-                () if has(Word::Applied) && targets.world.has_applied(&key) => Word::Applied,
-                () if has(Word::NotApplied) => Word::NotApplied,
-                () if has(Word::Approve) && targets.writer_is_dead() => Word::Approve,
-                () => *[Word::Retry, Word::Approve, Word::Skip].iter().find(|word| has(**word))?,
+                () if has(OrderVerb::Applied) && may_land(&key) => continue,
+                () if has(OrderVerb::Applied) && targets.world.has_applied(&key) => OrderVerb::Applied,
+                () if has(OrderVerb::NotApplied) => OrderVerb::NotApplied,
+                () if has(OrderVerb::Approve) && targets.writer_is_dead() => OrderVerb::Approve,
+                () => *[OrderVerb::Retry, OrderVerb::Approve, OrderVerb::Skip]
+                    .iter()
+                    .find(|word| has(**word))?,
             };
             return steer(Subject::Stage { execution: id, stage }, word);
         }
     }
     let stuck = daemon.obligations(now).into_iter().find(|open| open.waits_for_operator)?;
-    steer(Subject::Obligation(stuck.id), Word::Retry)
+    steer(Subject::Obligation(stuck.id), OrderVerb::Retry)
 }

@@ -26,7 +26,7 @@ pub enum Say {
 impl fmt::Display for Say {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Override(kind, region, span) => write!(f, "{} {region} for {span:?}", kind.word()),
+            Self::Override(kind, region, span) => write!(f, "{} {region} for {span:?}", kind.as_str()),
             Self::Release(region) => write!(f, "release {region}"),
             Self::Dial(service, region, span) => write!(f, "dial {service} to {region} for {span:?}"),
             Self::Undial(service) => write!(f, "undial {service}"),

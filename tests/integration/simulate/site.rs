@@ -11,7 +11,7 @@ use pointsman_decide::{
     Daemon, Event, KeyChange, Order, OrderKind, OrderResult, Setup, SharedEvent, Ticket, Write,
 };
 use pointsman_health::{EarlyProbe, Target};
-use pointsman_sim::{Kept, World};
+use pointsman_sim::{SimulatedStore, World};
 use pointsman_transfer::ZoneState;
 use pointsman_workflow::{Call, Memory, Op, Outcome, Receipt};
 
@@ -69,7 +69,7 @@ pub struct Site {
     pub name: String,
     pub daemon: Option<Daemon>,
     pub session: Option<Session>,
-    pub kept: Kept,
+    pub kept: SimulatedStore,
     pub setup: Arc<Setup>,
     /// The world as the site's probes see it.
     pub eyes: World,
@@ -103,7 +103,7 @@ impl Site {
             name: name.to_owned(),
             daemon: None,
             session: None,
-            kept: Kept::default(),
+            kept: SimulatedStore::default(),
             setup,
             eyes: World::default(),
             cut: BTreeSet::new(),
@@ -137,7 +137,7 @@ impl Site {
         let now = self.now(mono);
         let new = self.kept.is_new();
         let mut daemon = self.kept.begin(&self.setup, self.seed, now);
-        daemon.reads_fences(new, now);
+        daemon.begin_reading_fences(new, now);
         daemon.serves(true);
         self.daemon = Some(daemon);
         self.session = self.setup.config.store.etcd.is_some().then(|| Session::new(&self.name, mono));
@@ -241,7 +241,7 @@ impl Site {
                 }
             }
             News::Ended(call, outcome) => drop(daemon.outcome(&call, *outcome)),
-            News::Memories(found) => daemon.remembered(&found, now),
+            News::Memories(found) => daemon.fences_read(&found, now),
             News::Poll => {
                 decides = false;
                 session.iter_mut().for_each(|session| session.poll(mono));
@@ -268,7 +268,7 @@ impl Site {
             _ => daemon.order(order.clone(), now),
         };
         match said {
-            Ok(OrderResult::Done { words, ticket }) => self.unwritten.push((words, ticket, number)),
+            Ok(OrderResult::Done { message: words, ticket }) => self.unwritten.push((words, ticket, number)),
             Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, number)),
             Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, number)),
             Err(why) => self.say(number, Err(why)),
@@ -355,7 +355,7 @@ impl Site {
         if let Some(wake) = aftermath.wake {
             self.out.plans.push((wake.max(now.mono + Duration::from_millis(1)), News::Wake));
         }
-        for EarlyProbe { target, at } in effects.looks {
+        for EarlyProbe { target, at } in effects.early_probes {
             let at = at.max(now.mono + Duration::from_millis(1));
             if self.turns.get(&target).is_some_and(|turn| at < *turn) {
                 self.probe(target, at);

@@ -131,7 +131,7 @@ impl Site {
     fn order(&mut self, what: OrderKind, stores: bool) -> Option<Result<String, String>> {
         let order = Order { owner: "k.".to_owned(), reason: "a test".to_owned(), what };
         let (words, ticket) = match self.daemon.order(order, self.now) {
-            Ok(OrderResult::Done { words, ticket }) => (words, ticket),
+            Ok(OrderResult::Done { message: words, ticket }) => (words, ticket),
             other => return Some(other.map(|other| panic!("{other:?}"))),
         };
         self.settle(stores);

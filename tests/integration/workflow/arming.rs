@@ -53,14 +53,14 @@ impl Site {
             now,
             begun: Vec::new(),
         };
-        site.daemon.reads_fences(true, now);
+        site.daemon.begin_reading_fences(true, now);
         site
     }
 
     fn restart(&mut self) {
         self.epoch += 1;
         self.daemon = daemon(&self.state, self.epoch, self.head);
-        self.daemon.reads_fences(false, self.now);
+        self.daemon.begin_reading_fences(false, self.now);
     }
 
     /// Decides and writes until nothing more follows.
@@ -108,7 +108,7 @@ impl Site {
 
     fn remembered(&mut self, says: &[Result<Option<Fence>, String>]) -> bool {
         let found = self.found(says);
-        self.daemon.remembered(&found, self.now);
+        self.daemon.fences_read(&found, self.now);
         self.turn();
         self.daemon.disarmed().is_none()
     }
@@ -116,7 +116,7 @@ impl Site {
     fn adopt(&mut self, says: &[Result<Option<Fence>, String>]) -> Result<String, String> {
         let found = self.found(says);
         let order = Order { owner: "ada".into(), reason: "restored".into(), what: OrderKind::Adopt };
-        let OrderResult::Done { words, .. } = self.daemon.adopt(&found, &order, self.now)? else {
+        let OrderResult::Done { message: words, .. } = self.daemon.adopt(&found, &order, self.now)? else {
             panic!("it is done at once")
         };
         self.turn();

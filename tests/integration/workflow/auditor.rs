@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_workflow::{
-    Act, Call, Cause, ExecutionId, OnFailure, Op, Outcome, Plan, PlannedStage, Record, Recovery, Stamp,
-    Subject, Then, Word, recovery,
+    Act, Call, Cause, ExecutionId, OnFailure, Op, OrderVerb, Outcome, Plan, PlannedStage, Record, Recovery,
+    Stamp, Subject, Then, recovery,
 };
 
 #[derive(Default)]
@@ -173,13 +173,13 @@ impl Auditor {
                 }
             }
             Record::Order(order) => match (&order.of, order.what) {
-                (Subject::Obligation(id), Word::Applied) => {
+                (Subject::Obligation(id), OrderVerb::Applied) => {
                     assert!(self.obligations.remove(&id.0), "an obligation is paid twice");
                 }
                 (Subject::Obligation(_), _) => {}
                 (Subject::Execution(id), word) => {
                     let ending = &mut self.execution(id).ending;
-                    *ending |= word == Word::Cancel;
+                    *ending |= word == OrderVerb::Cancel;
                 }
                 (of, word) => {
                     let (execution, at) = self.stage(of);
@@ -190,15 +190,15 @@ impl Auditor {
                     }
                     let stage = &mut execution.stages[at];
                     match word {
-                        Word::Skip => {
+                        OrderVerb::Skip => {
                             assert!(stage.open.is_none(), "skipped while it is under way");
                             assert!(stage.unknown.is_none() || redo, "skipped while it may happen");
                             stage.settled = true;
                         }
-                        Word::Applied => (stage.settled, stage.unknown, stage.open) = (true, None, None),
-                        Word::NotApplied => (stage.unknown, stage.open) = (None, None),
-                        Word::Approve => stage.approved = true,
-                        Word::Decline => stage.approved = false,
+                        OrderVerb::Applied => (stage.settled, stage.unknown, stage.open) = (true, None, None),
+                        OrderVerb::NotApplied => (stage.unknown, stage.open) = (None, None),
+                        OrderVerb::Approve => stage.approved = true,
+                        OrderVerb::Decline => stage.approved = false,
                         _ => {}
                     }
                 }

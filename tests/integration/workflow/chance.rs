@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::{Health, Mono};
 use pointsman_workflow::{
-    Gate, NodeRole, ObligationId, Plan, Retry, Seen, SeenDatabase, SeenNode, SeenRegion, Subject, Word,
+    Gate, NodeRole, ObligationId, OrderVerb, Plan, Retry, Seen, SeenDatabase, SeenNode, SeenRegion, Subject,
 };
 use proptest::prelude::*;
 
@@ -15,16 +15,16 @@ use crate::workflow::run::{Run, automation_off};
 use crate::workflow::world::{AFTER, Fate};
 use pointsman_test_support::times;
 
-const WORDS: [Word; 9] = [
-    Word::Approve,
-    Word::Decline,
-    Word::Pause,
-    Word::Resume,
-    Word::Cancel,
-    Word::Retry,
-    Word::Skip,
-    Word::Applied,
-    Word::NotApplied,
+const WORDS: [OrderVerb; 9] = [
+    OrderVerb::Approve,
+    OrderVerb::Decline,
+    OrderVerb::Pause,
+    OrderVerb::Resume,
+    OrderVerb::Cancel,
+    OrderVerb::Retry,
+    OrderVerb::Skip,
+    OrderVerb::Applied,
+    OrderVerb::NotApplied,
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -147,15 +147,15 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
             if let Some(of) = anyone(run, which, stage) {
                 // If the operator says that a stage took effect, or did not, that must be true; any other
                 // order may make no sense.
-                if matches!(word, Word::Applied | Word::NotApplied)
+                if matches!(word, OrderVerb::Applied | OrderVerb::NotApplied)
                     && let Subject::Stage { execution, stage } = &of
-                    && (run.world.has(&execution.0, stage) != (word == Word::Applied)
-                        || (word == Word::NotApplied && run.may_still_happen(&of)))
+                    && (run.world.has(&execution.0, stage) != (word == OrderVerb::Applied)
+                        || (word == OrderVerb::NotApplied && run.may_still_happen(&of)))
                 {
                     return;
                 }
                 // Such an order must also name the stage.
-                let knows = matches!(word, Word::Applied | Word::NotApplied);
+                let knows = matches!(word, OrderVerb::Applied | OrderVerb::NotApplied);
                 if !knows || !matches!(of, Subject::Execution(_)) {
                     let _ = run.order(of, word);
                 }
@@ -165,7 +165,7 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
             if let Some((of, decision)) = run.decisions().into_iter().next() {
                 let word = run.wise_word(&of, &decision);
                 // An operator who says that a stage did not take effect has made sure that it no longer can.
-                if word != Word::NotApplied || !run.may_still_happen(&of) {
+                if word != OrderVerb::NotApplied || !run.may_still_happen(&of) {
                     let _ = run.order(of, word);
                 }
             }

@@ -1,6 +1,6 @@
 //! `on_failure: continue`: whatever happens to the stage, the workflow continues, and its final state names the stage.
 
-use pointsman_workflow::{Act, Engine, Outcome, Record, Retry, State, Subject, Then, Word};
+use pointsman_workflow::{Act, Engine, OrderVerb, Outcome, Record, Retry, State, Subject, Then};
 
 use crate::workflow::auditor::Auditor;
 use crate::workflow::flows::{flip, plan};
@@ -75,7 +75,7 @@ fn later_stages_run_whatever_the_outcome_of_the_stage() {
 fn a_hanging_hook_delays_later_stages_only_until_its_timeout() {
     let mut run = begun(&flow(BLIND));
     let call = run.calls.remove(0);
-    run.sleep(call.broken_off_after() + std::time::Duration::from_secs(2));
+    run.sleep(call.aborted_after() + std::time::Duration::from_secs(2));
     settle(&mut run);
     assert_eq!(state(&run, "first"), "failed");
     assert_eq!(run.calls.iter().map(|call| call.stage.as_str()).collect::<Vec<_>>(), ["second"]);
@@ -115,7 +115,7 @@ fn a_stage_left_waiting_by_an_earlier_version_is_given_up() {
             run.crash(0, |_| Fate::Honest);
             if ending {
                 let of = Subject::Execution(view.id);
-                run.order(of, Word::Cancel).unwrap();
+                run.order(of, OrderVerb::Cancel).unwrap();
             }
             settle(&mut run);
             if !ending {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_workflow::{Cause, Engine, Outcome, OwedFence, PROMOTION, Record, Retry, Shut, Token, Word};
+use pointsman_workflow::{
+    Cause, Engine, OrderVerb, Outcome, OwedFence, PROMOTION, Record, Retry, Shut, Token,
+};
 
 use crate::workflow::flows::{RIVAL, by, plan};
 use crate::workflow::rules::{begun, of, perform, say, settle, view};
@@ -97,7 +99,7 @@ fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
             true => run.sleep_till_woken(),
             false => {
                 let stage = of(&run, "promote");
-                say(&mut run, stage, Word::Retry);
+                say(&mut run, stage, OrderVerb::Retry);
             }
         }
         settle(&mut run);

@@ -14,8 +14,8 @@ use std::time::{Duration, SystemTime};
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_store::{Batch, Event, Opened, Reader, Store, marks, workflow_records};
 use pointsman_workflow::{
-    Act, Call, Engine, ExecutionView, Gate, Outcome, Record, Recovery, Retry, State, Step, Subject, Word,
-    recovery,
+    Act, Call, Engine, EngineAction, ExecutionView, Gate, OrderVerb, Outcome, Record, Recovery, Retry, State,
+    Subject, recovery,
 };
 
 use crate::workflow::auditor::Auditor;
@@ -88,7 +88,7 @@ fn runs_until_it_is_killed() {
                 Some((view, decision)) => {
                     let stage = decision.stage.clone().unwrap();
                     let done = log.lines().contains(&format!("{}/{stage}", view.id));
-                    let word = if done { Word::Applied } else { Word::NotApplied };
+                    let word = if done { OrderVerb::Applied } else { OrderVerb::NotApplied };
                     let of = Subject::Stage { execution: view.id.clone(), stage };
                     engine.order(of, word, by("I looked")).unwrap();
                 }
@@ -98,7 +98,7 @@ fn runs_until_it_is_killed() {
         }
         for step in steps {
             match step {
-                Step::Append(entries) => {
+                EngineAction::Append(entries) => {
                     let mut batch = Batch::default();
                     batch.workflow(entries);
                     store.append(batch).unwrap();
@@ -107,11 +107,11 @@ fn runs_until_it_is_killed() {
                         other => panic!("{other:?}"),
                     }
                 }
-                Step::Perform(call) => {
+                EngineAction::Perform(call) => {
                     let outcome = perform(&log, &call, &mut rng);
                     engine.outcome(&call, outcome);
                 }
-                Step::Refuse(..) => {}
+                EngineAction::Refuse(..) => {}
             }
         }
     }

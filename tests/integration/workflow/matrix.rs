@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use pointsman_workflow::{Act, Call, Intent, Plan, Record, Retry, State, Subject, Word};
+use pointsman_workflow::{Act, Call, Intent, OrderVerb, Plan, Record, Retry, State, Subject};
 
 use crate::workflow::flows::{EVENTFUL, flip, plan};
 use crate::workflow::run::Run;
@@ -210,7 +210,10 @@ fn without_an_operator_a_killed_execution_waits_with_a_reason() {
         }
         assert!(quiet, "killed after {after}: it neither ends nor waits");
         for (_, decision) in run.decisions() {
-            assert!(!decision.what.is_empty() && decision.choices.contains(&Word::Cancel), "{decision:?}");
+            assert!(
+                !decision.what.is_empty() && decision.choices.contains(&OrderVerb::Cancel),
+                "{decision:?}"
+            );
         }
         let view = run.engine.executions(run.now).next().unwrap();
         assert_eq!(view.state, State::Paused);

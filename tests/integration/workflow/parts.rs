@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_workflow::{Act, Call, Outcome, Retry, State, Subject, Word};
+use pointsman_workflow::{Act, Call, OrderVerb, Outcome, Retry, State, Subject};
 
 use crate::workflow::flows::{by, flip, plan, plan_to};
 use crate::workflow::rules::{begun, perform, refused, say, settle, state, view, whole};
@@ -95,8 +95,8 @@ fn a_change_that_cannot_be_undone_waits_for_an_operator() {
     assert_eq!((state(&run, "dial.rollback").as_str(), run.calls.len()), ("failed", 0));
     let decisions = run.decisions();
     assert_eq!(decisions.len(), 1);
-    assert_eq!(decisions[0].1.choices, [Word::Retry, Word::Skip]);
-    say(&mut run, decisions[0].0.clone(), Word::Skip);
+    assert_eq!(decisions[0].1.choices, [OrderVerb::Retry, OrderVerb::Skip]);
+    say(&mut run, decisions[0].0.clone(), OrderVerb::Skip);
     for stage in ["queue.rollback", "freeze.rollback", "tidy", "page"] {
         perform(&mut run, stage, Fate::Honest);
     }
@@ -126,8 +126,8 @@ stages:
     let why = view(&run).stages[2].why.clone();
     assert_eq!(why, "not now; nothing is undone, because `promote` may have moved a writer");
     let (of, decision) = run.decisions().remove(0);
-    assert_eq!(decision.choices, [Word::Retry, Word::Skip, Word::Cancel]);
-    say(&mut run, of, Word::Retry);
+    assert_eq!(decision.choices, [OrderVerb::Retry, OrderVerb::Skip, OrderVerb::Cancel]);
+    say(&mut run, of, OrderVerb::Retry);
     perform(&mut run, "dial", Fate::Honest);
     assert_eq!(over(&run).0, State::Succeeded);
 
@@ -170,7 +170,7 @@ fn finally_stages_run_whatever_the_outcome() {
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "tidy");
     let of = whole(&run);
-    assert!(refused(&mut run, of, Word::Cancel).contains("has finished its main stages"));
+    assert!(refused(&mut run, of, OrderVerb::Cancel).contains("has finished its main stages"));
     perform(&mut run, "tidy", Fate::Honest);
     assert_eq!(over(&run), (State::Succeeded, String::new()));
     let last = run.engine.settled().next().unwrap().stages.last().unwrap().clone();
@@ -180,7 +180,7 @@ fn finally_stages_run_whatever_the_outcome() {
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "queue");
     let of = whole(&run);
-    say(&mut run, of, Word::Cancel);
+    say(&mut run, of, OrderVerb::Cancel);
     until(&mut run, "tidy");
     assert!(run.world.order.iter().all(|stage| !stage.ends_with(".rollback")), "{:?}", run.world.order);
     // A failure here is recorded as an exception, and stops nothing.
@@ -277,6 +277,6 @@ fn killed_at_every_point_everything_is_undone() {
 fn orders_name_only_stages_that_matter() {
     let mut run = begun(THERE_AND_BACK);
     let of = Subject::Stage { execution: view(&run).id, stage: "freeze.rollback".into() };
-    let why = refused(&mut run, of, Word::Skip);
+    let why = refused(&mut run, of, OrderVerb::Skip);
     assert!(why.contains("has no stage `freeze.rollback`, only freeze, warm,"), "{why}");
 }

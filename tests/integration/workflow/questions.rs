@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::{Health, Mono};
 use pointsman_workflow::{
-    Cause, NodeRole, Refusal, Retry, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService, State, Word,
+    Cause, NodeRole, OrderVerb, Refusal, Retry, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService, State,
 };
 
 use crate::workflow::flows::{APART, EVENTFUL, RIVAL, by, flip, plan};
@@ -67,7 +67,7 @@ fn ended(run: &Run, words: &str) {
 fn each_wait() -> Vec<(&'static str, Run)> {
     let mut declined = asking();
     let promote = of(&declined, "promote");
-    say(&mut declined, promote, Word::Decline);
+    say(&mut declined, promote, OrderVerb::Decline);
     let mut failed = begun(EVENTFUL);
     perform(&mut failed, "promote", Fate::Refused(Retry::Never));
     let mut fenced = begun(EVENTFUL);
@@ -102,7 +102,7 @@ stages:
     assert_eq!(view(&late).why.as_deref(), Some("timed out after 1m"));
     let mut paused = begun(EVENTFUL);
     let all = whole(&paused);
-    say(&mut paused, all, Word::Pause);
+    say(&mut paused, all, OrderVerb::Pause);
     for run in [&mut failed, &mut fenced, &mut unresolved, &mut paused] {
         for stage in ["prescale", "demote", "promote"] {
             if run.calls.iter().any(|call| call.stage == stage) {
@@ -143,7 +143,7 @@ fn a_waiting_execution_ends_with_the_outage_that_started_it() {
             settle(&mut run);
         }
         ended(&run, "region-b has been serving again since");
-        let late = refused(&mut run, pointsman_workflow::Subject::Execution(id), Word::Approve);
+        let late = refused(&mut run, pointsman_workflow::Subject::Execution(id), OrderVerb::Approve);
         assert!(
             late.contains("has been over since") && late.contains("region-b has been serving again"),
             "{waits}: {late}"
@@ -160,7 +160,7 @@ fn every_kind_of_wait_ends_with_the_outage() {
     run.start(&plan(APART), flip(1)).unwrap();
     settle(&mut run);
     let of = run.engine.executions(run.now).map(|view| view.id).find(|id| id.0.starts_with("apart")).unwrap();
-    run.order(pointsman_workflow::Subject::Execution(of), Word::Pause).unwrap();
+    run.order(pointsman_workflow::Subject::Execution(of), OrderVerb::Pause).unwrap();
     settle(&mut run);
     for stage in ["one", "two"] {
         perform(&mut run, stage, Fate::Refused(Retry::Backoff));
@@ -273,7 +273,7 @@ fn the_question_of_a_manual_run_ends_when_the_old_writer_answers() {
     look(&mut run, &back);
     // While the execution waits to end, the promotion can no longer be approved.
     let of_promote = of(&run, "promote");
-    let refusal = refused(&mut run, of_promote, Word::Approve);
+    let refusal = refused(&mut run, of_promote, OrderVerb::Approve);
     assert!(
         refusal.starts_with("the database in region-b has been reachable again since 2026-11-21T"),
         "{refusal}"
@@ -333,7 +333,7 @@ fn no_approval_is_needed_once_the_old_writer_of_a_lost_region_answers() {
     // A declined promotion is not retried automatically.
     let mut run = asking();
     let of_promote = of(&run, "promote");
-    say(&mut run, of_promote, Word::Decline);
+    say(&mut run, of_promote, OrderVerb::Decline);
     run.sleep(SECOND);
     let back = sight(&run, Health::Unreachable, AS_BEFORE);
     run.sleep(3600 * SECOND);
@@ -352,17 +352,17 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     assert_eq!(run.engine.obligations(run.now).next().unwrap().attempts, 0);
     // Nor after an operator has cancelled the execution.
     let of_whole = whole(&run);
-    say(&mut run, of_whole, Word::Cancel);
+    say(&mut run, of_whole, OrderVerb::Cancel);
     ended(&run, "ada: because");
     // Nor if an attempt may have got further: the databases must first show which node is the writer.
     let mut run = asking();
     let of_promote = of(&run, "promote");
-    say(&mut run, of_promote, Word::Approve);
+    say(&mut run, of_promote, OrderVerb::Approve);
     perform(&mut run, "promote", Fate::Refused(Retry::Never));
     let silent = sight(&run, Health::Unreachable, [NodeRole::Standby, NodeRole::Silent]);
     look(&mut run, &silent);
     let of_whole = whole(&run);
-    say(&mut run, of_whole, Word::Cancel);
+    say(&mut run, of_whole, OrderVerb::Cancel);
     assert_eq!(run.engine.len(), 0);
     for restarted in [false, true] {
         if restarted {
@@ -382,7 +382,7 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     // Once there is another writer, the old one is to be demoted at once.
     let mut run = asking();
     let of_promote = of(&run, "promote");
-    say(&mut run, of_promote, Word::Approve);
+    say(&mut run, of_promote, OrderVerb::Approve);
     perform(&mut run, "promote", Fate::Honest);
     assert!(run.calls.iter().any(|call| call.stage.starts_with("demote/owed-")), "{:?}", run.calls);
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use pointsman_workflow::{
-    Cause, Engine, ExecutionView, Gate, Heard, ObligationId, Op, Outcome, Plan, Refusal, Retry, State, Step,
-    Subject, Word,
+    Cause, Engine, EngineAction, ExecutionView, Gate, ObligationId, Op, OrderVerb, Outcome, OutcomeReceipt,
+    Plan, Refusal, Retry, State, Subject,
 };
 
 use crate::workflow::flows::{APART, EVENTFUL, RIVAL, by, flip, plan, plan_to};
@@ -63,12 +63,12 @@ pub fn whole(run: &Run) -> Subject {
     Subject::Execution(view(run).id)
 }
 
-pub fn say(run: &mut Run, of: Subject, word: Word) {
+pub fn say(run: &mut Run, of: Subject, word: OrderVerb) {
     run.order(of, word).unwrap();
     settle(run);
 }
 
-pub fn refused(run: &mut Run, of: Subject, word: Word) -> String {
+pub fn refused(run: &mut Run, of: Subject, word: OrderVerb) -> String {
     run.order(of, word).unwrap_err().to_string()
 }
 
@@ -210,9 +210,9 @@ stages:
     let why = view(&run).why.unwrap();
     assert_eq!(why, "timed out after 1m");
     let decision = view(&run).decisions.remove(0);
-    assert_eq!((decision.stage, decision.choices), (None, vec![Word::Resume, Word::Cancel]));
+    assert_eq!((decision.stage, decision.choices), (None, vec![OrderVerb::Resume, OrderVerb::Cancel]));
     let of = whole(&run);
-    say(&mut run, of, Word::Resume);
+    say(&mut run, of, OrderVerb::Resume);
     assert_eq!(view(&run).state, State::Running);
     run.calm();
     run.check_ends();
@@ -222,24 +222,24 @@ stages:
 fn pause_lets_running_calls_finish_and_starts_no_new_ones() {
     let mut run = begun(EVENTFUL);
     let of = whole(&run);
-    say(&mut run, of.clone(), Word::Pause);
+    say(&mut run, of.clone(), OrderVerb::Pause);
     perform(&mut run, "promote", Fate::Honest);
     assert!(!stages(&run).contains(&"warm"));
-    assert!(refused(&mut run, of.clone(), Word::Pause).contains("is paused already (ada: because)"));
-    say(&mut run, of.clone(), Word::Resume);
+    assert!(refused(&mut run, of.clone(), OrderVerb::Pause).contains("is paused already (ada: because)"));
+    say(&mut run, of.clone(), OrderVerb::Resume);
     assert!(stages(&run).contains(&"warm"));
-    assert!(refused(&mut run, of, Word::Resume).contains("is not paused"));
+    assert!(refused(&mut run, of, OrderVerb::Resume).contains("is not paused"));
 }
 
 #[test]
 fn cancel_waits_for_running_calls_and_unknown_outcomes() {
     let mut run = begun(EVENTFUL);
     let of = whole(&run);
-    say(&mut run, of.clone(), Word::Cancel);
+    say(&mut run, of.clone(), OrderVerb::Cancel);
     assert_eq!(view(&run).state, State::Cancelling);
     perform(&mut run, "prescale", Fate::Refused(Retry::Backoff));
     perform(&mut run, "demote", Fate::Honest);
-    assert!(refused(&mut run, of, Word::Cancel).contains("is being cancelled (ada: because)"));
+    assert!(refused(&mut run, of, OrderVerb::Cancel).contains("is being cancelled (ada: because)"));
     // The stage may have taken effect, which must be found out before the cancellation ends.
     perform(&mut run, "promote", Fate::DoneUnknown);
     assert_eq!((view(&run).state, stages(&run)), (State::Cancelling, vec!["promote"]));
@@ -263,7 +263,7 @@ fn an_intent_without_a_call_does_not_delay_a_cancel() {
     settle(&mut run);
     assert!(run.calls.is_empty());
     let of = whole(&run);
-    say(&mut run, of, Word::Cancel);
+    say(&mut run, of, OrderVerb::Cancel);
     assert_eq!(run.engine.settled().next().unwrap().state, State::Cancelled);
 }
 
@@ -274,16 +274,16 @@ fn on_failure_pauses_aborts_or_continues() {
     perform(&mut run, "promote", Fate::Refused(Retry::Never));
     assert_eq!((view(&run).state, state(&run, "promote").as_str()), (State::Paused, "failed"));
     assert_eq!(view(&run).why.as_deref(), Some("stage `promote` is failed: not now"));
-    assert_eq!(view(&run).decisions[0].choices, [Word::Retry, Word::Skip, Word::Cancel]);
+    assert_eq!(view(&run).decisions[0].choices, [OrderVerb::Retry, OrderVerb::Skip, OrderVerb::Cancel]);
     let of_whole = whole(&run);
-    let refusal = refused(&mut run, of_whole, Word::Resume);
+    let refusal = refused(&mut run, of_whole, OrderVerb::Resume);
     let id = view(&run).id;
     let commands = ["retry", "skip"].map(|word| format!("\n  pointsman workflow {word} {id} --reason \"…\""));
     let expected =
         format!("waits for an operator's decision on stage `promote`, which is failed:{}", commands.concat());
     assert!(refusal.ends_with(&expected), "{refusal}");
     let of_promote = of(&run, "promote");
-    say(&mut run, of_promote, Word::Retry);
+    say(&mut run, of_promote, OrderVerb::Retry);
     assert_eq!(run.calls.last().map(|call| (call.stage.as_str(), call.attempt)), Some(("promote", 2)));
     // on_failure: continue
     for _ in 0..4 {
@@ -338,11 +338,11 @@ stages:
     assert_eq!(state(&run, "it"), "backing_off", "7 s were asked for");
     // The timeout does not run while the execution is paused; afterwards it begins again.
     let of = whole(&run);
-    say(&mut run, of.clone(), Word::Pause);
+    say(&mut run, of.clone(), OrderVerb::Pause);
     run.sleep(100 * SECOND);
     settle(&mut run);
     assert_eq!(state(&run, "it"), "backing_off");
-    say(&mut run, of, Word::Resume);
+    say(&mut run, of, OrderVerb::Resume);
     assert_eq!(stages(&run), ["it"]);
     // The timeout can also pass between two attempts, while the process sleeps.
     perform(&mut run, "it", Fate::Refused(Retry::Backoff));
@@ -357,16 +357,21 @@ fn an_approval_is_for_the_stage_that_asked() {
     perform(&mut run, "promote", Fate::Asks);
     assert_eq!(state(&run, "promote"), "asking");
     assert_eq!(view(&run).why.as_deref(), Some("stage `promote` is asking: may I?"));
-    assert_eq!(view(&run).decisions[0].choices, [Word::Approve, Word::Decline, Word::Skip, Word::Cancel]);
+    assert_eq!(
+        view(&run).decisions[0].choices,
+        [OrderVerb::Approve, OrderVerb::Decline, OrderVerb::Skip, OrderVerb::Cancel]
+    );
     // Other stages continue meanwhile, except those that need this stage.
     perform(&mut run, "prescale", Fate::Honest);
     assert_eq!(stages(&run), ["demote"]);
     let asking = of(&run, "promote");
-    assert!(refused(&mut run, asking.clone(), Word::Applied).contains("takes `approve`, `decline`, `skip`"));
-    say(&mut run, asking.clone(), Word::Decline);
+    assert!(
+        refused(&mut run, asking.clone(), OrderVerb::Applied).contains("takes `approve`, `decline`, `skip`")
+    );
+    say(&mut run, asking.clone(), OrderVerb::Decline);
     assert_eq!((state(&run, "promote").as_str(), view(&run).state), ("declined", State::Paused));
-    assert_eq!(view(&run).decisions[0].choices, [Word::Approve, Word::Skip, Word::Cancel]);
-    say(&mut run, asking, Word::Approve);
+    assert_eq!(view(&run).decisions[0].choices, [OrderVerb::Approve, OrderVerb::Skip, OrderVerb::Cancel]);
+    say(&mut run, asking, OrderVerb::Approve);
     let call = run.calls.iter().find(|call| call.stage == "promote").unwrap();
     assert!(call.approved && call.attempt == 2);
     assert!(!run.calls.iter().any(|call| call.stage != "promote" && call.approved));
@@ -385,7 +390,7 @@ fn an_unknown_outcome_is_inspected_before_an_operator_is_asked() {
     assert_eq!(state(&run, "promote"), "looking");
     let looking = of(&run, "promote");
     assert!(
-        refused(&mut run, looking.clone(), Word::Skip)
+        refused(&mut run, looking.clone(), OrderVerb::Skip)
             .contains("takes `resolve applied`, `resolve not-applied`")
     );
     for _ in 0..2000 {
@@ -401,7 +406,7 @@ fn an_unknown_outcome_is_inspected_before_an_operator_is_asked() {
     assert_eq!(state(&run, "promote"), "unresolved", "when its time is up, an operator is asked");
     assert!(view(&run).decisions.iter().any(|decision| decision.stage.as_deref() == Some("promote")));
     assert!(!run.engine.owes("region-b"));
-    say(&mut run, looking, Word::Applied);
+    say(&mut run, looking, OrderVerb::Applied);
     assert_eq!(state(&run, "promote"), "vouched");
     // Nothing shows that the old writer was fenced, so its demotion remains an obligation.
     assert!(run.engine.owes("region-b"));
@@ -417,7 +422,7 @@ fn an_unknown_outcome_that_cannot_be_inspected_goes_to_an_operator_at_once() {
     perform(&mut run, "flush", Fate::IdleUnknown);
     assert_eq!(state(&run, "flush"), "unresolved");
     let of_flush = of(&run, "flush");
-    say(&mut run, of_flush, Word::NotApplied);
+    say(&mut run, of_flush, OrderVerb::NotApplied);
     assert_eq!(run.calls.iter().find(|call| call.stage == "flush").map(|call| call.attempt), Some(2));
 }
 
@@ -446,15 +451,15 @@ fn an_unresponsive_agent_is_given_up_but_its_late_answer_counts() {
     let outcome = run.world.take(&call, Fate::Owes);
     // For a call that was given up, only an answer with a definite outcome is still of use.
     let unknown = Outcome::Unknown { reason: "?".into(), shut: None };
-    assert_eq!(run.engine.outcome(&call, unknown), Heard::Late);
-    assert_eq!(run.engine.outcome(&call, outcome.clone()), Heard::Taken);
-    assert_eq!(run.engine.outcome(&call, outcome.clone()), Heard::Late, "once");
+    assert_eq!(run.engine.outcome(&call, unknown), OutcomeReceipt::Late);
+    assert_eq!(run.engine.outcome(&call, outcome.clone()), OutcomeReceipt::Taken);
+    assert_eq!(run.engine.outcome(&call, outcome.clone()), OutcomeReceipt::Late, "once");
     settle(&mut run);
     assert_eq!(state(&run, "promote"), "applied");
     assert!(run.engine.owes("region-b"));
     run.calm();
     // An obligation that was met stays met, however often the answer arrives.
-    assert_eq!(run.engine.outcome(&call, outcome), Heard::Late);
+    assert_eq!(run.engine.outcome(&call, outcome), OutcomeReceipt::Late);
     settle(&mut run);
     assert!(!run.engine.owes("region-b"));
 }
@@ -474,8 +479,8 @@ fn a_late_answer_adds_its_obligation_although_the_stage_is_settled() {
     assert_eq!((state(&run, "promote").as_str(), run.engine.owes("region-b")), ("applied", false));
     let mut world = crate::workflow::world::World::default();
     let outcome = world.take(&call, Fate::Owes);
-    assert_eq!(run.engine.outcome(&call, outcome.clone()), Heard::Late);
-    assert_eq!(run.engine.outcome(&call, outcome), Heard::Late);
+    assert_eq!(run.engine.outcome(&call, outcome.clone()), OutcomeReceipt::Late);
+    assert_eq!(run.engine.outcome(&call, outcome), OutcomeReceipt::Late);
     settle(&mut run);
     assert_eq!(run.engine.obligations(run.now).count(), 1);
 }
@@ -579,16 +584,16 @@ fn an_operator_may_write_an_obligation_off() {
     perform(&mut run, "promote", Fate::Owes);
     let id = run.engine.obligations(run.now).next().unwrap().id;
     let of = Subject::Obligation(id);
-    let refusal = refused(&mut run, of.clone(), Word::Applied);
+    let refusal = refused(&mut run, of.clone(), OrderVerb::Applied);
     assert!(refusal.contains("is being tried right now"), "{refusal}");
     let stage = format!("promote/owed-{id}");
     perform(&mut run, &stage, Fate::Unreachable);
-    assert!(refused(&mut run, of.clone(), Word::Skip).contains("takes `retry` or `resolve applied`"));
-    say(&mut run, of.clone(), Word::Applied);
+    assert!(refused(&mut run, of.clone(), OrderVerb::Skip).contains("takes `retry` or `resolve applied`"));
+    say(&mut run, of.clone(), OrderVerb::Applied);
     assert!(!run.engine.owes("region-b"));
-    assert_eq!(refused(&mut run, of, Word::Retry), format!("there is no obligation {id}"));
+    assert_eq!(refused(&mut run, of, OrderVerb::Retry), format!("there is no obligation {id}"));
     assert_eq!(
-        refused(&mut run, Subject::Obligation(ObligationId(77)), Word::Retry),
+        refused(&mut run, Subject::Obligation(ObligationId(77)), OrderVerb::Retry),
         "there is no obligation 77"
     );
 }
@@ -598,21 +603,25 @@ fn an_invalid_decision_is_refused_with_the_valid_ones() {
     let mut run = begun(EVENTFUL);
     let id = view(&run).id;
     let unknown = Subject::Execution(pointsman_workflow::ExecutionId("eventful-7-xxxx".into()));
-    assert!(refused(&mut run, unknown, Word::Pause).contains("there is no open execution `eventful-7-xxxx`"));
+    assert!(
+        refused(&mut run, unknown, OrderVerb::Pause).contains("there is no open execution `eventful-7-xxxx`")
+    );
     let nowhere = Subject::Stage { execution: id.clone(), stage: "promot".into() };
-    assert!(refused(&mut run, nowhere, Word::Skip).contains("has no stage `promot`, only prescale, demote"));
+    assert!(
+        refused(&mut run, nowhere, OrderVerb::Skip).contains("has no stage `promot`, only prescale, demote")
+    );
     let running = of(&run, "promote");
     assert_eq!(
-        refused(&mut run, running.clone(), Word::Retry),
+        refused(&mut run, running.clone(), OrderVerb::Retry),
         "stage `promote` is running: there is nothing to retry"
     );
-    assert!(refused(&mut run, running, Word::Pause).contains("is an order for an execution"));
+    assert!(refused(&mut run, running, OrderVerb::Pause).contains("is an order for an execution"));
     let of_whole = whole(&run);
-    assert!(refused(&mut run, of_whole, Word::Approve).contains("is an order for a stage"));
+    assert!(refused(&mut run, of_whole, OrderVerb::Approve).contains("is an order for a stage"));
     // Two orders at the same time: the second is checked against the state after the first.
     let dial = of(&run, "dial");
-    let first = run.order(dial.clone(), Word::Skip).unwrap();
-    let second = run.order(dial, Word::Skip).unwrap();
+    let first = run.order(dial.clone(), OrderVerb::Skip).unwrap();
+    let second = run.order(dial, OrderVerb::Skip).unwrap();
     settle(&mut run);
     assert_eq!(run.refused.len(), 1);
     assert!(first < second && run.refused[0].0 == second);
@@ -676,9 +685,9 @@ fn thousands_of_executions_are_admitted_within_seconds() {
         let mut batch = None;
         for step in run.engine.advance(run.now, &run.gate, &mut run.rng) {
             match step {
-                Step::Append(entries) => batch = Some(entries.len() as u64),
-                Step::Perform(_) => calls += 1,
-                Step::Refuse(..) => panic!("nothing is refused"),
+                EngineAction::Append(entries) => batch = Some(entries.len() as u64),
+                EngineAction::Perform(_) => calls += 1,
+                EngineAction::Refuse(..) => panic!("nothing is refused"),
             }
         }
         if let Some(len) = batch {

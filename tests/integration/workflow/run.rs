@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_workflow::{
-    Act, By, Call, Cause, Decision, Engine, Entry, Gate, Heard, Mark, ObligationId, Outcome, Plan, Receipt,
-    Record, Refusal, Replayed, Retry, Seen, StageView, Stamp, State, Step, Subject, Thread, Token, Word,
+    Act, By, Call, Cause, Decision, Engine, EngineAction, Entry, Gate, Mark, ObligationId, OrderVerb,
+    Outcome, OutcomeReceipt, Plan, Receipt, Record, Refusal, Replayed, Retry, Seen, StageView, Stamp, State,
+    Subject, Thread, Token,
 };
 
 use crate::workflow::auditor::Auditor;
@@ -120,32 +121,32 @@ impl Run {
         self.engine.start(plan.clone(), cause, &self.gate, &mut self.rng)
     }
 
-    pub fn order(&mut self, of: Subject, what: Word) -> Result<Receipt, Refusal> {
+    pub fn order(&mut self, of: Subject, what: OrderVerb) -> Result<Receipt, Refusal> {
         self.engine.order(of, what, by("because"))
     }
 
     /// Shows the engine new observations.
     pub fn look(&mut self, seen: Seen) {
         self.seen = seen.clone();
-        self.engine.look(seen, self.now.mono);
+        self.engine.observe(seen, self.now.mono);
     }
 
     /// Lets the engine decide what to do next.
     pub fn advance(&mut self) {
         for step in self.engine.advance(self.now, &self.gate, &mut self.rng) {
             match step {
-                Step::Append(entries) => {
+                EngineAction::Append(entries) => {
                     assert!(!matches!(self.gate, Gate::StoreFailing(_)), "nothing can be recorded");
                     assert!(self.batch.replace(entries).is_none(), "two batches with the store at once");
                 }
-                Step::Perform(call) => {
+                EngineAction::Perform(call) => {
                     assert_eq!(self.gate, Gate::Open, "nothing new while the gate is closed");
                     assert!(call.timeout > Duration::ZERO);
                     self.auditor.call(&call, self.epoch);
-                    self.until.insert(call.token.index, self.now.mono + call.broken_off_after());
+                    self.until.insert(call.token.index, self.now.mono + call.aborted_after());
                     self.calls.push(*call);
                 }
-                Step::Refuse(receipt, refusal) => self.refused.push((receipt, refusal)),
+                EngineAction::Refuse(receipt, refusal) => self.refused.push((receipt, refusal)),
             }
         }
     }
@@ -169,7 +170,7 @@ impl Run {
 
     pub fn acknowledge(&mut self, first: u64) {
         self.engine.stored(first, self.now.mono).unwrap_or_else(|fault| panic!("{fault}"));
-        self.engine.look(self.seen.clone(), self.now.mono);
+        self.engine.observe(self.seen.clone(), self.now.mono);
         self.same_after_restart();
     }
 
@@ -180,13 +181,13 @@ impl Run {
     }
 
     /// Performs a call and passes the answer to the engine.
-    pub fn perform(&mut self, position: usize, fate: Fate) -> Heard {
+    pub fn perform(&mut self, position: usize, fate: Fate) -> OutcomeReceipt {
         let call = self.calls.remove(position);
         let outcome = self.world.take(&call, fate);
         self.answer(call, outcome)
     }
 
-    pub fn answer(&mut self, call: Call, outcome: Outcome) -> Heard {
+    pub fn answer(&mut self, call: Call, outcome: Outcome) -> OutcomeReceipt {
         let heard = self.engine.outcome(&call, outcome.clone());
         self.past.push((call, outcome));
         heard
@@ -216,7 +217,7 @@ impl Run {
             return;
         }
         let mut restored = self.restored(self.epoch + 1);
-        restored.look(self.seen.clone(), self.now.mono);
+        restored.observe(self.seen.clone(), self.now.mono);
         let seen = |engine: &Engine| {
             let mut executions: Vec<_> = engine.executions(self.now).collect();
             for execution in &mut executions {
@@ -272,15 +273,15 @@ impl Run {
     }
 
     /// The right answer of an operator who knows the true state.
-    pub fn wise_word(&self, of: &Subject, decision: &Decision) -> Word {
+    pub fn wise_word(&self, of: &Subject, decision: &Decision) -> OrderVerb {
         let has = |word| decision.choices.contains(&word);
         if let Subject::Stage { execution, stage } = of
-            && has(Word::Applied)
+            && has(OrderVerb::Applied)
         {
             let done = self.world.has(&execution.0, stage);
-            return if done { Word::Applied } else { Word::NotApplied };
+            return if done { OrderVerb::Applied } else { OrderVerb::NotApplied };
         }
-        [Word::Approve, Word::Resume, Word::Retry]
+        [OrderVerb::Approve, OrderVerb::Resume, OrderVerb::Retry]
             .into_iter()
             .find(|word| has(*word))
             .unwrap_or_else(|| panic!("{of} waits, and nothing helpful can be said: {decision:?}"))
@@ -304,7 +305,7 @@ impl Run {
                 let word = self.wise_word(&of, &decision);
                 self.order(of, word).unwrap();
             } else if let Some(stuck) = self.stuck_obligation() {
-                self.order(Subject::Obligation(stuck), Word::Retry).unwrap();
+                self.order(Subject::Obligation(stuck), OrderVerb::Retry).unwrap();
             } else {
                 self.sleep_till_woken();
             }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Health;
 use pointsman_workflow::{
-    ExecutionView, NodeRole, Outcome, Retry, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService, Subject,
-    Word, headline,
+    ExecutionView, NodeRole, OrderVerb, Outcome, Retry, Seen, SeenDatabase, SeenNode, SeenRegion,
+    SeenService, Subject, headline,
 };
 
 use crate::workflow::flows::{EVENTFUL, RIVAL};
@@ -82,7 +82,7 @@ fn an_active_fence_is_reported_whatever_later_attempts_return() {
     run.crash(0, |_| Fate::Honest);
     assert_eq!(view(&run).headline, expected);
     let promote = of(&run, "promote");
-    say(&mut run, promote, Word::Retry);
+    say(&mut run, promote, OrderVerb::Retry);
     let outputs = [("seconds_without_writer".to_owned(), "64.000".to_owned())].into();
     tell(
         &mut run,
@@ -154,7 +154,7 @@ stages:
     let goes_on = format!("{lost}. To continue: pointsman workflow retry {id} --reason \"…\"");
     assert_eq!(line(&shown, &seen("region-b", Health::NoQuorum)), goes_on);
     let all = whole(&run);
-    say(&mut run, all, Word::Cancel);
+    say(&mut run, all, OrderVerb::Cancel);
     let over = run.engine.settled().next().unwrap();
     let leads =
         format!("{lost}. To send them to region-a: pointsman dial petstore region-a=100 --reason \"…\"");
@@ -169,7 +169,7 @@ fn at(run: &Run) -> String {
 fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
     let mut run = begun(EVENTFUL);
     let all = whole(&run);
-    assert!(refused(&mut run, all.clone(), Word::Approve).contains("waits for an operator's decision"));
+    assert!(refused(&mut run, all.clone(), OrderVerb::Approve).contains("waits for an operator's decision"));
     perform(&mut run, "promote", Fate::Asks);
     let id = view(&run).id;
     assert_eq!(
@@ -177,15 +177,15 @@ fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
         format!("pointsman workflow approve {id} --reason \"…\"")
     );
     // Another answer is needed, and the refusal names the possible ones.
-    let refusal = refused(&mut run, all.clone(), Word::Applied);
+    let refusal = refused(&mut run, all.clone(), OrderVerb::Applied);
     assert!(
         refusal.contains(&format!("\n  pointsman workflow decline {id} promote --reason \"…\"")),
         "{refusal}"
     );
-    say(&mut run, all.clone(), Word::Approve);
+    say(&mut run, all.clone(), OrderVerb::Approve);
     assert!(run.calls.iter().any(|call| call.stage == "promote" && call.approved));
     perform(&mut run, "promote", Fate::Refused(Retry::Never));
-    say(&mut run, all.clone(), Word::Retry);
+    say(&mut run, all.clone(), OrderVerb::Retry);
     perform(&mut run, "promote", Fate::Honest);
     // Two stages have unknown outcomes: the answer must name one of them.
     perform(&mut run, "flush", Fate::IdleUnknown);
@@ -202,12 +202,12 @@ fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
             }
         }
     }
-    let refusal = refused(&mut run, all.clone(), Word::Applied);
+    let refusal = refused(&mut run, all.clone(), OrderVerb::Applied);
     let commands = ["warm", "flush"]
         .map(|stage| format!("\n  pointsman workflow resolve {id} {stage} --as applied --reason \"…\""));
     assert!(refusal.ends_with(&commands.concat()), "{refusal}");
     let commands: Vec<_> = view(&run).decisions.into_iter().flat_map(|decision| decision.commands).collect();
     assert!(commands.contains(&format!("pointsman workflow resolve {id} flush --as applied --reason \"…\"")));
     let flush = Subject::Stage { execution: id, stage: "flush".into() };
-    say(&mut run, flush, Word::NotApplied);
+    say(&mut run, flush, OrderVerb::NotApplied);
 }

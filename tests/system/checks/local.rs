@@ -154,7 +154,7 @@ fn a_ping_without_permission_suggests_a_working_fix() {
 
 #[tokio::test]
 async fn an_unresolvable_name_is_a_local_fault() {
-    unknown(run(ping("no-such-host.invalid", 1, 0)).await, "cannot resolve");
+    unknown(run(ping("no-such-host..invalid", 1, 0)).await, "cannot resolve");
 }
 
 // ── programs ──

@@ -111,7 +111,7 @@ async fn tcp_detects_whether_a_server_listens() {
 
 #[tokio::test]
 async fn tcp_local_faults_are_unknown() {
-    unknown(run(tcp("no-such-host.invalid", 80)).await, "cannot resolve no-such-host.invalid");
+    unknown(run(tcp("no-such-host..invalid", 80)).await, "cannot resolve no-such-host..invalid");
     // No route: IPv6 documentation addresses, on a machine without an IPv6 default route.
     if std::fs::read_to_string("/proc/net/ipv6_route").is_ok_and(|routes| {
         !routes

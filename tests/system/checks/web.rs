@@ -318,7 +318,7 @@ async fn http2_with_hostile_servers() {
     let rubbish = says_forever(b"", b"HTTP/1.1 400 Bad Request\r\n\r\n", Duration::from_millis(10)).await;
     fails(see(check(&rubbish)).await, "does not speak HTTP/2");
     unknown(
-        see(HttpCheck { version: HttpVersion::V2, ..http("http://no-such-host.invalid/") }).await,
+        see(HttpCheck { version: HttpVersion::V2, ..http("http://no-such-host..invalid/") }).await,
         "cannot resolve",
     );
 }

@@ -47,7 +47,7 @@ impl From<Message> for Reply {
         let kept = |word: &&str| !matches!(*word, "rd" | "ra" | "cd");
         Self {
             rcode: message.rcode(),
-            flags: message.flag_words().filter(kept).map(str::to_owned).collect(),
+            flags: message.flag_names().filter(kept).map(str::to_owned).collect(),
             sections: message.sections.map(|section| section.iter().map(line).collect()),
         }
     }

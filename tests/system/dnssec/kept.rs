@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pointsman_base::{Named, SourceText, Timestamp};
-use pointsman_sign::{Account, Algorithm, Kept, ZoneKeys};
+use pointsman_sign::{Account, Algorithm, SignatureCache, ZoneKeys};
 use pointsman_table::{Image, Signed, Signing};
 use pointsman_zone as zone;
 
@@ -19,10 +19,10 @@ fn image(serial: u32, more: &str) -> Arc<Image> {
     Image::with_services(&[zone], &Named::default()).unwrap().0
 }
 
-fn sign(image: &Image, keys: &Arc<ZoneKeys>, kept: Kept, now: i64) -> (Signed, Account) {
+fn sign(image: &Image, keys: &Arc<ZoneKeys>, kept: SignatureCache, now: i64) -> (Signed, Account) {
     let (services, now) = (Named::default(), Timestamp::from_second(now).unwrap());
     let signing = Signing::new(image, &services, std::slice::from_ref(keys), now).unwrap();
-    let signing = signing.knowing(Arc::new(kept));
+    let signing = signing.with_cache(Arc::new(kept));
     let parts = (0..3).map(|nth| signing.part(nth, 3)).collect();
     signing.accounted(parts)
 }
@@ -31,16 +31,16 @@ fn sign(image: &Image, keys: &Arc<ZoneKeys>, kept: Kept, now: i64) -> (Signed, A
 fn stored_signatures_are_reused() {
     let keys = one_key("x.test", Algorithm::EcdsaP256Sha256);
     let first = image(1, "");
-    let (signed, account) = sign(&first, &keys, Kept::default(), NOW);
-    let all = account.anew;
+    let (signed, account) = sign(&first, &keys, SignatureCache::default(), NOW);
+    let all = account.new_signatures;
     assert_eq!((all, account.made.len()), (signed.len(), signed.len()));
-    let octets = Kept::octets(&account.made);
-    let kept = || Kept::read(&octets);
-    let at = |image: &Image, keys: &Arc<ZoneKeys>, now| sign(image, keys, kept(), now).1.anew;
+    let octets = SignatureCache::octets(&account.made);
+    let kept = || SignatureCache::read(&octets);
+    let at = |image: &Image, keys: &Arc<ZoneKeys>, now| sign(image, keys, kept(), now).1.new_signatures;
 
     let (again, account) = sign(&first, &keys, kept(), NOW + DAY);
-    assert_eq!((account.anew, account.made.len()), (0, all));
-    assert_eq!(Kept::octets(&account.made), octets);
+    assert_eq!((account.new_signatures, account.made.len()), (0, all));
+    assert_eq!(SignatureCache::octets(&account.made), octets);
     assert!(
         again.renew_at()
             <= signed.renew_at().checked_add(std::time::Duration::from_secs(DAY as u64)).unwrap()
@@ -54,7 +54,7 @@ fn stored_signatures_are_reused() {
     assert_eq!(at(&first, &one_key("x.test", Algorithm::EcdsaP256Sha256), NOW), all);
     let mut damaged = octets.clone();
     damaged[100] ^= 1;
-    assert_eq!(sign(&first, &keys, Kept::read(&damaged), NOW).1.anew, all);
+    assert_eq!(sign(&first, &keys, SignatureCache::read(&damaged), NOW).1.new_signatures, all);
     assert_eq!(at(&first, &keys, NOW + 6 * DAY), all);
     assert_eq!(at(&first, &keys, NOW - DAY), all);
 }

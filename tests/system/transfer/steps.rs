@@ -10,7 +10,7 @@ use pointsman_base::{Generation, Named, SourceText};
 use pointsman_config::{Permission, TransferRules, TsigAlgorithm};
 use pointsman_dns::{Asker, Counter, Opened, Transport, WorkerState, answer, open};
 use pointsman_table::{Change, Image, Table, lines};
-use pointsman_transfer::{History, Key, Records, Signer, Step, TsigKeys, ZoneState, Zones};
+use pointsman_transfer::{Delta, History, Key, Records, Signer, TsigKeys, ZoneState, Zones};
 use pointsman_wire::{Message, Name, Rcode, RecordType, ask};
 
 const SECONDARY: Asker = Asker { client: CLIENT, transport: Transport::Tcp };
@@ -87,7 +87,7 @@ fn apply(mut to: BTreeMap<Vec<u8>, usize>, deleted: &[u8], added: &[u8]) -> BTre
     to
 }
 
-fn step(old: &Image, new: &Image) -> Step {
+fn step(old: &Image, new: &Image) -> Delta {
     let zone = |image: &Image| image.zone(Name::parse("x.test").unwrap().as_wire()).unwrap();
     let (deleted, added) = match new.changed_since(zone(new), old, zone(old)) {
         Change::None => (Vec::new(), Vec::new()),
@@ -96,7 +96,7 @@ fn step(old: &Image, new: &Image) -> Step {
     };
     let (old_soa, new_soa) = (old.soa(zone(old)), new.soa(zone(new)));
     let serial = |soa: &[u8]| Records(soa).next().unwrap().serial().unwrap();
-    Step { from: serial(&old_soa), to: serial(&new_soa), old_soa, new_soa, deleted, added }
+    Delta { from: serial(&old_soa), to: serial(&new_soa), old_soa, new_soa, deleted, added }
 }
 
 #[test]

@@ -64,7 +64,7 @@ pub fn title(execution: &ExecutionView) -> String {
         execution.id,
         execution.deactivate,
         execution.activate,
-        execution.state.words()
+        execution.state.describe()
     )
 }
 

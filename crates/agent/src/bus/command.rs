@@ -85,7 +85,7 @@ impl Command {
 
 /// What an order changes. Commands for the same resource stay in order.
 fn resource(order: &Order) -> String {
-    let op = order.op.itself();
+    let op = order.op.inner();
     let what = match op {
         Op::Capacity(capacity) => &capacity.region,
         Op::Exec(exec) => exec.argv.first().unwrap_or(&order.stage),

@@ -139,7 +139,7 @@ impl Seen {
             (Act::Apply, _) if self.locked => Opened::Wait,
             (Act::Apply, _) => Opened::Send,
             (Act::Observe, Some(outcome)) if !matches!(outcome, Outcome::Unknown { .. }) => {
-                Opened::Answer(not_applied(outcome.words().1))
+                Opened::Answer(not_applied(outcome.kind_and_text().1))
             }
             (Act::Observe, _) if self.locked => Opened::Wait,
             (Act::Observe, _) => Opened::Send,
@@ -162,7 +162,7 @@ impl Seen {
         let waits = started.token == token || !request.open;
         match self.became() {
             Some(outcome @ Outcome::Unknown { .. }) if waits => Some(outcome.clone()),
-            Some(outcome) if waits => Some(not_applied(outcome.words().1)),
+            Some(outcome) if waits => Some(not_applied(outcome.kind_and_text().1)),
             None if waits && !self.locked => {
                 Some(unknown(format!("agent {} has vanished while it was running the call", started.agent)))
             }
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn a_daemon_asks_agents_only_if_etcd_has_no_answer() {
         let word = |opened: Result<Opened, Outcome>| match opened {
-            Ok(Opened::Answer(outcome)) | Err(outcome) => outcome.words().0,
+            Ok(Opened::Answer(outcome)) | Err(outcome) => outcome.kind_and_text().0,
             Ok(Opened::Wait) => "wait",
             Ok(Opened::Send) => "send",
         };
@@ -324,7 +324,7 @@ mod tests {
             (asked(5).begun(OTHER, true), None),
         ];
         for (seen, expected) in table {
-            let found = seen.answer(token(6)).map(|outcome| outcome.words().0);
+            let found = seen.answer(token(6)).map(|outcome| outcome.kind_and_text().0);
             assert_eq!(found, expected.filter(|_| seen.newest() != Some(token(5))), "{seen:?}");
         }
         // The agent that had begun it is gone.

@@ -231,7 +231,7 @@ impl Taker {
                     return keys.answer(&call, &seen, &self.concluded(command, outcome)).await;
                 }
                 let order = in_time(command, now);
-                let until = now + order.clone().call().broken_off_after();
+                let until = now + order.clone().call().aborted_after();
                 let started = Started { agent: self.name.clone(), token: order.token, until };
                 let lease = keys.lease().await?;
                 let Some(revision) = keys.start(&call, &seen, &started, &lease).await? else {
@@ -261,7 +261,7 @@ impl Taker {
     async fn act(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen, revision: i64, lease: Lease) {
         let call = command.call();
         let outcome = self.worker.take(command.order.clone()).await;
-        let (kind, description) = outcome.words();
+        let (kind, description) = outcome.kind_and_text();
         info!(event = "agent.outcome", %call, outcome = kind, "{call}: {kind}: {description}");
         let result = self.concluded(&command, outcome);
         // Only this agent knows the outcome, so it retries until etcd has stored it.

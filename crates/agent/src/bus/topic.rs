@@ -81,11 +81,11 @@ impl Topic {
             let deadline = Clock.deadline(REQUEST_MAX);
             if let Some(tls) = &kafka.tls {
                 let files = TrustFiles { ca: tls.ca.clone(), identity: tls.identity.clone() };
-                let trust = net.trust(&files, deadline).await.map_err(|why| why.words)?;
+                let trust = net.trust(&files, deadline).await.map_err(|why| why.description)?;
                 builder = builder.tls_config(trust.config());
             }
             if let Some(login) = &kafka.login {
-                let password = read_secret(&login.password, deadline).await.map_err(|why| why.words)?;
+                let password = read_secret(&login.password, deadline).await.map_err(|why| why.description)?;
                 let shown = Credentials::new(login.user.clone(), password.reveal().to_owned());
                 builder = builder.sasl_config(match login.mechanism {
                     KafkaMechanism::Plain => SaslConfig::Plain(shown),

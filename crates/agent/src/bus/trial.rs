@@ -199,7 +199,7 @@ impl Trial {
 fn applied(seen: &Seen) -> Result<(), String> {
     match seen.result.as_ref().map(|result| &result.value.outcome) {
         Some(Outcome::Applied { .. }) => Ok(()),
-        Some(other) => Err(format!("it answers `{}`, {}", other.words().0, other.words().1)),
+        Some(other) => Err(format!("it answers `{}`, {}", other.kind_and_text().0, other.kind_and_text().1)),
         None => Err("it does not answer".to_owned()),
     }
 }

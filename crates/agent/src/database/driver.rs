@@ -309,8 +309,8 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
     ) -> crate::CallResult<()> {
         let Some(cut) = against.or(self.took_over.as_ref()) else { return Ok(()) };
         let counted = match self.survey.session(id) {
-            Ok(session) => session.count(self.task, cut).await.map_err(|error| error.failure.words),
-            Err(outcome) => Err(outcome.words().1.to_owned()),
+            Ok(session) => session.count(self.task, cut).await.map_err(|error| error.failure.description),
+            Err(outcome) => Err(outcome.kind_and_text().1.to_owned()),
         };
         if let (Err(why), Some(_)) = (&counted, &self.task.op.owed) {
             return Err(not_applied(
@@ -337,14 +337,14 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         let Some((writer, state)) = writer.filter(|_| task.call.act == Act::Apply) else { return };
         let said = match self.survey.locked(id).await {
             Ok(session) => session.follow(task, (&task.op.nodes[writer], &state)).await,
-            Err(outcome) => Some(outcome.words().1.to_owned()),
+            Err(outcome) => Some(outcome.kind_and_text().1.to_owned()),
         };
         self.report.remarks.extend(said);
     }
 
     /// Lets applications write at the old writer again. Returns it with its roles, or why the fence stays.
     async fn give_back(&mut self) -> Result<(ServerId, Vec<String>), String> {
-        let (task, reason) = (self.task, |outcome: Outcome| outcome.words().1.to_owned());
+        let (task, reason) = (self.task, |outcome: Outcome| outcome.kind_and_text().1.to_owned());
         self.survey.refresh(Depth::State).await;
         promotion::give_back(self.survey.snapshot(), &self.request())?;
         let servers: Vec<ServerId> = self.survey.snapshot().reachable().map(|(id, _)| id).collect();

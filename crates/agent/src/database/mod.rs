@@ -102,6 +102,6 @@ async fn memory<S: Server>(task: Task<'_>, id: usize) -> Memory {
         by: record.key,
         since: record.since,
     };
-    let says = record.await.map(|record| record.map(fence)).map_err(|error| error.failure.words);
+    let says = record.await.map(|record| record.map(fence)).map_err(|error| error.failure.description);
     Memory { cluster: task.op.cluster.clone(), region: spec.region.clone(), says }
 }

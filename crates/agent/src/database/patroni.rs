@@ -97,7 +97,7 @@ async fn inspect(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, state:
             let retry = if let Outcome::NotApplied { retry, .. } = outcome { retry } else { Retry::Backoff };
             // Unless Patroni says otherwise, it may have been asked to promote this server.
             state.chosen |= !rest.spans_regions && retry != Retry::Never;
-            Defect { retry, ..Defect::new(concern, outcome.words().1.to_owned()) }
+            Defect { retry, ..Defect::new(concern, outcome.kind_and_text().1.to_owned()) }
         }
         Ok(_) if rest.spans_regions => return,
         Ok(configuration) if !configuration.follows() => {
@@ -125,7 +125,7 @@ async fn members(task: Task<'_>, rest: &PatroniRest, nodes: &[&DatabaseNode]) ->
                 Ok(members) => return Ok(members),
                 Err(_) => format!("{} answers {}", task.op.name_of(node), answer.status.as_u16()),
             },
-            Err(failure) => failure.words,
+            Err(failure) => failure.description,
         };
     }
     Err(why)
@@ -211,7 +211,7 @@ pub(super) async fn promote(task: Task<'_>, rest: &PatroniRest, node: &DatabaseN
 async fn change(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, what: &str) -> CallResult<Answer> {
     let region = &node.region;
     let answer = ask(task, rest, node, Method::PATCH, "/config", what).await;
-    let answer = answer.map_err(|failure| unknown(format!("{region}: {}", failure.words)))?;
+    let answer = answer.map_err(|failure| unknown(format!("{region}: {}", failure.description)))?;
     let refused = |why: &str, retry: Retry| {
         let status = answer.status.as_u16();
         Err(not_applied(format!("{region}: Patroni at {} answers {status}: {why}", place(rest, node)), retry))

@@ -228,7 +228,7 @@ impl<S: Server> Slot<S> {
             let what = format!(
                 "{} cannot be inspected: {}",
                 task.op.name_of(&task.op.nodes[id]),
-                error.failure.words
+                error.failure.description
             );
             vec![Defect::new(if state.role == Role::Fenced { Concern::Fence } else { Concern::Access }, what)]
         };
@@ -238,7 +238,7 @@ impl<S: Server> Slot<S> {
 
 fn absence(failure: &Failure) -> Absence {
     Absence {
-        why: failure.words.clone(),
+        why: failure.description.clone(),
         down: matches!(failure.class, Class::Refused | Class::Silent),
         denied: failure.class == Class::Denied,
         garbled: failure.class == Class::Rubbish,
@@ -249,5 +249,5 @@ fn absence(failure: &Failure) -> Absence {
 /// The outcome if a step needs a server that has stopped answering.
 fn lost(task: Task<'_>, id: ServerId, failure: &Failure) -> pointsman_workflow::Outcome {
     let name = task.op.name_of(&task.op.nodes[id]);
-    not_applied(format!("{name} has stopped answering: {}", failure.words), Retry::Backoff)
+    not_applied(format!("{name} has stopped answering: {}", failure.description), Retry::Backoff)
 }

@@ -60,11 +60,11 @@ pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: 
         }
         // A custom agent need not implement this endpoint.
         Ok(answer) if answer.status.as_u16() == 404 => Vec::new(),
-        Ok(answer) => stops(unexpected(&answer, 1).words().1),
+        Ok(answer) => stops(unexpected(&answer, 1).kind_and_text().1),
         Err(Outcome::Unreachable { reason, .. } | Outcome::Unknown { reason, .. }) => {
             vec![Finding::stops(reason)]
         }
-        Err(outcome) => stops(outcome.words().1),
+        Err(outcome) => stops(outcome.kind_and_text().1),
     }
 }
 
@@ -80,7 +80,7 @@ async fn ask(
     let base = url.path().trim_end_matches('/').to_owned();
     url.set_path(&format!("{base}/{path}"));
     let token = read_secret(place.token, deadline).await;
-    let token = token.map_err(|failure| not_applied(failure.words, Retry::Backoff))?;
+    let token = token.map_err(|failure| not_applied(failure.description, Retry::Backoff))?;
     let mut shown = HeaderValue::from_str(&format!("Bearer {}", token.reveal())).map_err(|_| {
         not_applied(format!("the secret in {} cannot be sent in a header", place.token), Retry::Never)
     })?;
@@ -89,9 +89,10 @@ async fn ask(
     let headers = HeaderMap::from_iter([(AUTHORIZATION, shown), (CONTENT_TYPE, json)]);
     let request = Request { method: Method::POST, url, headers, body: Some(body.to_string()) };
     send_trusting(net, request, place.ca, deadline).await.map_err(|none| match none {
-        NoAnswer::NotSent(failure) => {
-            Outcome::Unreachable { reason: format!("agent `{}`: {}", op.agent, failure.words), shut: None }
-        }
-        NoAnswer::Lost(failure) => unknown(format!("agent `{}`: {}", op.agent, failure.words)),
+        NoAnswer::NotSent(failure) => Outcome::Unreachable {
+            reason: format!("agent `{}`: {}", op.agent, failure.description),
+            shut: None,
+        },
+        NoAnswer::Lost(failure) => unknown(format!("agent `{}`: {}", op.agent, failure.description)),
     })
 }

@@ -82,7 +82,7 @@ pub(super) fn next(
         (Act::Apply, State::NeverCame) if token == *newest => not_applied("it was given up"),
         (Act::Apply, _) => Next::Act,
         (Act::Observe, State::Begun(_) | State::Ended(Outcome::Unknown { .. })) => Next::Check,
-        (Act::Observe, State::Ended(outcome)) => not_applied(outcome.words().1),
+        (Act::Observe, State::Ended(outcome)) => not_applied(outcome.kind_and_text().1),
         (Act::Observe, State::NeverCame) => not_applied("the call never came"),
     }
 }
@@ -155,7 +155,7 @@ mod tests {
             Next::Act => "act",
             Next::Check => "look",
             Next::Join => "join",
-            Next::Answer(outcome) => outcome.words().0,
+            Next::Answer(outcome) => outcome.kind_and_text().0,
         }
     }
 

@@ -71,7 +71,7 @@ impl Worker {
             Next::Act | Next::Check => {
                 let state = match (call.act, known) {
                     (Act::Observe, Some(entry)) => entry.state,
-                    _ => State::Begun(now + call.broken_off_after()),
+                    _ => State::Begun(now + call.aborted_after()),
                 };
                 if let Err(why) = self.ledger.write(&Entry { key: key.clone(), token: call.token, state }) {
                     return ledger_failed(&why, call.act);
@@ -82,8 +82,10 @@ impl Worker {
                 tokio::spawn(async move {
                     let mut outcome = conclusive(worker.agents.perform(&call).await, call.act);
                     if let Err(why) = worker.remember(&key, call.token, &outcome).await {
-                        outcome =
-                            Outcome::Unknown { reason: format!("{}; {why}", outcome.words().1), shut: None };
+                        outcome = Outcome::Unknown {
+                            reason: format!("{}; {why}", outcome.kind_and_text().1),
+                            shut: None,
+                        };
                     }
                     sender.send_replace(Some(outcome));
                 });
@@ -195,6 +197,6 @@ fn ledger_failed(why: &io::Error, act: Act) -> Outcome {
 fn conclusive(outcome: Outcome, act: Act) -> Outcome {
     match (&outcome, act) {
         (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) | (_, Act::Apply) => outcome,
-        (_, Act::Observe) => Outcome::Unknown { reason: outcome.words().1.to_owned(), shut: None },
+        (_, Act::Observe) => Outcome::Unknown { reason: outcome.kind_and_text().1.to_owned(), shut: None },
     }
 }

@@ -8,7 +8,7 @@ mod goal;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use pointsman_io::kubernetes::{Api, Trouble};
+use pointsman_io::kubernetes::{Api, ApiError};
 use pointsman_io::{Deadline, Net};
 use pointsman_workflow::{Act, Call, CapacityOp, Outcome, Retry, Workloads};
 use serde_json::{Value, json};
@@ -80,7 +80,7 @@ struct Cluster<'n> {
 impl<'n> Cluster<'n> {
     async fn open(net: &'n Net, wanted: &Workloads, deadline: Deadline) -> CallResult<Self> {
         let api = Api::open(wanted.kubeconfig.as_ref(), wanted.context.as_deref(), deadline);
-        let api = api.await.map_err(|failure| not_applied(failure.words, Retry::Backoff))?;
+        let api = api.await.map_err(|failure| not_applied(failure.description, Retry::Backoff))?;
         let namespace = wanted.namespace.clone().unwrap_or_else(|| api.namespace.clone());
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if namespace.is_empty() || !namespace.bytes().all(fits) {
@@ -124,11 +124,11 @@ impl<'n> Cluster<'n> {
         self.api.get(self.net, path, self.deadline).await.map_err(|trouble| self.outcome(what, &trouble))
     }
 
-    fn outcome(&self, what: &str, trouble: &Trouble) -> Outcome {
+    fn outcome(&self, what: &str, trouble: &ApiError) -> Outcome {
         let retry = match trouble {
             // Missing permissions and missing workloads do not go away on a retry.
-            Trouble::Refused { status: 403 | 404 | 422, .. } => Retry::Never,
-            Trouble::Refused { .. } | Trouble::Away(_) => Retry::Backoff,
+            ApiError::Refused { status: 403 | 404 | 422, .. } => Retry::Never,
+            ApiError::Refused { .. } | ApiError::Unreachable(_) => Retry::Backoff,
         };
         not_applied(format!("{what} in namespace {}: {trouble}", self.namespace), retry)
     }
@@ -166,7 +166,7 @@ impl<'n> Cluster<'n> {
         path: &str,
         fields: &[(&str, u32)],
         try_only: bool,
-    ) -> Result<Vec<String>, Trouble> {
+    ) -> Result<Vec<String>, ApiError> {
         let mut conflicts = 0;
         loop {
             let object = self.api.get(self.net, path, self.deadline).await?;

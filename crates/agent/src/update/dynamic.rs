@@ -47,7 +47,7 @@ fn name(text: &str) -> CallResult<Name> {
 async fn read_key(key: &UpdateKey, deadline: Deadline) -> CallResult<Arc<Key>> {
     let never = |why: String| not_applied(why, Retry::Never);
     let secret = read_secret(&key.secret, deadline).await;
-    let secret = secret.map_err(|failure| not_applied(failure.words, Retry::Backoff))?;
+    let secret = secret.map_err(|failure| not_applied(failure.description, Retry::Backoff))?;
     let octets = from_base64(secret.reveal())
         .ok_or_else(|| never(format!("the secret of key {} is not base 64", key.name)))?;
     Ok(Arc::new(Key::new(name(&key.name)?, key.algorithm, &octets)))
@@ -70,7 +70,7 @@ async fn current_fence(op: &UpdateOp, server: SocketAddr, deadline: Deadline) ->
     let answer = dns::ask_server(server, &name, RecordType::TXT, false, deadline).await;
     let answer = answer.map_err(|why| not_applied(why, Retry::Backoff))?;
     if !matches!(answer.rcode(), Rcode::NOERROR | Rcode::NXDOMAIN)
-        || !answer.flag_words().any(|word| word == "aa")
+        || !answer.flag_names().any(|word| word == "aa")
     {
         let why = format!("{server} does not answer for {}: {}", op.zone, answer.rcode());
         return Err(not_applied(why, Retry::Never));
@@ -122,9 +122,9 @@ async fn send(
 ) -> CallResult<()> {
     let mut signer = Signer::of_request(key);
     signer.sign(&mut message, u64::from(Clock.seconds()));
-    let answer = dns::tell_server(server, &message, deadline).await.map_err(|why| match why {
-        dns::NotTold::Before(why) => not_applied(why, Retry::Backoff),
-        dns::NotTold::After(why) => unknown(why),
+    let answer = dns::send_message(server, &message, deadline).await.map_err(|why| match why {
+        dns::SendError::Before(why) => not_applied(why, Retry::Backoff),
+        dns::SendError::After(why) => unknown(why),
     })?;
     let read = Message::read(&answer).map_err(|why| unknown(format!("{server}: {why}")))?;
     let description = format!("{server} answers {} to the update of {}", read.rcode(), op.zone);

@@ -92,7 +92,7 @@ impl Fence {
 }
 
 fn observed(call: &Call, op: &UpdateOp, fence: CallResult<Fence>) -> CallResult<Outcome> {
-    let fence = fence.map_err(|outcome| unknown(outcome.words().1))?;
+    let fence = fence.map_err(|outcome| unknown(outcome.kind_and_text().1))?;
     Ok(match fence.key == call.idempotency_key() {
         true => applied(format!("{} has the records of {}", op.zone, op.region)),
         false => {

@@ -135,7 +135,7 @@ impl ReplicaView<'_> {
     /// The consistency levels of the keyspaces, such as "LOCAL_QUORUM".
     fn levels(&self) -> String {
         let levels: BTreeSet<&str> =
-            self.options.keyspaces.values().map(|keyspace| keyspace.level.word()).collect();
+            self.options.keyspaces.values().map(|keyspace| keyspace.level.as_str()).collect();
         levels.into_iter().collect::<Vec<_>>().join(", ")
     }
 

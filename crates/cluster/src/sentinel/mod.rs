@@ -225,7 +225,7 @@ fn standing_without_master(
     }
     let words = match cut_off().next() {
         Some((_, facts)) => {
-            let said = facts.words.split('.').next().unwrap_or_default();
+            let said = facts.description.split('.').next().unwrap_or_default();
             format!("{n} of {voters} Sentinels answer: {said}{others}")
         }
         None => format!("{} of {voters} Sentinels refuse connections", absent.refused),

@@ -40,7 +40,7 @@ impl Bench {
             let named = state.to_digit(10).unwrap_or(0);
             let facts = SentinelFacts {
                 reaches: !"ch".contains(state),
-                words: "NOQUORUM 1 usable Sentinels. Not enough".to_owned(),
+                description: "NOQUORUM 1 usable Sentinels. Not enough".to_owned(),
                 master: format!("h{named}:1"),
                 run_id: named.to_string(),
                 epoch: if state == 'a' { 4 } else { 5 },

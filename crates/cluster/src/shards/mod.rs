@@ -67,7 +67,7 @@ pub(super) fn weigh(case: &Case<'_>, lost_since: &mut Option<Mono>, judgement: &
         return;
     }
     let Some(shards) = gather(case.round, &judgement.evidence) else { return };
-    if let Some(why) = shards.untold {
+    if let Some(why) = shards.unknown_reason {
         let lasting = case.now.since(*lost_since.get_or_insert(case.now));
         let (standing, words) = case.in_time(lasting, why.to_owned(), Standing::Unknown);
         return worsen_all(judgement, standing, &words);

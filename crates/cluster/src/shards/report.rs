@@ -17,7 +17,7 @@ pub struct Shards {
     /// Names of some of the lost parts; if none is lost, of some critical ones.
     pub names: Vec<String>,
     /// Why it is unknown whether any part accepts writes; `None` if it is known.
-    pub untold: Option<&'static str>,
+    pub unknown_reason: Option<&'static str>,
 }
 
 /// Which parts the report of a member covers.
@@ -65,13 +65,13 @@ impl Shards {
     }
 
     /// A report that cannot say whether any part accepts writes.
-    pub fn untold(why: &'static str) -> Self {
-        Self { untold: Some(why), ..Self::default() }
+    pub fn unknown(why: &'static str) -> Self {
+        Self { unknown_reason: Some(why), ..Self::default() }
     }
 
     /// The whole report, on one line for operators.
-    pub fn words(&self) -> String {
-        match self.untold {
+    pub fn describe(&self) -> String {
+        match self.unknown_reason {
             Some(why) => why.to_owned(),
             None => format!("{} parts, {} lost, {} critical", self.total, self.lost, self.critical),
         }

@@ -10,7 +10,7 @@ use crate::bench::{self, SECOND};
 
 fn shards(total: u64, lost: u64, critical: u64) -> Shards {
     let names = if lost > 0 { vec!["orders-7".to_owned()] } else { Vec::new() };
-    Shards { scope: Scope::Whole, total, lost, critical, names, untold: None }
+    Shards { scope: Scope::Whole, total, lost, critical, names, unknown_reason: None }
 }
 
 /// A member that follows the leader of this term, and reports this about the parts.
@@ -23,7 +23,7 @@ fn follows(term: u64, shards: Shards) -> NodeView {
 fn what_is_left_open_is_no_quorum_and_no_loss() {
     let mut bench = Bench::new(LostMax::Count(0));
     let mut told = |shards: Shards| bench.round(vec![follows(5, shards)]).verdict;
-    let untold = || Shards::untold("whether there is a leader cannot be told");
+    let untold = || Shards::unknown("whether there is a leader cannot be told");
     assert_eq!(told(shards(9, 0, 0)), Standing::Quorum);
     assert_eq!([0; 6].map(|_| told(untold())), [Standing::Electing; 6]);
     assert_eq!(told(untold()), Standing::Unknown);

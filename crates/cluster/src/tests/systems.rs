@@ -286,7 +286,7 @@ pub fn sentinel() -> System {
         if member < world.voters.len() {
             return Facts::Sentinel(SentinelFacts {
                 reaches: inside,
-                words: "NOQUORUM".to_owned(),
+                description: "NOQUORUM".to_owned(),
                 master: format!("h{leader}:1"),
                 run_id: leader.to_string(),
                 epoch,

@@ -43,7 +43,7 @@ impl Binder<'_> {
             for kind in &agent.carries {
                 let other = bound.iter().find(|(_, other)| other.carries.contains(&kind.value));
                 if let Some((other, _)) = other {
-                    let kind_of = kind.value.word();
+                    let kind_of = kind.value.as_str();
                     self.diagnostics
                         .error(&kind.place, format!("agent `{other}` already handles `{kind_of}` stages"))
                         .help("remove the kind from one of the agents; use `runs_on` to send a single stage to another agent");

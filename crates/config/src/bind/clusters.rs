@@ -343,13 +343,13 @@ impl Binder<'_> {
         match kind.lag() {
             None => {
                 self.diagnostics
-                    .error(&max.place, format!("`{}` does not report how far its members are behind", kind.word()))
+                    .error(&max.place, format!("`{}` does not report how far its members are behind", kind.as_str()))
                     .help("remove `lag`; a `prometheus` check in the `replication` layer can query the system's exporter instead");
                 None
             }
             Some(unit) if unit != max.value.unit() => {
                 self.diagnostics
-                    .error(&max.place, format!("`{}` does not count its lag in that unit", kind.word()))
+                    .error(&max.place, format!("`{}` does not count its lag in that unit", kind.as_str()))
                     .help(format!("it counts {}", unit.example()));
                 None
             }

@@ -97,7 +97,10 @@ impl Binder<'_> {
             && self.diagnostics.errors() == errors_before
         {
             self.diagnostics
-                .error(&node.place, format!("this `{}` names no region: it could never answer", empty.word()))
+                .error(
+                    &node.place,
+                    format!("this `{}` names no region: it could never answer", empty.as_str()),
+                )
                 .help("list at least one region, or leave the whole part out");
         }
         policy
@@ -355,7 +358,7 @@ impl Binder<'_> {
 /// a region.
 fn unfit_for_several(policy: &Policy) -> Option<&'static str> {
     match policy {
-        Policy::All(_) | Policy::Several { .. } | Policy::Sticky(_) => Some(policy.word()),
+        Policy::All(_) | Policy::Several { .. } | Policy::Sticky(_) => Some(policy.as_str()),
         _ => policy.parts().find_map(unfit_for_several),
     }
 }
@@ -363,7 +366,7 @@ fn unfit_for_several(policy: &Policy) -> Option<&'static str> {
 /// The kind of the first nested policy that chooses at random.
 fn first_random_policy(policy: &Policy) -> Option<&'static str> {
     match policy {
-        Policy::Weighted(_) | Policy::Sticky(_) => Some(policy.word()),
+        Policy::Weighted(_) | Policy::Sticky(_) => Some(policy.as_str()),
         _ => policy.parts().find_map(first_random_policy),
     }
 }

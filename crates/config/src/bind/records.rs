@@ -158,13 +158,13 @@ impl Binder<'_> {
         };
         let object_name = namespace.filter(|namespace| fits(namespace) && fits(name)).and_then(|namespace| {
             // Names below `invalid` never exist in DNS (RFC 6761 §6.4), so this cannot collide with a real name.
-            let text = format!("{name}.{namespace}.{}.{shown}.kubernetes.invalid", kind.word());
+            let text = format!("{name}.{namespace}.{}.{shown}.kubernetes.invalid", kind.as_str());
             Some((Name::parse(&text).ok()?, namespace))
         });
         let Some((target, namespace)) = object_name else {
             self.diagnostics
-                .error(&object.place, format!("`{text}` does not identify a {}", kind.word()))
-                .help(format!("write it with its namespace: `{{{}: shop/web}}`", kind.word()));
+                .error(&object.place, format!("`{text}` does not identify a {}", kind.as_str()))
+                .help(format!("write it with its namespace: `{{{}: shop/web}}`", kind.as_str()));
             return None;
         };
         self.exposed.insert(target.clone(), Exposed { kind, namespace, name: name.to_owned(), region });

@@ -82,7 +82,7 @@ impl Binder<'_> {
         let thousandths = |schedule: Schedule| {
             (schedule.timeout.as_micros() * 1000).div_ceil(schedule.interval.as_micros().max(1))
         };
-        let asked = |kind: &CheckKind| !kind.is_told() && !matches!(kind, CheckKind::Cluster(_));
+        let asked = |kind: &CheckKind| !kind.is_passive() && !matches!(kind, CheckKind::Cluster(_));
         let checks = self.checks.values().filter(|check| asked(&check.kind));
         let voters = self
             .groups

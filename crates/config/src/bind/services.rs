@@ -192,8 +192,8 @@ fn missing_record_types(
 /// The kind of the first policy in this one that may answer with several regions at once.
 fn first_multi_region_policy(policy: &Policy) -> Option<&'static str> {
     match policy {
-        Policy::All(parts) if parts.len() > 1 => Some(policy.word()),
-        Policy::Several { .. } => Some(policy.word()),
+        Policy::All(parts) if parts.len() > 1 => Some(policy.as_str()),
+        Policy::Several { .. } => Some(policy.as_str()),
         _ => policy.parts().find_map(first_multi_region_policy),
     }
 }

@@ -57,7 +57,7 @@ pub enum Carried {
 
 impl Carried {
     /// The name in workflow files.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Capacity => "capacity",
             Self::Database => "database",

@@ -176,7 +176,7 @@ pub enum CheckKind {
 
 impl CheckKind {
     /// The key that names it in the configuration.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Tcp(_) => "tcp",
             Self::Tls(_) => "tls",
@@ -196,16 +196,16 @@ impl CheckKind {
     /// Whether another probe right away could give a new result. What others report, what Prometheus has
     /// scraped, and what Kubernetes has heard of its nodes would be the same.
     pub(crate) fn can_retry_early(&self) -> bool {
-        !self.is_told() && !matches!(self, Self::Prometheus(_) | Self::Kubernetes(_))
+        !self.is_passive() && !matches!(self, Self::Prometheus(_) | Self::Kubernetes(_))
     }
 
     /// Whether a second probe may start while the first one has no answer yet. A program is never run twice at once.
-    pub fn stands_two(&self) -> bool {
+    pub fn allows_concurrent_probes(&self) -> bool {
         self.can_retry_early() && !matches!(self, Self::Exec(_))
     }
 
     /// Whether the check is passive: it receives reports and sends no probes.
-    pub fn is_told(&self) -> bool {
+    pub fn is_passive(&self) -> bool {
         matches!(self, Self::Push(_) | Self::Alertmanager(_))
     }
 }
@@ -263,7 +263,7 @@ pub enum TlsVersion {
 
 impl TlsVersion {
     /// As written in the configuration.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::V1_2 => "1.2",
             Self::V1_3 => "1.3",

@@ -92,10 +92,10 @@ pub enum Mode {
 
 impl Config {
     /// Describes an alias target: its name, or the Kubernetes object that it represents.
-    pub fn target_words(&self, target: &Name) -> String {
+    pub fn describe_target(&self, target: &Name) -> String {
         match self.exposed.get(target) {
             Some(Exposed { kind, namespace, name, region }) => {
-                format!("{} {namespace}/{name} in {}", kind.word(), self.regions.name(*region))
+                format!("{} {namespace}/{name} in {}", kind.as_str(), self.regions.name(*region))
             }
             None => target.to_string(),
         }
@@ -105,7 +105,7 @@ impl Config {
 impl Config {
     /// The agent that carries out stages of this kind if they have no `runs_on`; `None`: this daemon.
     pub fn carrier(&self, kind: &str) -> Option<&str> {
-        let carries = |agent: &RemoteAgent| agent.carries.iter().any(|carried| carried.word() == kind);
+        let carries = |agent: &RemoteAgent| agent.carries.iter().any(|carried| carried.as_str() == kind);
         self.agents.iter().find(|(_, agent)| carries(agent)).map(|(name, _)| name.as_str())
     }
 

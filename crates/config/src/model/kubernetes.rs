@@ -43,7 +43,7 @@ pub enum ExposedKind {
 
 impl ExposedKind {
     /// The kind as users write it.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Gateway => "gateway",
             Self::Ingress => "ingress",

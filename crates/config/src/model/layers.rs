@@ -23,7 +23,7 @@ impl Layer {
     pub const ALL: [Layer; 4] = [Layer::Reach, Layer::Service, Layer::Quorum, Layer::Replication];
 
     /// As written in the configuration and in labels.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Reach => "reach",
             Self::Service => "service",

@@ -83,8 +83,8 @@ impl Trigger {
     }
 
     /// Describes the states that fire the trigger.
-    pub fn turns_words(&self) -> String {
-        let turns: Vec<_> = self.turns.iter().map(|health| health.word()).collect();
+    pub fn describe_turns(&self) -> String {
+        let turns: Vec<_> = self.turns.iter().map(|health| health.as_str()).collect();
         turns.join(" or ")
     }
 }

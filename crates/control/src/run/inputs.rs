@@ -32,7 +32,7 @@ impl Control {
                 finding: sample.finding.clone(),
             },
             Report::Round(round) => {
-                let voters = round.views.iter().map(NodeView::word).collect();
+                let voters = round.views.iter().map(NodeView::as_str).collect();
                 TraceEvent::Round { group: config.groups.name(round.group).to_string(), voters }
             }
         });
@@ -81,7 +81,7 @@ impl Control {
     }
 
     pub(super) fn call_ended(&mut self, call: &Call, outcome: Outcome) {
-        let (word, words) = outcome.words();
+        let (word, words) = outcome.kind_and_text();
         self.trace_call(call, Some(format!("{word}: {words}")));
         self.daemon.outcome(call, outcome);
     }
@@ -146,9 +146,9 @@ impl Control {
 
     /// Receives the fencing state that databases keep, and adopts it if an operator's order asked for that.
     pub(super) fn fences_found(&mut self, found: &[Memory], asked: Option<Asked>) {
-        let Some((order, reply)) = asked else { return self.daemon.remembered(found, Clock.now()) };
+        let Some((order, reply)) = asked else { return self.daemon.fences_read(found, Clock.now()) };
         match self.daemon.adopt(found, &order, Clock.now()) {
-            Ok(OrderResult::Done { words, ticket }) => self.unwritten.push((words, ticket, reply)),
+            Ok(OrderResult::Done { message: words, ticket }) => self.unwritten.push((words, ticket, reply)),
             Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, reply)),
             Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
             Err(why) => drop(reply.send(Err(why))),
@@ -162,7 +162,7 @@ impl Control {
         match self.daemon.order(order, Clock.now()) {
             Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
             Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, reply)),
-            Ok(OrderResult::Done { words, ticket }) => self.unwritten.push((words, ticket, reply)),
+            Ok(OrderResult::Done { message: words, ticket }) => self.unwritten.push((words, ticket, reply)),
             Err(why) => drop(reply.send(Err(why))),
         }
     }

@@ -33,7 +33,7 @@ impl Control {
         }
         self.calls.call_off(|call| self.daemon.waits_in_vain(call));
         if let Some(probes) = &self.probes {
-            probes.look(effects.looks);
+            probes.probe_early(effects.early_probes);
         }
         let aftermath = self.daemon.aftermath(now);
         for event in aftermath.events {

@@ -85,7 +85,7 @@ impl Control {
             let directory = setup.config.state_directory().display();
             warn!(target: LOG_TARGET, event = "store.new", %directory, "the state directory {directory} is new: earlier dials, overrides and executions are unknown");
         }
-        daemon.reads_fences(new, now);
+        daemon.begin_reading_fences(new, now);
         let fresh = daemon.knows_every_region() && is_fresh(alive, now);
         let signed = signatures::with_updates(signed, &setup, daemon.image()).await;
         let signatures = Signatures::of(signed.as_ref());

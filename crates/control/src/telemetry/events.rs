@@ -16,7 +16,7 @@ pub(crate) fn start_counters(setup: &Setup) {
         counter!(rare).increment(0);
     }
     for (region, to) in config.regions.names().flat_map(|region| Health::ALL.map(|to| (region, to))) {
-        counter!("pointsman_flips_total", "region" => region.to_owned(), "to" => to.word()).increment(0);
+        counter!("pointsman_flips_total", "region" => region.to_owned(), "to" => to.as_str()).increment(0);
     }
     for workflow in &setup.workflows {
         let name = ("workflow", workflow.name.clone());
@@ -68,7 +68,7 @@ impl Durations {
             // A cluster check is measured by group, and a target that pushes its reports is not probed.
             checks: config.checks.map(|id, check| match &check.kind {
                 CheckKind::Cluster(_) => Gauge::noop(),
-                kind if kind.is_told() => Gauge::noop(),
+                kind if kind.is_passive() => Gauge::noop(),
                 _ => of(config.checks.name(id)),
             }),
             groups: config.groups.map(|id, _| of(config.groups.name(id))),
@@ -118,7 +118,7 @@ pub(crate) fn signed(count: usize, took: std::time::Duration, renewed: pointsman
 /// Counts an event, if it has a counter.
 pub(crate) fn event(event: &Event) {
     if let Event::Flip { region, to, .. } = event {
-        counter!("pointsman_flips_total", "region" => region.clone(), "to" => to.word()).increment(1);
+        counter!("pointsman_flips_total", "region" => region.clone(), "to" => to.as_str()).increment(1);
     }
 }
 

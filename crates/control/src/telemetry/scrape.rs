@@ -101,12 +101,12 @@ fn regions(daemon: &Daemon, config: &Config) {
         for health in Health::ALL {
             set(
                 "pointsman_region_health",
-                &[("region", name), ("state", health.word())],
+                &[("region", name), ("state", health.as_str())],
                 state.health() == health,
             );
         }
         for each in Duty::ALL {
-            set("pointsman_region_duty", &[("region", name), ("state", each.word())], *duty == each);
+            set("pointsman_region_duty", &[("region", name), ("state", each.as_str())], *duty == each);
         }
         let generation = state.known().map_or(0, |known| known.generation);
         gauge!("pointsman_region_generation", "region" => name.to_owned()).set(generation as f64);
@@ -117,7 +117,7 @@ fn places(daemon: &Daemon, config: &Config) {
     for ((service, region), state) in &daemon.senses().places {
         let (service, region) = (&**config.services.name(*service), &**config.regions.name(*region));
         for health in Health::ALL {
-            let labels = [("service", service), ("region", region), ("state", health.word())];
+            let labels = [("service", service), ("region", region), ("state", health.as_str())];
             set("pointsman_service_place_health", &labels, state.health() == health);
         }
     }
@@ -131,7 +131,7 @@ fn checks(daemon: &Daemon, config: &Config, running: &Running) {
         for verdict in Verdict::ALL {
             set(
                 "pointsman_check_verdict",
-                &[("check", name), ("verdict", verdict.word())],
+                &[("check", name), ("verdict", verdict.as_str())],
                 state.verdict() == verdict,
             );
         }
@@ -147,7 +147,7 @@ fn groups(daemon: &Daemon, config: &Config) {
         let name = &**config.groups.name(id);
         let Some((judgement, _)) = &daemon.senses().groups[id].judgement else { continue };
         for standing in Standing::ALL {
-            let labels = [("group", name), ("state", standing.word())];
+            let labels = [("group", name), ("state", standing.as_str())];
             set("pointsman_cluster_standing", &labels, judgement.verdict == standing);
         }
         let evidence = &judgement.evidence;
@@ -206,7 +206,7 @@ fn services(daemon: &Daemon, config: &Config) {
 fn aliases(daemon: &Daemon) {
     for view in daemon.alias_views() {
         for state in AliasState::ALL {
-            let labels = [("target", view.target.as_str()), ("state", state.word())];
+            let labels = [("target", view.target.as_str()), ("state", state.as_str())];
             set("pointsman_alias_state", &labels, view.state == state);
         }
         gauge!("pointsman_alias_addresses", "target" => view.target).set(view.addresses.len() as f64);
@@ -217,7 +217,7 @@ fn workflows(daemon: &Daemon, running: &Running) {
     let executions = daemon.executions(running.now, 0);
     let obligations = daemon.obligations(running.now);
     for (position, workflow) in daemon.setup().workflows.iter().enumerate() {
-        let (state, _) = daemon.trigger_words(position, running.now.mono);
+        let (state, _) = daemon.describe_triggers(position, running.now.mono);
         for each in ["idle", "holding", "blocked", "ran", "manual"] {
             set("pointsman_trigger", &[("workflow", &workflow.name), ("state", each)], state == each);
         }
@@ -240,7 +240,7 @@ fn workflows(daemon: &Daemon, running: &Running) {
     }
     for cluster in daemon.watched_databases() {
         for kind in AlertKind::ALL {
-            let labels = [("cluster", cluster), ("kind", kind.word())];
+            let labels = [("cluster", cluster), ("kind", kind.as_str())];
             set("pointsman_database_alert", &labels, daemon.has_database_alert(cluster, kind));
         }
     }
@@ -266,7 +266,7 @@ fn zones(daemon: &Daemon) {
 
 fn queries(running: &Running) {
     for (counted, value) in running.counts.iter() {
-        let word = counted.word();
+        let word = counted.as_str();
         match counted {
             Counter::NoError
             | Counter::FormErr
@@ -286,8 +286,8 @@ fn queries(running: &Running) {
 fn keys(zones: &[ZoneView], now: pointsman_base::Timestamp) {
     for view in zones {
         let zone = view.zone.to_string();
-        for says in ParentView::WORDS {
-            let is = f64::from(u8::from(view.parent.word() == says));
+        for says in ParentView::NAMES {
+            let is = f64::from(u8::from(view.parent.as_str() == says));
             gauge!("pointsman_dnssec_parent", "zone" => zone.clone(), "says" => says).set(is);
         }
         let well = f64::from(u8::from(view.trouble.is_none()));
@@ -299,7 +299,7 @@ fn keys(zones: &[ZoneView], now: pointsman_base::Timestamp) {
                 view.keys.iter().filter(|key| key.record.role == role && key.state == KeyState::Active);
             if let Some(since) = active.map(|key| key.since).min() {
                 let age = now.duration_since(since).as_secs_f64().max(0.0);
-                gauge!("pointsman_dnssec_key_age_seconds", "zone" => zone.clone(), "role" => role.word())
+                gauge!("pointsman_dnssec_key_age_seconds", "zone" => zone.clone(), "role" => role.as_str())
                     .set(age);
             }
         }

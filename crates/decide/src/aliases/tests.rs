@@ -85,7 +85,7 @@ impl World {
     fn answered(&self, name: &str) -> Option<(String, u32)> {
         let table = self.daemon.table().unwrap();
         let answers = table.answers(table.image().service(&host(name)).unwrap()).unwrap();
-        let client = Client { address: "127.0.0.1".parse().unwrap(), told: None };
+        let client = Client { address: "127.0.0.1".parse().unwrap(), subnet: None };
         let (Drawn::Sets(variant), _) = answers.draw(&client, &mut Rng::with_seed(1)) else { return None };
         let mut addresses = Vec::new();
         for (_, set) in variant.sets() {

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use pointsman_base::{Now, Timestamp, Token};
-use pointsman_workflow::{By, Fence, Mark, Memory, Subject, Word};
+use pointsman_workflow::{By, Fence, Mark, Memory, OrderVerb, Subject};
 
 use super::{Ahead, Arming, Disarmed};
 use crate::keys::StateKey;
@@ -16,7 +16,7 @@ const ADOPT: &str = "pointsman store adopt --reason \"…\"";
 impl Daemon {
     /// Records that the databases' fencing tokens are about to be read; until then no role is changed. `new`: there was
     /// no state directory.
-    pub fn reads_fences(&mut self, new: bool, now: Now) {
+    pub fn begin_reading_fences(&mut self, new: bool, now: Now) {
         // Only the leader site changes roles, and it knows what earlier leaders have done.
         if !self.decides() || (self.storeless.is_some() && self.sites.is_none()) {
             return;
@@ -40,7 +40,7 @@ impl Daemon {
     }
 
     /// Compares the fencing tokens that were read from the databases with the state.
-    pub fn remembered(&mut self, found: &[Memory], now: Now) {
+    pub fn fences_read(&mut self, found: &[Memory], now: Now) {
         if !self.decides() {
             return;
         }
@@ -171,7 +171,7 @@ impl Daemon {
             words: lines.join("; "),
         });
         self.sync_engine_arming();
-        Ok(OrderResult::Done { words: lines.join("\n"), ticket })
+        Ok(OrderResult::Done { message: lines.join("\n"), ticket })
     }
 
     /// Requests another read of the databases. One has refused a token, so it may have a newer one than at startup.
@@ -191,7 +191,7 @@ impl Daemon {
         {
             lines.push(format!("{execution} is cancelled: it was open in the outdated state directory"));
             // An execution that is ending refuses the order, which is fine.
-            let _ = self.engine.order(Subject::Execution(execution), Word::Cancel, by.clone());
+            let _ = self.engine.order(Subject::Execution(execution), OrderVerb::Cancel, by.clone());
         }
         let writer = |cluster: &str| {
             let own = found.iter().filter(|memory| memory.cluster == cluster);
@@ -203,7 +203,7 @@ impl Daemon {
                 lines.push(format!(
                     "obligation {id} is dropped: {region} has become the writer of `{cluster}` since"
                 ));
-                let _ = self.engine.order(Subject::Obligation(id), Word::Applied, by.clone());
+                let _ = self.engine.order(Subject::Obligation(id), OrderVerb::Applied, by.clone());
             }
         }
         lines

@@ -43,7 +43,7 @@ impl AlertKind {
     ];
 
     /// Its name in metrics, logs and JSON.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::NoWriter => "no_writer",
             Self::SeveralWriters => "several_writers",

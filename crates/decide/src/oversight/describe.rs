@@ -48,7 +48,7 @@ pub(super) fn resolved(database: Option<&Database>, cluster: &str, kind: AlertKi
         None => "no workflow moves this database any more".to_owned(),
         Some(database) => roles(database, 0..database.probed().len()),
     };
-    format!("The alert {} for `{cluster}` is resolved: {state}.", kind.word())
+    format!("The alert {} for `{cluster}` is resolved: {state}.", kind.as_str())
 }
 
 pub(super) fn undone(database: &Database, server: usize, last: &Promotion) -> String {

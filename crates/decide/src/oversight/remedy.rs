@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use pointsman_base::Now;
-use pointsman_workflow::{DatabaseRole, ExecutionId, Gate, Moved, NodeRole, Plan, Subject, Word};
+use pointsman_workflow::{DatabaseRole, ExecutionId, Gate, Moved, NodeRole, OrderVerb, Plan, Subject};
 
 use super::database::Database;
 use super::{AlertKind, AlertView, Problem, Route, describe};
@@ -52,9 +52,9 @@ impl Daemon {
                     order.map(|order| *order),
                 )
             }
-            false => (format!("The alert {} for `{cluster}` is about to be resolved.", kind.word()), None),
+            false => (format!("The alert {} for `{cluster}` is about to be resolved.", kind.as_str()), None),
         };
-        let command = order.as_ref().map(|order| command(order, kind.word(), now.wall));
+        let command = order.as_ref().map(|order| command(order, kind.as_str(), now.wall));
         Some(AlertView { cluster: cluster.to_owned(), kind, since, what, command, order })
     }
 
@@ -255,14 +255,14 @@ impl Daemon {
             Moved::Database(name) => name == cluster,
             Moved::Service(_) => matches!(problem, Problem::MisdirectedClients(_)),
         });
-        let cancel = decision.choices.iter().find(|word| **word == Word::Cancel && !helps);
-        let word = cancel.or(decision.choices.first()).copied().unwrap_or(Word::Cancel);
+        let cancel = decision.choices.iter().find(|word| **word == OrderVerb::Cancel && !helps);
+        let word = cancel.or(decision.choices.first()).copied().unwrap_or(OrderVerb::Cancel);
         let of = match decision.stage.clone().filter(|_| word.is_for_a_stage()) {
             Some(stage) => Subject::Stage { execution: id.clone(), stage },
             None => Subject::Execution(id.clone()),
         };
         let advice = match word {
-            Word::Cancel => format!("{id} is open and holds the database. First cancel it:"),
+            OrderVerb::Cancel => format!("{id} is open and holds the database. First cancel it:"),
             _ => {
                 format!("{id} waits for an operator. Read `pointsman workflow show {id}`, then continue it:")
             }

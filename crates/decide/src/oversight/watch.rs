@@ -255,10 +255,10 @@ impl Daemon {
 impl Notified {
     /// The key by which a channel matches the end of an alert with its beginning.
     fn incident(&self) -> String {
-        format!("{}-{}-{}", self.cluster, self.kind.word(), self.since.strftime("%Y%m%dT%H%M%SZ"))
+        format!("{}-{}-{}", self.cluster, self.kind.as_str(), self.since.strftime("%Y%m%dT%H%M%SZ"))
     }
 }
 
 fn notified_key(cluster: &str, kind: AlertKind) -> String {
-    format!("{cluster}/{}", kind.word())
+    format!("{cluster}/{}", kind.as_str())
 }

@@ -10,10 +10,10 @@ impl Daemon {
     /// Hands the engine the facts that its executions wait for.
     pub(crate) fn pass_facts_to_engine(&mut self, now: Now) {
         self.record_serving_regions();
-        if self.engine.wants_to_see() {
+        if self.engine.needs_observations() {
             let services: Vec<String> = self.engine.dials().map(str::to_owned).collect();
             let seen = self.seen(services.iter().map(String::as_str));
-            self.engine.look(seen, now.mono);
+            self.engine.observe(seen, now.mono);
         }
     }
 

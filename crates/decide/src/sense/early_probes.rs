@@ -12,7 +12,7 @@ use super::HealthTracker;
 impl HealthTracker {
     /// The early probes that were asked for since the last call. Targets whose schedule is not eager keep their regular
     /// interval.
-    pub fn looks(&mut self, config: &Config) -> Vec<EarlyProbe> {
+    pub fn take_early_probes(&mut self, config: &Config) -> Vec<EarlyProbe> {
         let wanted = std::mem::take(&mut self.again.0).into_iter();
         let eager = wanted.filter(|(target, _)| schedule(config, *target).is_eager());
         eager.map(|(target, at)| EarlyProbe { target, at }).collect()

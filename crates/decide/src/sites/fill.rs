@@ -124,14 +124,16 @@ pub(super) fn summary(content: &Content, now: Now) -> String {
     let mut facts: Vec<String> = Vec::new();
     if let Ok(engine) = content.engine(u64::MAX, now) {
         facts.extend(engine.open().iter().map(|id| format!("{id} open")));
-        facts.extend(engine.settled().next_back().map(|view| format!("{} {}", view.id, view.state.words())));
+        facts.extend(
+            engine.settled().next_back().map(|view| format!("{} {}", view.id, view.state.describe())),
+        );
     }
     facts.extend(content.states().filter_map(|(key, text)| match key {
         StateKey::Dial(service) => {
             let dial = read::<StoredDial>(text)?.dial.filter(|dial| !dial.shares.is_empty())?;
             Some(format!("{service} dialled to {}", describe_shares(&dial.shares)))
         }
-        StateKey::Override(region) => Some(format!("{} of {region}", read::<Override>(text)?.kind.word())),
+        StateKey::Override(region) => Some(format!("{} of {region}", read::<Override>(text)?.kind.as_str())),
         StateKey::Automation => Some("automation off".to_owned()),
         StateKey::Update(zone) => {
             Some(format!("{zone} updated to serial {}", read::<ZoneHead>(text)?.serial))

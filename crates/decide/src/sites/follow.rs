@@ -239,13 +239,13 @@ impl Daemon {
         let region = name.to_owned();
         match stored {
             Some(stored) => {
-                let (word, expires) = (stored.kind.word().to_owned(), stored.expires.at);
+                let (word, expires) = (stored.kind.as_str().to_owned(), stored.expires.at);
                 let (owner, reason) = (stored.owner.clone(), stored.reason.clone());
                 self.events.push(Event::Overridden { region, word, owner, reason, expires });
                 self.traffic.set_override(id, stored);
             }
             None => {
-                let word = self.traffic.end_override(id).map(|word| word.kind.word().to_owned());
+                let word = self.traffic.end_override(id).map(|word| word.kind.as_str().to_owned());
                 let (owner, reason) = released_elsewhere();
                 self.events.push(Event::Released { region, word, owner, reason });
             }

@@ -77,7 +77,7 @@ impl Daemon {
         self.notices.reread(&state);
         self.oversight.reread(&state);
         if self.arming.is_unverified() {
-            self.reads_fences(false, now);
+            self.begin_reading_fences(false, now);
         }
         self.traffic.mark_all_ordered();
         self.carry_out_waiting(owed, now);

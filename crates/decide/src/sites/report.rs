@@ -51,7 +51,7 @@ impl Daemon {
             mode: config.mode,
             table: self.publisher.generation,
             serving: sites.is_some_and(|sites| sites.serving),
-            blind: self.senses.self_check.blind().map(|blind| blind.words.clone()),
+            blind: self.senses.self_check.blind().map(|blind| blind.description.clone()),
             regions: regions.collect(),
             answers: answers.collect(),
             triggers: if leads { self.trigger_report() } else { BTreeMap::new() },

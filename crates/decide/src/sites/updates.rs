@@ -24,7 +24,7 @@ impl Daemon {
     /// The result of an order that is answered once all updates accepted so far are stored and served.
     pub(crate) fn once_served(&self, words: String, mut ticket: Ticket) -> OrderResult {
         ticket.commits = Some(self.updates.accepted());
-        OrderResult::Done { words, ticket }
+        OrderResult::Done { message: words, ticket }
     }
 
     /// Whether every connected site serves this many commits; `None` while that is awaited.

@@ -218,7 +218,7 @@ impl Daemon {
             true => format!("{workflow} is no longer blocked: {words}"),
             false => format!("{workflow} cannot start automatically: {words}"),
         };
-        self.notices.tell(&about, &state, &message, is_over);
+        self.notices.notify(&about, &state, &message, is_over);
         let watch = &mut self.triggers.watches[position];
         (watch.notified_as, watch.blocked) = (Some(about).filter(|_| !is_over), None);
     }

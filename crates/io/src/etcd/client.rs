@@ -152,7 +152,7 @@ impl Client {
         let mut client = Self { channel: channel.map_err(|why| named(innermost(&why)))?, token: None };
         if let Some(user) = &options.user {
             let password = read_secret(&user.password, Clock.deadline(REQUEST_WAIT)).await;
-            let password = password.map_err(|why| why.words)?.reveal().to_owned();
+            let password = password.map_err(|why| why.description)?.reveal().to_owned();
             let log_in = LogIn { name: user.name.clone(), password };
             client.token = match client.ask("etcdserverpb.Auth/Authenticate", log_in).await {
                 Ok(LoggedIn { token }) => token.parse().ok(),
@@ -298,13 +298,13 @@ fn path(method: &'static str) -> PathAndQuery {
 
 async fn limited<T>(wait: Duration, request: impl Future<Output = Result<T, Status>>) -> Result<T, String> {
     match tokio::time::timeout(wait, request).await {
-        Ok(answer) => answer.map_err(|status| words(&status)),
+        Ok(answer) => answer.map_err(|status| describe_status(&status)),
         Err(_) => Err("no answer in time".to_owned()),
     }
 }
 
 /// Describes a gRPC error for operators.
-pub fn words(status: &Status) -> String {
+pub fn describe_status(status: &Status) -> String {
     match (status.code(), status.message()) {
         (Code::Ok | Code::Unknown, "") => "the connection was closed".to_owned(),
         (code, "") => format!("{code:?}"),

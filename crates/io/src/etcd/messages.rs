@@ -112,12 +112,12 @@ pub enum Operation {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Step {
+pub struct RequestOp {
     #[prost(oneof = "Operation", tags = "1, 2, 3, 4")]
     pub operation: Option<Operation>,
 }
 
-impl From<Operation> for Step {
+impl From<Operation> for RequestOp {
     fn from(operation: Operation) -> Self {
         Self { operation: Some(operation) }
     }
@@ -161,9 +161,9 @@ pub struct Transaction {
     #[prost(message, repeated, tag = "1")]
     pub when: Vec<Compare>,
     #[prost(message, repeated, tag = "2")]
-    pub then: Vec<Step>,
+    pub then: Vec<RequestOp>,
     #[prost(message, repeated, tag = "3")]
-    pub otherwise: Vec<Step>,
+    pub otherwise: Vec<RequestOp>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -179,7 +179,7 @@ pub enum Result {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct StepDone {
+pub struct ResponseOp {
     #[prost(oneof = "Result", tags = "1, 2, 3, 4")]
     pub result: Option<Result>,
 }
@@ -191,7 +191,7 @@ pub struct Done {
     #[prost(bool, tag = "2")]
     pub succeeded: bool,
     #[prost(message, repeated, tag = "3")]
-    pub steps: Vec<StepDone>,
+    pub steps: Vec<ResponseOp>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -3,4 +3,4 @@
 mod client;
 pub mod messages;
 
-pub use client::{Client, Refusal, below, words};
+pub use client::{Client, Refusal, below, describe_status};

@@ -31,10 +31,10 @@ const MANAGER: &str = "pointsman";
 
 /// Why a request to the API failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Trouble {
+pub enum ApiError {
     /// The API server does not respond, or the credentials cannot be loaded.
     #[error("{0}")]
-    Away(#[from] Failure),
+    Unreachable(#[from] Failure),
     /// The API server refused the request.
     #[error("{words}")]
     Refused {
@@ -45,7 +45,7 @@ pub enum Trouble {
     },
 }
 
-impl Trouble {
+impl ApiError {
     /// Whether the API server refused the request with this status code.
     pub fn is(&self, code: StatusCode) -> bool {
         matches!(self, Self::Refused { status, .. } if *status == code.as_u16())
@@ -80,7 +80,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`Trouble`].
-    pub async fn get(&self, net: &Net, path: &str, deadline: Deadline) -> Result<Value, Trouble> {
+    pub async fn get(&self, net: &Net, path: &str, deadline: Deadline) -> Result<Value, ApiError> {
         self.ask(net, Method::GET, path, None, &mut contact(deadline)).await
     }
 
@@ -95,7 +95,7 @@ impl Api {
         change: &Value,
         try_only: bool,
         deadline: Deadline,
-    ) -> Result<Value, Trouble> {
+    ) -> Result<Value, ApiError> {
         let dry = if try_only { "&dryRun=All" } else { "" };
         let path = format!("{path}?fieldManager={MANAGER}{dry}");
         self.ask(net, Method::PATCH, &path, Some(change), &mut contact(deadline)).await
@@ -108,7 +108,7 @@ impl Api {
         path: &str,
         change: Option<&Value>,
         contact: &mut Contact,
-    ) -> Result<Value, Trouble> {
+    ) -> Result<Value, ApiError> {
         let base = self.server.as_str().trim_end_matches('/');
         let url = Url::parse(&format!("{base}{path}"))
             .map_err(|_| Failure::unmeasured(format!("{base}{path} is not a valid URL")))?;
@@ -131,7 +131,7 @@ impl Api {
         let host = url.host_str().unwrap_or_default();
         if answer.cut {
             let words = format!("the answer of {host} is larger than {} MiB", BODY_BYTES_MAX >> 20);
-            return Err(Trouble::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), words });
+            return Err(ApiError::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), words });
         }
         if answer.status.is_success() {
             let invalid_response = || Failure::rubbish(format!("{host} does not answer like Kubernetes"));
@@ -143,7 +143,7 @@ impl Api {
             "" => format!("{host} answers {status}"),
             message => message.to_owned(),
         };
-        Err(Trouble::Refused { status, words })
+        Err(ApiError::Refused { status, words })
     }
 }
 
@@ -160,7 +160,7 @@ pub async fn read(
     cluster: &Kubernetes,
     path: &str,
     contact: &mut Contact,
-) -> Result<Value, Trouble> {
+) -> Result<Value, ApiError> {
     let (key, now) = (format!("{:?} {:?}", cluster.kubeconfig, cluster.context), Clock.mono());
     let known = net.kubernetes.lock().get(&key).cloned();
     let api = match known.filter(|(_, since)| now.since(*since) < FRESH) {

@@ -182,7 +182,7 @@ impl Session {
             // Error 1045 comes from MariaDB with `require_secure_transport`, and for a user that must use
             // TLS.
             Ok(Err(mut denied)) if tls_left_out && denied.code == Some(1045) => {
-                denied.failure.words += "; it offers TLS, and may require it: add `tls`";
+                denied.failure.description += "; it offers TLS, and may require it: add `tls`";
                 Err(denied)
             }
             Ok(done) => done.map(|()| session),

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use pointsman_cluster::{Facts, HostId, LinearizableResult, ReplicaFacts, Replication, Ring, RingHost};
 use pointsman_config::{CassandraOptions, Credential, HostPort, Level};
-use pointsman_io::cql::{self, Answer, Complaint, Login, Row, Session, Target, elements};
+use pointsman_io::cql::{self, Answer, Login, Row, ServerError, Session, Target, elements};
 use pointsman_io::{Class, Contact, Failure, Net, TrustFiles, read_secret};
 
 const LOCAL: &str = "SELECT cluster_name, host_id, data_center, rack, tokens, rpc_address FROM system.local";
@@ -58,12 +58,12 @@ pub(super) async fn status(
     };
     let questions = [LOCAL, PEERS, KEYSPACES, BEATS, HINTS];
     let mut answers = ask(&mut session, contact, &questions).await?;
-    if matches!(&answers[1], Answer::Error(complaint) if complaint.code == Complaint::INVALID) {
+    if matches!(&answers[1], Answer::Error(complaint) if complaint.code == ServerError::INVALID) {
         answers.splice(1..2, ask(&mut session, contact, &[OLD_PEERS]).await?);
     }
     facts(options, answers)
         .map(|facts| Facts::Replica(Box::new(facts)))
-        .map_err(|(class, words)| Failure { class, words: format!("{address} {words}") })
+        .map_err(|(class, words)| Failure { class, description: format!("{address} {words}") })
 }
 
 async fn ask(
@@ -96,9 +96,9 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
     let mut next = || rows.next().expect("an answer to each question");
     let [local, peers, keyspaces, beats, hints] = [next(), next(), next(), next(), next()];
     let invalid_response = |what: &str| (Class::Rubbish, format!("sends rows of {what} that cannot be read"));
-    let refused = |complaint: Complaint| {
+    let refused = |complaint: ServerError| {
         let class = match complaint.code {
-            Complaint::INVALID => Class::Rubbish,
+            ServerError::INVALID => Class::Rubbish,
             // For example overloaded, bootstrapping or unauthorized.
             _ => Class::Denied,
         };
@@ -132,11 +132,11 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
         }
     }
 
-    let mut optional = |asked: Result<Vec<Row>, Complaint>, what: &str| match asked {
+    let mut optional = |asked: Result<Vec<Row>, ServerError>, what: &str| match asked {
         Ok(rows) => Some(rows),
         Err(complaint) => {
             // A table that does not exist in this version is not an error.
-            if complaint.code == Complaint::UNAUTHORIZED {
+            if complaint.code == ServerError::UNAUTHORIZED {
                 errors.push(format!("no permission to read {what}"));
             }
             None
@@ -266,10 +266,10 @@ async fn read(
 
 /// Only missing replicas mean that there is no quorum. An overloaded node, a missing table or a missing
 /// permission do not.
-fn refusal(address: &HostPort, level: Level, complaint: &Complaint) -> LinearizableResult {
-    let words = format!("{address} fails a read at {}: {}", level.word(), complaint.line());
+fn refusal(address: &HostPort, level: Level, complaint: &ServerError) -> LinearizableResult {
+    let words = format!("{address} fails a read at {}: {}", level.as_str(), complaint.line());
     match complaint.code {
-        Complaint::UNAVAILABLE | Complaint::READ_TIMEOUT | Complaint::READ_FAILURE => {
+        ServerError::UNAVAILABLE | ServerError::READ_TIMEOUT | ServerError::READ_FAILURE => {
             LinearizableResult::NoQuorum(words)
         }
         _ => LinearizableResult::Unmeasured(words),
@@ -304,8 +304,8 @@ mod tests {
     const ONE: HostId = 0x2b51_4c0b_5a8f_498d_a267_a5db_0582_1baa;
     const TWO: HostId = 0xe312_129c_b492_4943_b0a4_7f80_2de6_816c;
 
-    fn complaint(code: u32, words: &str) -> Complaint {
-        Complaint { code, words: words.to_owned(), replicas: None }
+    fn complaint(code: u32, words: &str) -> ServerError {
+        ServerError { code, description: words.to_owned(), replicas: None }
     }
 
     /// Captured from two nodes of 5.0.4.
@@ -376,12 +376,12 @@ mod tests {
     #[test]
     fn handles_missing_tables_and_permissions() {
         let mut old = reported();
-        old[3] = Answer::Error(complaint(Complaint::INVALID, "keyspace system_views does not exist"));
+        old[3] = Answer::Error(complaint(ServerError::INVALID, "keyspace system_views does not exist"));
         old[4] = old[3].clone();
         let told_by_old = facts(&options(), old).unwrap();
         assert_eq!((told_by_old.beats, told_by_old.errors.len()), (None, 0));
         let mut poor = reported();
-        poor[3] = Answer::Error(complaint(Complaint::UNAUTHORIZED, "no SELECT permission"));
+        poor[3] = Answer::Error(complaint(ServerError::UNAUTHORIZED, "no SELECT permission"));
         assert_eq!(
             facts(&options(), poor).unwrap().errors,
             ["no permission to read system_views.gossip_info"]

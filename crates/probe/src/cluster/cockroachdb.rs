@@ -159,10 +159,10 @@ async fn read(
 /// Judges a failed read. The login needs a quorum, too, because users are stored in a table.
 fn failed(error: SqlFailure, contact: &Contact) -> LinearizableResult {
     match error.state.as_ref().map(|state| state.code()) {
-        Some(RANGE_UNAVAILABLE) => LinearizableResult::NoQuorum(error.failure.words),
+        Some(RANGE_UNAVAILABLE) => LinearizableResult::NoQuorum(error.failure.description),
         // This includes the server's own timeout (57014).
         _ if error.failure.class == Class::Silent => unanswered(error.failure, contact),
-        _ => LinearizableResult::Unmeasured(error.failure.words),
+        _ => LinearizableResult::Unmeasured(error.failure.description),
     }
 }
 

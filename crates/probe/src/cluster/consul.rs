@@ -73,8 +73,8 @@ fn consistent(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         StatusCode::INTERNAL_SERVER_ERROR if excerpt(answer).contains("No cluster leader") => {
             LinearizableResult::NoQuorum(format!("{} says: No cluster leader", api.place()))
         }
-        StatusCode::OK => LinearizableResult::Unmeasured(api.invalid_response(answer).words),
-        _ => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).words),
+        StatusCode::OK => LinearizableResult::Unmeasured(api.invalid_response(answer).description),
+        _ => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description),
     }
 }
 
@@ -186,7 +186,7 @@ mod tests {
         let client = r#"{"Config":{"Datacenter":"dc1","NodeID":"x"},"Stats":{"consul":{"known_servers":"3","server":"false"}}}"#;
         let failure = facts(client).unwrap_err();
         assert_eq!(failure.class, Class::Unmeasured);
-        assert!(failure.words.contains("not a server"), "{failure}");
+        assert!(failure.description.contains("not a server"), "{failure}");
     }
 
     #[test]

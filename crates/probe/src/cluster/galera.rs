@@ -60,7 +60,7 @@ pub(super) async fn linearizable(
     let mut contact = Contact::new(options.linearizable_timeout);
     let mut session = match open(&mut contact, net, &options.login, address).await {
         Ok(session) => session,
-        Err(error) => return LinearizableResult::Unmeasured(error.failure.words),
+        Err(error) => return LinearizableResult::Unmeasured(error.failure.description),
     };
     for question in ["SET SESSION wsrep_sync_wait = 1", "START TRANSACTION", "ROLLBACK"] {
         if let Err(error) = session.query(&contact, question).await {

@@ -62,11 +62,11 @@ pub async fn views(net: &Net, cluster: &Cluster, group: &Group, timeout: Duratio
 async fn view(net: &Net, kind: &ClusterKind, member: &Member, timeout: Duration) -> NodeView {
     let asked = match probes(net, kind, member, timeout) {
         Some(probes) => probes.status.await,
-        None => Err(Failure::unmeasured(format!("{} is not a {} server", member.endpoint, kind.word()))),
+        None => Err(Failure::unmeasured(format!("{} is not a {} server", member.endpoint, kind.as_str()))),
     };
     match asked {
         Ok(facts) => NodeView::Answered(facts),
-        Err(Failure { class, words }) => match class {
+        Err(Failure { class, description: words }) => match class {
             Class::Refused => NodeView::Refused(words),
             Class::Silent => NodeView::Silent(words),
             Class::Denied => NodeView::Denied(words),
@@ -87,7 +87,7 @@ pub async fn linearizable(net: &Net, kind: &ClusterKind, member: &Member) -> Lin
     // The status probe is not sent, and needs no time.
     match probes(net, kind, member, Duration::ZERO).and_then(|probes| probes.linearizable) {
         Some(probe) => probe.await,
-        None => LinearizableResult::Unmeasured(format!("{} has no such probe", kind.word())),
+        None => LinearizableResult::Unmeasured(format!("{} has no such probe", kind.as_str())),
     }
 }
 
@@ -180,9 +180,9 @@ mod tests {
             let kind = &config.clusters[group.cluster].kind;
             for member in &group.members {
                 let probes = probes(&net, kind, member, Duration::ZERO);
-                let probes = probes.unwrap_or_else(|| panic!("{}: {}", kind.word(), member.endpoint));
+                let probes = probes.unwrap_or_else(|| panic!("{}: {}", kind.as_str(), member.endpoint));
                 let promised = linearizable_budget(kind).is_some();
-                assert!(!promised || probes.linearizable.is_some(), "{}", kind.word());
+                assert!(!promised || probes.linearizable.is_some(), "{}", kind.as_str());
             }
         }
     }

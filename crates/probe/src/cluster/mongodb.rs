@@ -96,7 +96,7 @@ pub(super) async fn linearizable(
     };
     let mut session = match ready.await {
         Ok(session) => session,
-        Err(error) => return LinearizableResult::Unmeasured(error.failure.words),
+        Err(error) => return LinearizableResult::Unmeasured(error.failure.description),
     };
     let share = contact.deadline().left().mul_f64(SERVER_SHARE);
     let read = Document::default()
@@ -114,12 +114,12 @@ pub(super) async fn linearizable(
         Err(MongoFailure { code: Some(code), failure })
             if code == NO_MAJORITY_CODE || STEPPED_DOWN.contains(&code) =>
         {
-            LinearizableResult::NoQuorum(failure.words)
+            LinearizableResult::NoQuorum(failure.description)
         }
         Err(MongoFailure { code: None, failure }) if failure.class == Class::Silent => {
             unanswered(failure, contact)
         }
-        Err(error) => LinearizableResult::Unmeasured(error.failure.words),
+        Err(error) => LinearizableResult::Unmeasured(error.failure.description),
     }
 }
 

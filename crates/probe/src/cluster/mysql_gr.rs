@@ -80,7 +80,7 @@ pub(super) async fn linearizable(
     };
     let (mut session, hanging) = match ready.await {
         Ok(ready) => ready,
-        Err(error) => return LinearizableResult::Unmeasured(error.failure.words),
+        Err(error) => return LinearizableResult::Unmeasured(error.failure.description),
     };
     if hanging.first().and_then(|row| row.first()?.as_deref()).is_none_or(|count| count != "0") {
         return LinearizableResult::Hung;

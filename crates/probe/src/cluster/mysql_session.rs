@@ -36,10 +36,10 @@ pub(super) fn named(rows: Vec<Row>) -> BTreeMap<String, String> {
 pub(super) fn failed(error: &MysqlFailure, no_quorum_codes: &[u16]) -> LinearizableResult {
     match error.code {
         Some(code) if no_quorum_codes.contains(&code) => {
-            LinearizableResult::NoQuorum(error.failure.words.clone())
+            LinearizableResult::NoQuorum(error.failure.description.clone())
         }
         // Only a member that accepted the query can leave it unanswered.
         None if error.failure.class == Class::Silent => LinearizableResult::Hung,
-        _ => LinearizableResult::Unmeasured(error.failure.words.clone()),
+        _ => LinearizableResult::Unmeasured(error.failure.description.clone()),
     }
 }

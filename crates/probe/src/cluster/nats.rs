@@ -248,7 +248,7 @@ pub(super) async fn linearizable(net: &Net, options: &NatsOptions, url: &Url) ->
     let wire = match log_in(&mut contact, net, options, publish, &to).await {
         Ok(wire) => wire,
         // Without a login the publish was never attempted, so this says nothing about a quorum.
-        Err(failure) => return LinearizableResult::Unmeasured(failure.words),
+        Err(failure) => return LinearizableResult::Unmeasured(failure.description),
     };
     match acknowledged(&mut contact, wire, publish, &to).await {
         Ok(result) => result,

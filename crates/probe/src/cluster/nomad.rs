@@ -76,11 +76,11 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         answer.headers.get("x-nomad-index").and_then(|index| index.to_str().ok()?.parse::<u64>().ok());
     match answer.status {
         StatusCode::OK if index.is_some_and(|index| index > 0) => LinearizableResult::Passed,
-        StatusCode::OK => LinearizableResult::Unmeasured(api.invalid_response(answer).words),
+        StatusCode::OK => LinearizableResult::Unmeasured(api.invalid_response(answer).description),
         StatusCode::INTERNAL_SERVER_ERROR if excerpt(answer).contains("No cluster leader") => {
             LinearizableResult::NoQuorum(format!("{} says: No cluster leader", api.place()))
         }
-        _ => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).words),
+        _ => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description),
     }
 }
 
@@ -170,7 +170,7 @@ mod tests {
         // A client agent, a missing permission, and another service.
         let client =
             facts(r#"{"config":{},"stats":{"client":{"known_servers":"10.0.0.1:4647"},"runtime":{}}}"#);
-        assert!(client.unwrap_err().words.contains("list the servers"));
+        assert!(client.unwrap_err().description.contains("list the servers"));
         let denied = with_api(|api| super::facts(api, &answer(403, &[], "Permission denied")));
         assert_eq!(denied.unwrap_err().class, Class::Denied);
         assert_eq!(facts("{}").unwrap_err().class, Class::Rubbish);

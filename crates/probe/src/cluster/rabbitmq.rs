@@ -76,7 +76,7 @@ async fn get<T: serde::de::DeserializeOwned>(
         Err(mut failure) => {
             let took_it = failure.class == Class::Silent && contact.phases.connected.is_some();
             if took_it && timeout <= PEER_TIMEOUT {
-                failure.words.push_str(
+                failure.description.push_str(
                     "; it may be waiting 10s for another node: set `interval: 15s` to allow for that",
                 );
             }
@@ -140,7 +140,7 @@ pub(super) async fn linearizable(net: &Net, options: &RabbitmqOptions, url: &Url
     match confirmed(net, options, publish, place, &mut contact).await {
         Ok(result) => result,
         // The message was never published, so this says nothing about a quorum.
-        Err(failure) => LinearizableResult::Unmeasured(failure.words),
+        Err(failure) => LinearizableResult::Unmeasured(failure.description),
     }
 }
 
@@ -410,7 +410,7 @@ mod tests {
         let Ok(Facts::Peer(facts)) = asked(WAIT * 5 / 2).await else { panic!("no answer") };
         assert_eq!((facts.member.as_str(), facts.sees.len()), ("a", 1));
         let failure = asked(WAIT / 2).await.unwrap_err();
-        assert!(failure.words.ends_with("set `interval: 15s` to allow for that"), "{failure}");
+        assert!(failure.description.ends_with("set `interval: 15s` to allow for that"), "{failure}");
     }
 
     #[test]

@@ -135,14 +135,14 @@ fn proof(api: &Api<'_>, quorum: &RaftHttpQuorum, answer: &Answer) -> Linearizabl
     }
     let status = answer.status.as_u16();
     if !quorum.status.iter().any(|range| (range.first..=range.last).contains(&status)) {
-        return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).words);
+        return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description);
     }
     match quorum.expect.as_ref().is_none_or(|text| contains(answer, text)) {
         true => LinearizableResult::Passed,
         false if answer.status == StatusCode::OK => {
-            LinearizableResult::Unmeasured(api.invalid_response(answer).words)
+            LinearizableResult::Unmeasured(api.invalid_response(answer).description)
         }
-        false => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).words),
+        false => LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description),
     }
 }
 

@@ -78,7 +78,7 @@ fn sentinel_facts(replies: &[Reply]) -> Result<SentinelFacts, String> {
     };
     Ok(SentinelFacts {
         reaches,
-        words,
+        description: words,
         master: format!("{}:{}", field("ip")?, field("port")?),
         run_id: field("runid")?.to_owned(),
         epoch: field("config-epoch")?

@@ -155,11 +155,11 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
                 "{} made the change, but not all nodes confirmed it in time",
                 api.place()
             )),
-            Err(failure) => LinearizableResult::Unmeasured(failure.words),
+            Err(failure) => LinearizableResult::Unmeasured(failure.description),
         };
     }
     let Ok(ErrorBody { error }) = api.parse::<ErrorBody>(answer) else {
-        return LinearizableResult::Unmeasured(api.invalid_response(answer).words);
+        return LinearizableResult::Unmeasured(api.invalid_response(answer).description);
     };
     let words = match &error.reason {
         Some(reason) => format!("{}: {reason}", error.kind),
@@ -175,7 +175,7 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         }
         // The leader's followers do not answer, or it is overloaded.
         "process_cluster_event_timeout_exception" => LinearizableResult::Hung,
-        _ => LinearizableResult::Unmeasured(api.complaint(answer, &words).words),
+        _ => LinearizableResult::Unmeasured(api.complaint(answer, &words).description),
     }
 }
 

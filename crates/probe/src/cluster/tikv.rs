@@ -48,7 +48,7 @@ pub(super) async fn status(
         match data(&api, contact, &mut facts.errors).await {
             Ok(shards) => facts.shards = Some(shards),
             // The status of its etcd is valid all the same.
-            Err(failure) => facts.errors.push(failure.words),
+            Err(failure) => facts.errors.push(failure.description),
         }
     }
     Ok(Facts::Raft(facts))
@@ -57,15 +57,15 @@ pub(super) async fn status(
 /// Reads the state of the stores from the leader.
 async fn data(api: &Api<'_>, contact: &mut Contact, errors: &mut Vec<String>) -> Result<Shards, Failure> {
     let answer = match api.get(contact, "/pd/api/v1/stores").await {
-        Err(Failure { class: Class::Silent, words }) => {
+        Err(Failure { class: Class::Silent, description: words }) => {
             errors.push(words);
-            return Ok(Shards::untold("it is unknown whether PD has a leader"));
+            return Ok(Shards::unknown("it is unknown whether PD has a leader"));
         }
         answer => answer?,
     };
     if answer.status == StatusCode::SERVICE_UNAVAILABLE {
         // Its etcd has a leader, but PD has none or has just lost it: there are no timestamps.
-        errors.push(api.complaint(&answer, &excerpt(&answer)).words);
+        errors.push(api.complaint(&answer, &excerpt(&answer)).description);
         return Ok(Shards::count(Scope::Whole, [("all, because PD has no leader", Part::Lost)]));
     }
     let stores: Stores = api.json(&answer)?;

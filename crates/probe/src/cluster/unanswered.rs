@@ -8,6 +8,6 @@ pub(super) fn unanswered(failure: Failure, contact: &Contact) -> LinearizableRes
     // A probe hangs only at a member that accepted the connection.
     match failure.class == Class::Silent && contact.phases.connected.is_some() {
         true => LinearizableResult::Hung,
-        false => LinearizableResult::Unmeasured(failure.words),
+        false => LinearizableResult::Unmeasured(failure.description),
     }
 }

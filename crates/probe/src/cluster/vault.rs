@@ -116,13 +116,13 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         return LinearizableResult::Passed;
     }
     let Ok(ErrorBody { errors }) = api.parse::<ErrorBody>(answer) else {
-        return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).words);
+        return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description);
     };
     let words = errors.join("; ");
     let nobody = ["active cluster node not found", "no active Vault instance found"];
     match nobody.iter().any(|text| words.contains(text)) {
         true => LinearizableResult::NoQuorum(format!("{} says: {words}", api.place())),
-        false => LinearizableResult::Unmeasured(api.complaint(answer, &words).words),
+        false => LinearizableResult::Unmeasured(api.complaint(answer, &words).description),
     }
 }
 

@@ -335,7 +335,7 @@ mod tests {
 
         fn level(&self, second: u64) -> String {
             let finding = self.alerts.level(&rule(), "prod", &[down()], at(0), at(second));
-            format!("{}: {}", finding.word(), finding.words())
+            format!("{}: {}", finding.as_str(), finding.describe())
         }
     }
 

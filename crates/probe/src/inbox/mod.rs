@@ -24,7 +24,7 @@ mod reporter;
 mod push;
 
 pub use alerts::Notification;
-pub use push::{Said, Says};
+pub use push::{PushReport, PushStatus};
 pub use reporter::Refusal;
 
 use std::collections::BTreeMap;
@@ -130,7 +130,7 @@ impl Inbox {
     ///
     /// # Errors
     /// The report is not accepted.
-    pub fn report(&self, name: &str, token: &SecretRef, said: Said, now: Mono) -> Result<(), Refusal> {
+    pub fn report(&self, name: &str, token: &SecretRef, said: PushReport, now: Mono) -> Result<(), Refusal> {
         let mut state = self.state();
         let reports = state.reports.as_ref().and_then(mpsc::WeakSender::upgrade).ok_or(Refusal::Closed)?;
         let reporter = state.reporters.get_mut(name).filter(|reporter| reporter.rule.token == *token);

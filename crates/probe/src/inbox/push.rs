@@ -15,10 +15,10 @@ const FACT_NAME_MAX: usize = 64;
 /// A report.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Said {
+pub struct PushReport {
     /// The status that the target reports.
     #[serde(rename = "status")]
-    pub says: Says,
+    pub says: PushStatus,
     /// The reason, for people.
     #[serde(default)]
     pub reason: String,
@@ -33,7 +33,7 @@ pub struct Said {
 /// The status that a target reports of itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Says {
+pub enum PushStatus {
     /// The target works.
     Pass,
     /// The target does not work.
@@ -42,7 +42,7 @@ pub enum Says {
     Unknown,
 }
 
-impl Says {
+impl PushStatus {
     /// The status as it is written in metric labels.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -53,7 +53,7 @@ impl Says {
     }
 }
 
-impl Said {
+impl PushReport {
     /// Reads a report.
     ///
     /// # Errors
@@ -87,9 +87,9 @@ impl Said {
             words.push_str(&format!(" ({})", facts.join(", ")));
         }
         match self.says {
-            Says::Pass => Finding::Pass(words),
-            Says::Fail => Finding::Fail(words),
-            Says::Unknown => Finding::Unknown(words),
+            PushStatus::Pass => Finding::Pass(words),
+            PushStatus::Fail => Finding::Fail(words),
+            PushStatus::Unknown => Finding::Unknown(words),
         }
     }
 }
@@ -109,9 +109,9 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<String, String> {
-        Said::read(text.as_bytes()).map(|said| {
+        PushReport::read(text.as_bytes()).map(|said| {
             let finding = said.finding();
-            format!("{}: {}", finding.word(), finding.words())
+            format!("{}: {}", finding.as_str(), finding.describe())
         })
     }
 

@@ -6,7 +6,7 @@ use pointsman_base::{CheckId, Mono, RegionId, show_span};
 use pointsman_config::{PushCheck, Silence};
 use pointsman_health::Finding;
 
-use super::push::Said;
+use super::push::PushReport;
 use super::refused::{Refusals, show_age};
 
 /// Minimum time between two reports of one target.
@@ -85,7 +85,7 @@ impl Reporter {
     }
 
     /// Checks whether a report may be accepted.
-    pub(super) fn may_report(&mut self, said: &Said, now: Mono) -> Result<(), Refusal> {
+    pub(super) fn may_report(&mut self, said: &PushReport, now: Mono) -> Result<(), Refusal> {
         // Once a reporter has sent sequence numbers, a report without one may be an old one.
         if let Some(newest) = self.known.sequence
             && said.sequence.is_none_or(|sequence| sequence <= newest)
@@ -109,9 +109,9 @@ impl Reporter {
     }
 
     /// Accepts a report and returns its finding.
-    pub(super) fn take(&mut self, said: &Said, now: Mono) -> Finding {
+    pub(super) fn take(&mut self, said: &PushReport, now: Mono) -> Finding {
         let finding = said.finding();
-        self.known.newest = Some(Newest { at: now, words: finding.words().to_owned() });
+        self.known.newest = Some(Newest { at: now, words: finding.describe().to_owned() });
         self.known.sequence = said.sequence.or(self.known.sequence);
         self.known.outdated_run = None;
         self.known.refused.forget();
@@ -172,7 +172,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// The reason as one word, for metric labels.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Unexpected => "unexpected",
             Self::Closed => "closed",

@@ -38,7 +38,7 @@ impl Bench {
 
     fn say(&self, name: &str, body: &str, now: f64) -> Result<(), Refusal> {
         let token = SecretRef::Env(name.to_uppercase());
-        self.inbox.report(name, &token, Said::read(body.as_bytes()).unwrap(), at(now))
+        self.inbox.report(name, &token, PushReport::read(body.as_bytes()).unwrap(), at(now))
     }
 
     /// The next sample that reports have become.
@@ -46,7 +46,7 @@ impl Bench {
         match self.reports.try_recv().ok()? {
             Report::Sample(sample) => {
                 assert!(sample.heard, "a report is an answer");
-                Some(format!("{} {}", sample.check.0, sample.finding.words()))
+                Some(format!("{} {}", sample.check.0, sample.finding.describe()))
             }
             Report::Round(_) => None,
         }
@@ -55,7 +55,7 @@ impl Bench {
     fn poll(&self, check: u32, now: f64) -> Option<String> {
         let sample = self.inbox.current_sample(CheckId(check), at(now))?;
         assert!(!sample.heard, "nothing was heard: others must vouch for it");
-        Some(format!("{}: {}", sample.finding.word(), sample.finding.words()))
+        Some(format!("{}: {}", sample.finding.as_str(), sample.finding.describe()))
     }
 }
 
@@ -140,11 +140,16 @@ fn what_is_old_or_too_much_is_refused() {
     while bench.heard().is_some() {}
     bench.say("a", &with(9), 4.0).unwrap();
     assert_eq!(bench.say("c", PASS, 5.0), Err(Refusal::Unexpected));
-    let (wrong, said) = (SecretRef::Env("OLD".to_owned()), Said::read(PASS.as_bytes()).unwrap());
+    let (wrong, said) = (SecretRef::Env("OLD".to_owned()), PushReport::read(PASS.as_bytes()).unwrap());
     assert_eq!(bench.inbox.report("a", &wrong, said, at(5.0)), Err(Refusal::Unexpected));
     drop(bench.sender);
     assert_eq!(
-        bench.inbox.report("b", &SecretRef::Env("B".into()), Said::read(PASS.as_bytes()).unwrap(), at(9.0)),
+        bench.inbox.report(
+            "b",
+            &SecretRef::Env("B".into()),
+            PushReport::read(PASS.as_bytes()).unwrap(),
+            at(9.0)
+        ),
         Err(Refusal::Closed)
     );
 }

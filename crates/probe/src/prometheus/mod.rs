@@ -62,7 +62,8 @@ async fn ask(
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
     if let Some(credential) = &check.access.credential {
-        let (name, value) = credential_header(credential, contact).await.map_err(|failure| failure.words)?;
+        let (name, value) =
+            credential_header(credential, contact).await.map_err(|failure| failure.description)?;
         debug_assert_eq!(name, AUTHORIZATION);
         headers.insert(name, value);
     }
@@ -75,7 +76,7 @@ async fn ask(
         ..Request::new(Method::POST, &url, &trust)
     };
     contact.note("request", || format!("POST {url} for {query}"));
-    let answer = exchange(contact, net, request).await.map_err(|failure| failure.words)?;
+    let answer = exchange(contact, net, request).await.map_err(|failure| failure.description)?;
     contact.note("answer", || {
         let beginning = pointsman_config::shown(&answer.body);
         format!("status {}, {} bytes: {beginning}", answer.status, answer.body.len())
@@ -275,7 +276,7 @@ mod tests {
         let check = check(beyond, series, no_data);
         let found = read(&answer(status, body), &check, 1000.0);
         let finding = found.and_then(|found| judge(&check, found)).unwrap_or_else(Finding::Unknown);
-        format!("{}: {}", finding.word(), finding.words())
+        format!("{}: {}", finding.as_str(), finding.describe())
     }
 
     fn vector(values: &[&str]) -> String {
@@ -358,7 +359,7 @@ mod tests {
         let said = |values: &[&str], old: Result<Found, String>| {
             let found = read(&vector(values)).unwrap().without(old, Duration::from_secs(10));
             let finding = found.and_then(|found| judge(&any, found)).unwrap_or_else(Finding::Unknown);
-            format!("{}: {}", finding.word(), finding.words())
+            format!("{}: {}", finding.as_str(), finding.describe())
         };
         let old = |metrics: &str| {
             read(&format!(r#"{{"status":"success","data":{{"resultType":"vector","result":[{metrics}]}}}}"#))

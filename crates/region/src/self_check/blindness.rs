@@ -10,11 +10,12 @@ use crate::probe_targets::TargetOwner;
 
 impl SelfCheckState {
     /// Re-evaluates whether this site is blind; returns whether that has changed.
-    pub fn look(&mut self, now: Mono) -> bool {
+    pub fn update_blindness(&mut self, now: Mono) -> bool {
         match self.blind.take() {
             None => {
                 let dark = self.darkness();
-                self.blind = dark.map(|(words, all)| Blindness { since: now, words, back: None, all });
+                self.blind =
+                    dark.map(|(words, all)| Blindness { since: now, description: words, back: None, all });
                 self.blind.is_some()
             }
             Some(mut blind) => {

@@ -187,7 +187,7 @@ impl SelfCheckState {
 /// Turns a failure that could not be confirmed into an unknown result.
 fn unconfirmed(sample: Sample) -> Sample {
     let why = if sample.heard { NO_ANCHORS } else { NO_OTHERS };
-    let words = format!("{}; {why}", sample.finding.words());
+    let words = format!("{}; {why}", sample.finding.describe());
     Sample { finding: Finding::Unknown(words), ..sample }
 }
 

@@ -102,9 +102,9 @@ fn blind_by_indirect_reports_too() {
             for check in checks {
                 self_check.record(Source::Check(CheckId(*check)), ProbeEcho::Silence, at(second), at(second));
             }
-            self_check.look(at(second));
+            self_check.update_blindness(at(second));
         }
-        self_check.blind().map(|blind| blind.words.clone())
+        self_check.blind().map(|blind| blind.description.clone())
     };
     let [a, b] = [region("a", "192.0.2.1:80"), region("b", "192.0.2.2:80")];
     assert!(
@@ -127,7 +127,7 @@ fn blind_by_indirect_reports_too() {
     assert!(silent(&mut three, &[0, 1]).unwrap().starts_with("a, b stopped responding"));
     for second in 21..60 {
         three.record(Source::Check(CheckId(2)), ProbeEcho::Answer, at(second), at(second));
-        three.look(at(second));
+        three.update_blindness(at(second));
     }
     assert!(three.blind().is_some());
 }
@@ -147,7 +147,7 @@ fn run(seconds: &[&str]) -> (SelfCheckState, String) {
             let echo = if letter == 'a' { ProbeEcho::Answer } else { ProbeEcho::Silence };
             self_check.record(source, echo, Mono(now.0 - Duration::from_millis(500)), now);
         }
-        self_check.look(now);
+        self_check.update_blindness(now);
         seen.push(if self_check.blind().is_some() { 'B' } else { '.' });
     }
     (self_check, seen)
@@ -286,7 +286,7 @@ fn without_anchors(
         for (n, target) in targets.iter().enumerate() {
             self_check.record(*target, heard(second, n), at(second), at(second));
         }
-        self_check.look(at(second));
+        self_check.update_blindness(at(second));
     }
     (self_check, targets)
 }
@@ -341,7 +341,7 @@ fn one_failure_among_others_that_pass_does_not_blind_a_site_without_its_anchors(
         }
     };
     assert_eq!(without_anchors(two, 200, failing(1)).0.blind(), None);
-    let words = without_anchors(two, 200, failing(2)).0.blind().expect("all of it fails").words.clone();
+    let words = without_anchors(two, 200, failing(2)).0.blind().expect("all of it fails").description.clone();
     assert!(words.starts_with("a failed together with the anchors"), "{words}");
 }
 
@@ -354,13 +354,13 @@ fn sees_again_after_a_reload_that_left_only_indirect_reports() {
             let echo = if second > 5 && check < 2 { ProbeEcho::Silence } else { ProbeEcho::Answer };
             old.record(Source::Check(CheckId(check)), echo, at(second), at(second));
         }
-        old.look(at(second));
+        old.update_blindness(at(second));
     }
     assert!(old.blind().is_some());
     let mut self_check = self_check(&indirect).resumed(&old, |_| None);
     for second in (25..45).step_by(5) {
         self_check.record(Source::Check(CheckId(0)), ProbeEcho::Answer, at(second), at(second));
-        self_check.look(at(second));
+        self_check.update_blindness(at(second));
     }
     assert_eq!(self_check.blind(), None);
 }
@@ -391,7 +391,7 @@ fn a_site_that_is_cut_off_waits_for_the_reports_of_others() {
             91.. => self_check.record(z, ProbeEcho::Silence, at(second) - ttl, at(second)),
             _ => {}
         }
-        self_check.look(at(second + 2));
+        self_check.update_blindness(at(second + 2));
         assert!(!is_cut_off || !self_check.counts(a, at(65), at(67), at(second + 2)), "at {second} s");
     }
     assert!(self_check.blind().is_some());

@@ -13,7 +13,7 @@ use pointsman_io::Clock;
 use pointsman_io::etcd::messages::{
     Compare, Done, Expected, Granted, Keep, Operation, Put, Range, Transaction, Watch, Watched,
 };
-use pointsman_io::etcd::{Client, Refusal, words};
+use pointsman_io::etcd::{Client, Refusal, describe_status};
 use pointsman_log::{debug, warn};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -346,7 +346,7 @@ impl Session {
                         Err(Interruption::Displaced) => return Ended::Refused(name_taken(&self.identity.site)),
                     },
                     Ok(None) => return Ended::Failed("etcd has closed the connection".to_owned()),
-                    Err(why) => return Ended::Failed(words(&why)),
+                    Err(why) => return Ended::Failed(describe_status(&why)),
                 },
                 _ = beats.tick() => match sent {
                     Some(sent) if Clock.mono().since(sent) >= beat => {
@@ -369,7 +369,7 @@ impl Session {
                         self.lose("the lease has ended");
                     }
                     Ok(None) => return Ended::Failed("etcd has closed the connection".to_owned()),
-                    Err(why) => return Ended::Failed(words(&why)),
+                    Err(why) => return Ended::Failed(describe_status(&why)),
                 },
                 Some(done) = reads.join_next() => match done.map_err(|why| why.to_string()).flatten() {
                     Ok(()) => has_read = true,

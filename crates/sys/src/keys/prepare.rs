@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText, Timestamp};
 use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
-use pointsman_sign::{KeyPolicy, KeyRing, Role, Turn, ZoneKeys};
+use pointsman_sign::{KeyPolicy, KeyRing, KeyTransition, Role, ZoneKeys};
 use pointsman_wire::Name;
 
 use super::directory::{KeyDirectory, zone_keys};
@@ -19,7 +19,7 @@ pub struct Moved {
     /// Tag and role of each key that was made.
     pub made: Vec<(u16, Role)>,
     /// Keys that changed their state.
-    pub turns: Vec<Turn>,
+    pub turns: Vec<KeyTransition>,
     /// State of all keys afterwards.
     pub ring: KeyRing,
 }
@@ -346,7 +346,7 @@ fn peek_keys(directory: &Path) -> Result<Option<KeyRing>, String> {
 /// point to the keys.
 fn restart_waiting_times(directory: &KeyDirectory) -> Result<(), String> {
     let mut ring = directory.ring()?;
-    match ring.begin_anew() {
+    match ring.restart_waits() {
         true => directory.save(&ring),
         false => Ok(()),
     }

@@ -7,8 +7,8 @@ use pointsman_base::{Mono, Now, Timestamp};
 
 use super::observe::Due;
 use super::terms::entry;
-use super::{Claim, Done, Engine, Gate, Implausible, Receipt, Step, StoreHealth, whole};
-use crate::cause::{By, Word};
+use super::{Claim, Done, Engine, EngineAction, Gate, Implausible, Receipt, StoreHealth, whole};
+use crate::cause::{By, OrderVerb};
 use crate::execution::{Context, Next};
 use crate::obligation::Obligation;
 use crate::record::{Order, Owes, Record, Stamp, Subject};
@@ -43,7 +43,7 @@ fn owned(mut record: Record, owner: &Option<String>) -> Record {
 
 impl Engine {
     /// The actions that the engine's owner must take now.
-    pub fn advance(&mut self, now: Now, gate: &Gate, rng: &mut fastrand::Rng) -> Vec<Step> {
+    pub fn advance(&mut self, now: Now, gate: &Gate, rng: &mut fastrand::Rng) -> Vec<EngineAction> {
         let mono = now.mono;
         self.hold(gate, mono);
         self.extend_timeouts_while_disarmed(mono);
@@ -65,8 +65,8 @@ impl Engine {
         let never = |open: &Obligation| match not_due.get(&open.id.0) {
             Some(Due::Never(why)) => {
                 let of = Subject::Obligation(open.id);
-                let may = open.may(Word::Applied).is_ok();
-                may.then(|| Record::Order(Order { of, what: Word::Applied, by: By::itself(why) }))
+                let may = open.may(OrderVerb::Applied).is_ok();
+                may.then(|| Record::Order(Order { of, what: OrderVerb::Applied, by: By::daemon(why) }))
             }
             _ => None,
         };
@@ -107,7 +107,7 @@ impl Engine {
                 for (position, call) in calls {
                     let overdue = execution.stages[position].in_flight.send(&call, mono);
                     wake = Some(wake.map_or(overdue, |wake| wake.min(overdue)));
-                    steps.push(Step::Perform(Box::new(call)));
+                    steps.push(EngineAction::Perform(Box::new(call)));
                 }
                 execution.evaluate_at =
                     if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
@@ -128,7 +128,7 @@ impl Engine {
                 }
                 for (_, call) in calls {
                     wake = Some(obligation.in_flight.send(&call, mono));
-                    steps.push(Step::Perform(Box::new(call)));
+                    steps.push(EngineAction::Perform(Box::new(call)));
                 }
                 obligation.evaluate_at =
                     if records.is_empty() { wake.unwrap_or(NEVER) } else { Mono::default() };
@@ -139,7 +139,8 @@ impl Engine {
         // With nothing to write, a failed store is tried with an empty batch.
         let trial = may_append && self.store != StoreHealth::Fine;
         if !batch.is_empty() || trial {
-            steps.push(Step::Append(batch.iter().map(|(_, at, record)| entry(*at, record)).collect()));
+            steps
+                .push(EngineAction::Append(batch.iter().map(|(_, at, record)| entry(*at, record)).collect()));
             self.batch = Some(batch);
         }
         steps
@@ -265,7 +266,7 @@ impl Engine {
     fn take_asked(
         &mut self,
         batch: &mut Vec<(Option<Receipt>, Timestamp, Record)>,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<EngineAction>,
         at: Timestamp,
     ) {
         let mut ordered = BTreeSet::new();
@@ -280,7 +281,7 @@ impl Engine {
             if let Record::Order(order) = &record
                 && let Err(refusal) = self.fits(order)
             {
-                steps.push(Step::Refuse(receipt, refusal));
+                steps.push(EngineAction::Refuse(receipt, refusal));
                 continue;
             }
             ordered.extend(about);

@@ -30,7 +30,7 @@ use terms::clipped;
 
 use self::advance::BATCH_MAX;
 use super::call::ObligationId;
-use super::cause::{By, Cause, Word};
+use super::cause::{By, Cause, OrderVerb};
 use super::execution::Execution;
 use super::obligation::Obligation;
 use super::record::{Order, Owes, Record, Replayed, Started, Subject};
@@ -39,7 +39,9 @@ use super::view::ExecutionView;
 use super::{Call, ExecutionId, Outcome, Plan, Promotion, Token};
 
 pub use databases::Holder;
-pub use terms::{Claimed, Done, Entry, Gate, Heard, Implausible, Mark, Receipt, Refusal, Step};
+pub use terms::{
+    Claimed, Done, EngineAction, Entry, Gate, Implausible, Mark, OutcomeReceipt, Receipt, Refusal,
+};
 pub use waits::{DialStep, WaitId};
 
 /// The maximum number of open executions.
@@ -241,7 +243,7 @@ impl Engine {
     ///
     /// # Errors
     /// The reason why the order is refused.
-    pub fn order(&mut self, of: Subject, what: Word, by: By) -> Result<Receipt, Refusal> {
+    pub fn order(&mut self, of: Subject, what: OrderVerb, by: By) -> Result<Receipt, Refusal> {
         if let Some(fault) = &self.fault {
             return Err(Refusal::Closed(fault.to_string()));
         }
@@ -252,30 +254,30 @@ impl Engine {
     }
 
     /// Accepts the outcome of a call. The outcome takes effect once it is durable.
-    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> Heard {
+    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> OutcomeReceipt {
         let outcome = clipped(outcome);
         let intent = call.token.index;
         if call.token.epoch != self.epoch {
-            return Heard::Late;
+            return OutcomeReceipt::Late;
         }
         let paying = self.obligations.values_mut().find(|obligation| obligation.awaits(intent));
         if let Some(obligation) = paying {
             obligation.evaluate_at = Mono::default();
             return if obligation.in_flight.accept_answer(intent, &outcome) {
-                Heard::Taken
+                OutcomeReceipt::Taken
             } else {
-                Heard::Late
+                OutcomeReceipt::Late
             };
         }
         let execution = call.execution.number().and_then(|number| self.executions.get_mut(&number));
         let Some(execution) = execution.filter(|execution| execution.id == call.execution) else {
-            return Heard::Late;
+            return OutcomeReceipt::Late;
         };
         let stage = execution.stages.iter_mut().find(|stage| stage.plan.name == call.stage);
-        let Some(stage) = stage else { return Heard::Late };
+        let Some(stage) = stage else { return OutcomeReceipt::Late };
         if stage.awaits(intent).is_some() && stage.in_flight.accept_answer(intent, &outcome) {
             execution.evaluate_at = Mono::default();
-            return Heard::Taken;
+            return OutcomeReceipt::Taken;
         }
         // The answer is too late for the stage, but its obligations must still be met.
         if let Outcome::Applied { owed: Some(owed), also_owed, .. } = outcome
@@ -287,7 +289,7 @@ impl Engine {
             let all = std::iter::once(*owed).chain(also_owed);
             self.late.extend(all.map(|owed| Owes { of: of.clone(), owed }));
         }
-        Heard::Late
+        OutcomeReceipt::Late
     }
 
     // ── internals ──
@@ -311,7 +313,7 @@ impl Engine {
     }
 
     /// Resolves an order that names only the execution to the single stage that it can apply to.
-    fn meant(&self, of: Subject, what: Word) -> Result<Subject, Refusal> {
+    fn meant(&self, of: Subject, what: OrderVerb) -> Result<Subject, Refusal> {
         let Subject::Execution(id) = &of else { return Ok(of) };
         let execution = id.number().and_then(|number| self.executions.get(&number));
         match execution.filter(|execution| execution.id == *id) {

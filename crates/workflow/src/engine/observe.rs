@@ -26,7 +26,7 @@ pub(super) enum Due {
 impl Engine {
     /// Whether the engine needs observations: there is an obligation, or an execution that is ending or waits for an
     /// operator.
-    pub fn wants_to_see(&self) -> bool {
+    pub fn needs_observations(&self) -> bool {
         !self.watched.is_empty() || !self.obligations.is_empty()
     }
 
@@ -52,7 +52,7 @@ impl Engine {
     }
 
     /// Compares the watched executions with new observations, and has obligations checked again if anything changed.
-    pub fn look(&mut self, seen: Seen, now: Mono) {
+    pub fn observe(&mut self, seen: Seen, now: Mono) {
         for number in &self.watched {
             if let Some(execution) = self.executions.get_mut(number) {
                 execution.observe(&seen, now);

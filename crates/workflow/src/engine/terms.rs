@@ -52,7 +52,7 @@ impl Gate {
 
 /// An action that the engine's owner must take.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Step {
+pub enum EngineAction {
     /// Write these records atomically, then call [`Engine::stored`](super::Engine::stored) or
     /// [`Engine::store_failed`](super::Engine::store_failed). An empty list only tests whether a failed store accepts
     /// writes again.
@@ -199,7 +199,7 @@ pub enum Refusal {
 
 /// Whether a call's outcome was still awaited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Heard {
+pub enum OutcomeReceipt {
     /// The outcome was awaited.
     Taken,
     /// The outcome is a duplicate, or belongs to a call that was abandoned.

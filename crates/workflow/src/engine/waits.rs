@@ -55,6 +55,6 @@ impl Engine {
             let stage = &execution.stages[execution.position(&call.stage)?];
             stage.awaits(call.token.index).filter(|_| execution.is_in_active_part(stage))
         };
-        matches!(call.op.itself(), Op::Wait(_)) && matters().is_none()
+        matches!(call.op.inner(), Op::Wait(_)) && matters().is_none()
     }
 }

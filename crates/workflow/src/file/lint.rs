@@ -124,7 +124,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
             continue;
         }
         let region = config.regions.name(trigger.region);
-        let starts = format!("when {region} turns {}", trigger.turns_words());
+        let starts = format!("when {region} turns {}", trigger.describe_turns());
         let mut found = Diagnostics::default();
         for ends in moves {
             if trigger.leaves() && ends.activate == trigger.region {
@@ -139,8 +139,8 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
                         let place = &workflow.stages[wrong.stage].place;
                         let then = if wrong.harms { "; until then, no execution starts" } else { "" };
                         found
-                            .warn(place, format!("{} {starts}", wrong.words))
-                            .help(format!("{}{then}", Contradiction::CURE));
+                            .warn(place, format!("{} {starts}", wrong.description))
+                            .help(format!("{}{then}", Contradiction::HINT));
                     }
                 }
                 Err(why) => {
@@ -181,7 +181,7 @@ fn report_trigger_without_move(
             .error(place, "the region that flips is the target, and no source region is set")
             .help("name it with `deactivate`");
     } else {
-        let turns = trigger.turns_words();
+        let turns = trigger.describe_turns();
         diagnostics
             .warn(
                 &trigger.place,
@@ -222,7 +222,9 @@ fn check_manual_moves(
     }
     if wrong.iter().all(|wrong| wrong.iter().any(|wrong| wrong.harms)) {
         for wrong in wrong.into_iter().next().into_iter().flatten() {
-            diagnostics.warn(&workflow.stages[wrong.stage].place, wrong.words).help(Contradiction::CURE);
+            diagnostics
+                .warn(&workflow.stages[wrong.stage].place, wrong.description)
+                .help(Contradiction::HINT);
         }
     }
 }
@@ -255,7 +257,7 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
         .stages
         .iter()
         .zip(&workflow.stages)
-        .filter_map(|(planned, stage)| match planned.op.itself() {
+        .filter_map(|(planned, stage)| match planned.op.inner() {
             Op::Database(database) => Some((database, stage)),
             _ => None,
         })

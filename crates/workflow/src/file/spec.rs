@@ -136,7 +136,7 @@ impl Reader<'_> {
             let galera = matches!(kind, ClusterKind::Galera(_));
             if !galera {
                 self.diagnostics
-                    .error(&spec.cluster.place, format!("`{name}` is {}, not Galera", kind.word()))
+                    .error(&spec.cluster.place, format!("`{name}` is {}, not Galera", kind.as_str()))
                     .help(
                         "only a Galera cluster can be bootstrapped; other systems need `role: writer` or nothing",
                     );
@@ -149,7 +149,7 @@ impl Reader<'_> {
             return galera.then_some(Spec::Bootstrap(cluster));
         }
         if kind.failover().is_none() {
-            let (name, system) = (self.config.clusters.name(cluster), kind.word());
+            let (name, system) = (self.config.clusters.name(cluster), kind.as_str());
             self.diagnostics
                 .error(&spec.cluster.place, format!("`{name}` is {system}, which chooses its own leader"))
                 .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters; `role: bootstrap` bootstraps a Galera cluster");

@@ -6,7 +6,7 @@ use super::{DatabaseRole, Op, Provider, Until};
 
 impl Op {
     /// Describes the operation, as in "makes us-east the writer of `petstore-db`".
-    pub fn does(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
             Self::Approval(op) if op.persons > 1 => format!("asks {} persons: {}", op.persons, op.question),
             Self::Approval(op) => format!("asks: {}", op.question),
@@ -46,7 +46,7 @@ impl Op {
             Self::Exec(op) => format!("runs {}", op.argv.join(" ")),
             Self::Http(op) => format!("sends {} to {}", op.method, without_query(&op.url)),
             Self::Notify(op) => format!("notifies `{}`: {}", op.channel, op.message),
-            Self::Remote(remote) => format!("{}, by agent `{}`", remote.op.does(), remote.agent),
+            Self::Remote(remote) => format!("{}, by agent `{}`", remote.op.describe(), remote.agent),
             Self::Update(op) => {
                 let records = op.records.get(&op.region).map_or(0, Vec::len);
                 format!("gives {} the records of {} ({records})", op.zone, op.region)
@@ -92,10 +92,10 @@ mod tests {
             shares.iter().map(|(region, share)| ((*region).to_owned(), *share)).collect()
         };
         let one = Op::Dial(DialOp::of("shop", shares(&[("eu", 0), ("us", 100)])));
-        assert_eq!(one.does(), "sends the clients of shop to us");
+        assert_eq!(one.describe(), "sends the clients of shop to us");
         let with = vec!["cart".to_owned()];
         let both = DialOp { with, ..DialOp::of("shop", shares(&[("eu", 30), ("us", 70)])) };
-        let describe = Op::Dial(both).does();
+        let describe = Op::Dial(both).describe();
         assert_eq!(describe, "sends the clients of shop, cart to eu (30 percent), us (70 percent)");
     }
 }

@@ -19,25 +19,25 @@ pub struct RemoteOp {
 
 impl Op {
     /// The operation, without the wrapper that delegates it to a remote agent.
-    pub fn itself(&self) -> &Self {
+    pub fn inner(&self) -> &Self {
         match self {
-            Self::Remote(remote) => remote.op.itself(),
+            Self::Remote(remote) => remote.op.inner(),
             op => op,
         }
     }
 
     /// The database operation, if this is one, whether local or remote.
     pub fn database(&self) -> Option<&DatabaseOp> {
-        match self.itself() {
+        match self.inner() {
             Self::Database(database) => Some(database),
             _ => None,
         }
     }
 
     /// Like [`Self::itself`], but mutable.
-    pub fn itself_mut(&mut self) -> &mut Self {
+    pub fn inner_mut(&mut self) -> &mut Self {
         match self {
-            Self::Remote(remote) => remote.op.itself_mut(),
+            Self::Remote(remote) => remote.op.inner_mut(),
             op => op,
         }
     }

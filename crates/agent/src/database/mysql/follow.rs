@@ -18,7 +18,7 @@ const PASSWORD_MAX: usize = 32;
 pub(super) async fn obstacle(node: &Node, task: Task<'_>) -> Option<String> {
     let (_, password) = task.op.mysql.as_ref()?.replication.as_ref()?;
     match read_secret(password.as_ref()?, task.statement()).await {
-        Err(failure) => Some(failure.words),
+        Err(failure) => Some(failure.description),
         Ok(password) => (node.state.product == Product::Mysql && password.reveal().len() > PASSWORD_MAX)
             .then(|| format!("MySQL takes at most {PASSWORD_MAX} characters: give that user a shorter one")),
     }
@@ -35,13 +35,13 @@ pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNod
         None => String::new(),
         Some(place) => match read_secret(place, task.statement()).await {
             Ok(secret) => secret.reveal().to_owned(),
-            Err(failure) => return format!("{region} does not follow {new} yet: {}", failure.words),
+            Err(failure) => return format!("{region} does not follow {new} yet: {}", failure.description),
         },
     };
     let statements = statements(node, &writer.target.address, task, (&quoted(user), &quoted(&password)));
     match change(node, task, &statements).await {
         Ok(()) => format!("{region} follows {new}"),
-        Err(outcome) => format!("{region} does not follow {new} yet: {}", outcome.words().1),
+        Err(outcome) => format!("{region} does not follow {new} yet: {}", outcome.kind_and_text().1),
     }
 }
 

@@ -185,7 +185,7 @@ async fn confirm(
                         Ok(()) => *target = again,
                         Err(stale @ Outcome::Stale { .. }) => return Err(stale),
                         // The promotion was requested regardless, so keep checking.
-                        Err(other) => other.words().1.clone_into(&mut last),
+                        Err(other) => other.kind_and_text().1.clone_into(&mut last),
                     }
                 }
             }

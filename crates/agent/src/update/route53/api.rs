@@ -143,8 +143,10 @@ impl<'a> Api<'a> {
         let headers = signed.map_err(|why| silent(not_applied(why, Retry::Never)))?;
         let request = Request { method, url, headers, body: body.map(str::to_owned) };
         let answer = send(self.net, request, self.deadline).await.map_err(|none| match none {
-            NoAnswer::Lost(why) if changes => silent(unknown(why.words)),
-            NoAnswer::Lost(why) | NoAnswer::NotSent(why) => silent(not_applied(why.words, Retry::Backoff)),
+            NoAnswer::Lost(why) if changes => silent(unknown(why.description)),
+            NoAnswer::Lost(why) | NoAnswer::NotSent(why) => {
+                silent(not_applied(why.description, Retry::Backoff))
+            }
         })?;
         match answer.status.as_u16() {
             200..=299 => Ok(answer.body),

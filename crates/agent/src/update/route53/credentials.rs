@@ -18,7 +18,7 @@ impl Keys {
     pub async fn read(credentials: &AwsCredentials, deadline: Deadline) -> CallResult<Self> {
         let read = async |place: &SecretRef| {
             let secret = read_secret(place, deadline).await;
-            secret.map_err(|failure| not_applied(failure.words, Retry::Backoff))
+            secret.map_err(|failure| not_applied(failure.description, Retry::Backoff))
         };
         match credentials {
             AwsCredentials::Key { access_key_id, secret_access_key, session_token } => Ok(Self {

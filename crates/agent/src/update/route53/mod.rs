@@ -51,7 +51,7 @@ pub(super) async fn apply(
             let current_fence = self::current_fence(&api, op).await?;
             let is_same = self::changes(&api, op, zone, current_fence.as_ref(), &text).await? == changes;
             let retry = if is_same { Retry::Never } else { Retry::Backoff };
-            Err(not_applied(refused.outcome.words().1, retry))
+            Err(not_applied(refused.outcome.kind_and_text().1, retry))
         }
         Err(refused) => Err(refused.outcome),
     }

@@ -27,11 +27,11 @@ impl Binder<'_> {
         let kind = match &check.kind {
             CheckKind::Cluster(cluster) => self.clusters.name(*cluster).to_string(),
             CheckKind::Push(push) => push.name.clone(),
-            kind => kind.word().to_owned(),
+            kind => kind.as_str().to_owned(),
         };
         let service = scope.service.map_or(String::new(), |service| format!("{service}/"));
         let base = match check.region {
-            Some(region) => format!("{service}{}/{}/{kind}", self.regions.name(region), check.layer.word()),
+            Some(region) => format!("{service}{}/{}/{kind}", self.regions.name(region), check.layer.as_str()),
             None => format!("self_check/{kind}"),
         };
         std::iter::once(base.clone())
@@ -89,7 +89,7 @@ impl Binder<'_> {
             bound.retry = Retry::NEVER;
             if let Some(retry) = &schedule.retry_interval {
                 self.diagnostics
-                    .error(&retry.place, format!("`{}` has no `retry_interval`", kind.word()))
+                    .error(&retry.place, format!("`{}` has no `retry_interval`", kind.as_str()))
                     .help("an immediate retry would return the same report");
             }
         }
@@ -117,7 +117,7 @@ impl Binder<'_> {
             self.diagnostics
                 .error(
                     &name.place,
-                    format!("cluster `{}` does not belong in layer `{}`", name.value, layer.word()),
+                    format!("cluster `{}` does not belong in layer `{}`", name.value, layer.as_str()),
                 )
                 .help("put a cluster in the `quorum` layer, or in `replication` to check its lag");
         }

@@ -31,7 +31,7 @@ pub enum Canary {
 
 impl Canary {
     /// The key that names it in the configuration.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Http(_) => "canary",
             Self::Dynamodb(_) => "dynamodb",

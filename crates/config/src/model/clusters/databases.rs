@@ -113,7 +113,7 @@ pub enum Level {
 
 impl Level {
     /// The level's name in Cassandra.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::One => "ONE",
             Self::Two => "TWO",
@@ -250,7 +250,7 @@ pub enum SearchDialect {
 
 impl SearchDialect {
     /// The key that names it in the configuration.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Elasticsearch => "elasticsearch",
             Self::Opensearch => "opensearch",

@@ -68,7 +68,7 @@ pub enum KafkaMechanism {
 
 impl KafkaMechanism {
     /// The name in IANA's registry of SASL mechanisms.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
             Self::ScramSha256 => "SCRAM-SHA-256",

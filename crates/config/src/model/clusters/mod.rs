@@ -126,7 +126,7 @@ pub struct Failover {
 
 impl ClusterKind {
     /// The key that names the system in the configuration.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         self.profile().name
     }
 

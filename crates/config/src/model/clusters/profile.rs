@@ -188,7 +188,7 @@ impl ClusterKind {
                 has_one_endpoint: false,
             },
             Self::Canary(canary) => Profile {
-                name: canary.word(),
+                name: canary.as_str(),
                 family: SystemFamily::Canary,
                 voters: Voters::Uncounted,
                 lag: None,
@@ -276,7 +276,7 @@ impl ClusterKind {
                 has_one_endpoint: false,
             },
             Self::Search(options) => Profile {
-                name: options.dialect.word(),
+                name: options.dialect.as_str(),
                 family: SystemFamily::Raft,
                 voters: Voters::Members,
                 lag: None,

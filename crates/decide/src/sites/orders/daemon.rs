@@ -105,7 +105,7 @@ impl Daemon {
         {
             let result = match may_be_owed(&handed.order.what) {
                 true => self.order_here(handed.order, now).map(|done| match done {
-                    OrderResult::Done { words, .. } => words,
+                    OrderResult::Done { message: words, .. } => words,
                     OrderResult::Later(_) | OrderResult::Asked(_) => String::new(),
                 }),
                 false => Err(in_doubt("no leader has answered")),
@@ -247,7 +247,9 @@ impl Daemon {
         };
         let (answer, Some(sites)) = (key.replacen("orders/", "answers/", 1), &mut self.sites) else { return };
         match result {
-            Ok(OrderResult::Done { words, ticket }) => sites.orders.answering.push((answer, words, ticket)),
+            Ok(OrderResult::Done { message: words, ticket }) => {
+                sites.orders.answering.push((answer, words, ticket))
+            }
             Ok(OrderResult::Later(receipt)) => drop(sites.orders.receipts.insert(receipt, answer)),
             Ok(OrderResult::Asked(_)) => {}
             Err(why) if differs => {
@@ -289,7 +291,7 @@ impl Daemon {
             return Err("only orders on traffic can be applied at a single site".to_owned());
         };
         let ticket = self.ticket(&order.what);
-        let done = |words: &str| Ok(OrderResult::Done { words: words.to_owned(), ticket });
+        let done = |words: &str| Ok(OrderResult::Done { message: words.to_owned(), ticket });
         if expiry(&mut order.what).is_some_and(|expires| *expires <= now.wall) {
             return done("the order has expired");
         }

@@ -150,7 +150,7 @@ impl Daemon {
                     sites.name,
                     summary(&sites.copy, now)
                 );
-                self.notices.tell(&format!("{INCIDENT}-{}", sites.name), "discarded", &words, false);
+                self.notices.notify(&format!("{INCIDENT}-{}", sites.name), "discarded", &words, false);
                 self.events.push(Event::Sites { what: SitesEvent::CopyDiscarded, words });
             }
             Some(_) => {}
@@ -203,7 +203,7 @@ impl Daemon {
             sites.orders.answer(ANSWER.to_owned(), answer);
         }
         if alarm.is_some_and(|alarm| alarm.notified || fill.is_some()) {
-            self.notices.tell(INCIDENT, "restored", &words, true);
+            self.notices.notify(INCIDENT, "restored", &words, true);
             self.events.push(match fill.and_then(|fill| fill.choice) {
                 Some(Choice { owner, reason, .. }) => {
                     Event::Adopted { epoch: self.epoch, owner, reason, words }
@@ -221,7 +221,12 @@ impl Daemon {
         let Some(Recovery { alarm: Some(alarm), since, store, .. }) = &mut sites.recovery else { return };
         if is_first && !alarm.notified && now.mono.since(*since) >= NOTIFY_AFTER {
             alarm.notified = true;
-            self.notices.tell(INCIDENT, "behind", &format!("No failover can start: {}.", alarm.text), false);
+            self.notices.notify(
+                INCIDENT,
+                "behind",
+                &format!("No failover can start: {}.", alarm.text),
+                false,
+            );
         }
         if store.get::<String>(StateKey::Filling).is_some_and(|site| sites.leader == Some(site)) {
             alarm.chosen_at = now.mono;

@@ -47,7 +47,7 @@ pub(super) async fn status(
         _ => Err(Failure::unmeasured(format!(
             "{} is not an endpoint for a {}",
             member.endpoint,
-            canary.word()
+            canary.as_str()
         ))),
     }
 }

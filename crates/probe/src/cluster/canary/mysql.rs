@@ -62,7 +62,7 @@ async fn write_and_read(
 /// Judges an error of the server (MySQL, "Server Error Message Reference"; TiDB, "Error Codes and
 /// Troubleshooting").
 fn judge_error(failed: MysqlFailure, what: &str) -> Result<CanaryFacts, Failure> {
-    let words = format!("{what} fails: {}", failed.failure.words);
+    let words = format!("{what} fails: {}", failed.failure.description);
     match failed.code {
         // Read-only by setting of the server, of the transaction, or of InnoDB.
         Some(1290 | 1792 | 1836) => Ok(CanaryFacts::ReadOnly(words)),

@@ -75,7 +75,7 @@ fn text(plain: &str) -> String {
 
 /// Judges an error of the server (PostgreSQL, appendix A).
 fn judge_error(failed: SqlFailure, what: &str) -> Result<CanaryFacts, Failure> {
-    let words = format!("{what} fails: {}", failed.failure.words);
+    let words = format!("{what} fails: {}", failed.failure.description);
     match failed.state.as_ref().map(|state| state.code()) {
         // A standby, or a server whose transactions are read-only by default.
         Some("25006") => Ok(CanaryFacts::ReadOnly(words)),

@@ -61,7 +61,7 @@ async fn write_and_read(
                 Err(failure) if hop > 0 && failure.class == Class::Refused => {
                     return Ok(CanaryFacts::Failed(format!(
                         "{address} redirects the write, and {}",
-                        failure.words
+                        failure.description
                     )));
                 }
                 replies => replies?,

@@ -219,7 +219,7 @@ impl Spanner<'_> {
                 Ok(Some((key, shown, given.token)))
             }
             Err(failure) if failure.class == pointsman_io::Class::Denied => {
-                place.denied(&failure.words);
+                place.denied(&failure.description);
                 Err(failure)
             }
             Err(failure) => Err(Failure::unmeasured(format!("no token for Spanner: {failure}"))),

@@ -78,14 +78,14 @@ pub(super) async fn linearizable(net: &Net, options: &EtcdOptions, url: &Url) ->
         Ok(answer) if certificate::is_wanted(&api, &answer) => certificate::linearizable(&api, contact).await,
         Ok(answer) if answer.status == StatusCode::OK => match api.parse::<Range>(&answer) {
             Ok(range) if range.header.cluster_id != 0 => LinearizableResult::Passed,
-            Ok(_) => LinearizableResult::Unmeasured(api.invalid_response(&answer).words),
-            Err(failure) => LinearizableResult::Unmeasured(failure.words),
+            Ok(_) => LinearizableResult::Unmeasured(api.invalid_response(&answer).description),
+            Err(failure) => LinearizableResult::Unmeasured(failure.description),
         },
         Ok(answer) => match gateway_error(&answer) {
             Some(error) if error.is_no_quorum() => {
                 LinearizableResult::NoQuorum(format!("{} says: {}", api.place(), error.message))
             }
-            _ => LinearizableResult::Unmeasured(complaint(&api, &answer).words),
+            _ => LinearizableResult::Unmeasured(complaint(&api, &answer).description),
         },
         Err(failure) => unanswered(failure, contact),
     }

@@ -42,7 +42,7 @@ pub(in crate::cluster) async fn post(
                 LoggedIn::NotNeeded => return api.post(contact, path, body).await,
                 LoggedIn::NoQuorum(answer) => return Ok(answer),
                 LoggedIn::Denied(failure) => {
-                    place.denied(&failure.words);
+                    place.denied(&failure.description);
                     return Err(failure);
                 }
             },
