@@ -30,11 +30,11 @@ expect: |
   5m         order    undial storefront
   5m         refused  `storefront` is not dialled: its policy decides
   6m         order    undial petstore
-  6m         refused  `petstore` is switched by workflows: its clients go where it is dialled, and by itself to no other region. Dial it to where they belong
+  6m         refused  `petstore` is switched by workflows, so its dial cannot expire or be released. To move its clients, dial it to another region
   6m         order    dial petstore eu-west=100 1m
-  6m         refused  `petstore` is switched by workflows: its clients go where it is dialled, and by itself to no other region. Dial it to where they belong
+  6m         refused  `petstore` is switched by workflows, so its dial cannot expire or be released. To move its clients, dial it to another region
   6m         order    dial storefront us-east=100 100h
-  6m         refused  at most 72h at a time: what nobody remembers must not bind for ever
+  6m         refused  `--expires` can be at most 72h, so that a forgotten order ends
   7m         order    dial storefront us-east=100
   7m         reply    storefront is dialled: us-east 100; `pointsman dial storefront --release` lets its policy decide again
   7m         answers  table 1003: storefront = us-east for 10s (dialled by alice: scenario)
@@ -43,7 +43,7 @@ expect: |
   8m         answers  table 1004: storefront = us-east for 5s (dialled by alice: scenario); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   8m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/service/http: status 503
   8m5s       flip     us-east healthy -> unreachable (generation 1): us-east/service/http: status 503
-  8m5s       trigger  petstore-failover holding: eu-west turned; it starts in 10s
-  8m5s       answers  table 1005: storefront = eu-west + us-east for 15s (no region is fit: all_down is serve_all; what alice dialled waits for one that is); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
+  8m5s       trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
+  8m5s       answers  table 1005: storefront = eu-west + us-east for 15s (no region is fit: all_down is serve_all; the dial of alice applies again when a region is fit); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   8m15s      trigger  petstore-failover blocked: us-east is not fit to take over: unreachable
   8m23s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: us-east is not fit to take over: unreachable. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'

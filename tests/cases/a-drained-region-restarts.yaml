@@ -12,18 +12,18 @@ expect: |
   0s         answers  table 1: shop = fra for 10s (not dialled yet: the policy's first choice)
   1m         order    drain fra 2h
   1m         reply    fra: drain by alice until 1970-01-01T02:01:00Z: scenario
-                      still there until somebody moves it: shop and the writer of shop-db
+                      still there until you move it: shop and the writer of shop-db
                         pointsman workflow run failover --from fra --to ams --reason scenario
   1m         duty     fra active -> drained
   2m         world    fra/reach/tcp finds fail: refused
   2m         world    shop-db is xs
   2m         answers  table 3: shop = fra for 5s (not dialled yet: the policy's first choice)
   2m5s       flip     fra healthy -> unreachable (generation 1): fra/reach/tcp: refused
-  2m5s       trigger  failover blocked: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; if it shall move: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`
+  2m5s       trigger  failover blocked: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; to move anyway: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`
   2m5s       answers  table 4: shop = fra for 5s (not dialled yet: the policy's first choice)
-  2m5s       tell     on-call: failover does not start by itself: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; if it shall move: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`
+  2m5s       tell     on-call: failover cannot start automatically: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; to move anyway: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`
   2m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is a standby and can be promoted; the writer 192.0.2.1:5432 refuses connections
-  2m23s      stalled  test sees fra lost, and failover has not failed over: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; if it shall move: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`. To override: pointsman workflow run failover --from fra --to ams --reason 'fra is lost'
+  2m23s      stalled  test sees fra lost, and failover has not failed over: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; to move anyway: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`. To override: pointsman workflow run failover --from fra --to ams --reason 'fra is lost'
   2m30s      tell     on-call: Applications cannot write to `shop-db`: fra refuses connections, ams is a standby. To make ams the writer:
   4m         world    fra/reach/tcp finds pass
   4m         world    shop-db is ws
@@ -32,7 +32,7 @@ expect: |
   4m10s      flip     ams degraded -> healthy (generation 2): every layer passes
   4m10s      trigger  failover idle: fra is healthy
   4m10s      answers  table 5: shop = fra for 10s (not dialled yet: the policy's first choice)
-  4m10s      tell     on-call: failover waits for nobody any more: fra is healthy
+  4m10s      tell     on-call: failover is no longer blocked: fra is healthy
   5m         order    run failover fra ams
   5m5ms      answers  table 6: shop = fra for 5s (not dialled yet: the policy's first choice)
   5m5ms      reply    failover-27-xth3
@@ -46,4 +46,4 @@ expect: |
   6m         world    shop-db is xw
   6m5s       flip     fra healthy -> unreachable (generation 3): fra/reach/tcp: refused
   6m5s       flip     ams healthy -> degraded (generation 3): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
-  6m5s       trigger  failover idle: nothing of what it moves is in fra
+  6m5s       trigger  failover idle: nothing to move out of fra

@@ -23,9 +23,9 @@ expect: |
   2m         world    shop-db is xw
   2m5s       flip     fra healthy -> unreachable (generation 1): fra/reach/tcp: refused
   2m5s       flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
-  2m5s       trigger  failover idle: nothing of what it moves is in fra
+  2m5s       trigger  failover idle: nothing to move out of fra
   3m         world    the process is killed and started again
-  3m         trigger  failover idle: nothing of what it moves is in fra
+  3m         trigger  failover idle: nothing to move out of fra
   3m         answers  table 1001: shop = ams for 10s (dialled by failover-8-xth3/dial: a workflow's stage)
   4m         world    fra/reach/tcp finds pass
   4m         world    shop-db is sw
@@ -37,5 +37,5 @@ expect: |
   5m         world    shop-db is xw
   5m5s       flip     fra healthy -> unreachable (generation 3): fra/reach/tcp: refused
   5m5s       flip     ams healthy -> degraded (generation 3): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
-  5m5s       trigger  failover idle: nothing of what it moves is in fra
+  5m5s       trigger  failover idle: nothing to move out of fra
   5m5s       duty     fra held -> active

@@ -12,10 +12,10 @@ expect: |
   1m5s       answers  table 2: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
   1m10s      flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: no answer within 2s
-  1m10s      trigger  move-ledger holding: eu-west turned; it starts in 10s
+  1m10s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: shop = ap-south for 30s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m15s      answers  table 4: shop = ap-south for 15s (policy failover)
-  1m20s      trigger  move-ledger blocked: no region that could be moved to is healthy
-  1m28s      stalled  test sees eu-west lost, and move-ledger has not failed over: no region that could be moved to is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
+  1m20s      trigger  move-ledger blocked: no possible target region is healthy
+  1m28s      stalled  test sees eu-west lost, and move-ledger has not failed over: no possible target region is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   1m30s      flip     ap-south healthy -> unreachable (generation 1): ap-south/reach/tcp: no answer within 2s
   1m30s      answers  table 5: shop = eu-west + us-east + ap-south for 15s (no region is fit: all_down is serve_all)

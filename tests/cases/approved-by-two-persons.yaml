@@ -15,24 +15,24 @@ expect: |
   1m         answers  table 2: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
   1m5s       flip     us-east healthy -> degraded (generation 1): us-east/quorum/ledger-db: 192.0.2.2:5432 is a standby and can be promoted; the writer 192.0.2.1:5432 does not answer: no answer
-  1m5s       trigger  move holding: eu-west turned; it starts in 10s
+  1m5s       trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m5s       answers  table 3: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m15s10ms  call     ask (approval), attempt 1
   1m16s10ms  outcome  ask: asks: Give up eu-west? 2 persons must approve
-  1m16s15ms  tell     on-call: move-14-xth3 (from eu-west to us-east) waits for a word: ask is asking: Give up eu-west? 2 persons must approve
+  1m16s15ms  tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is asking: Give up eu-west? 2 persons must approve
   2m         order    approve move
-  2m5ms      reply    move-14-xth3
-  2m5ms      tell     on-call: move-14-xth3 (from eu-west to us-east) waits for a word: ask is asking: Give up eu-west? Approved by alice; 1 more must approve
+  2m5ms      reply    move-14-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-14-xth3`
+  2m5ms      tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is asking: Give up eu-west? Approved by alice; 1 more must approve
   2m10s      order    approve move
   2m10s      refused  alice has approved `ask` already: somebody else has to
   2m20s      order    skip move ask
-  2m20s      refused  `ask` takes the approval of several persons, so that one cannot skip it
+  2m20s      refused  `ask` needs the approval of several persons, so one person cannot skip it
   2m30s      world    the process is killed and started again
-  2m30s      trigger  move holding: eu-west turned; it starts in 10s
+  2m30s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   2m30s      answers  table 1001: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  2m40s      trigger  move ran: it has run for this turn of eu-west
+  2m40s      trigger  move ran: the workflow has already run for this health change of eu-west
   3m         order    approve move
-  3m5ms      reply    move-14-xth3
+  3m5ms      reply    move-14-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-14-xth3`
   3m10ms     call     ask (approval), attempt 2, approved
   3m1s10ms   outcome  ask: applied, it was approved
   3m1s20ms   call     promote (database), attempt 1
@@ -40,4 +40,4 @@ expect: |
   3m2s30ms   answers  table 1002: ledger-api = us-east for 5s (dialled by move-14-xth3/dial: a workflow's stage)
   3m2s35ms   answers  table 1003: ledger-api = us-east for 10s (dialled by move-14-xth3/dial: a workflow's stage)
   3m2s40ms   over     move succeeded
-  3m2s40ms   tell     on-call: move-14-xth3 (from eu-west to us-east) is over, succeeded
+  3m2s40ms   tell     on-call: move-14-xth3 (from eu-west to us-east) has ended, succeeded

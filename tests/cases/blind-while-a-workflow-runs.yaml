@@ -13,7 +13,7 @@ expect: |
   1m1s       world    eu-west/reach/tcp finds fail: connection refused
   1m5s       answers  table 2: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
-  1m10s      trigger  move-ledger holding: eu-west turned; it starts in 10s
+  1m10s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s10ms  call     tell (capacity), attempt 1
   1m21s10ms  outcome  tell: asks: may it be done?
@@ -21,16 +21,16 @@ expect: |
   1m22s      world    eu-west/reach/tcp finds silent: no answer within 2s
   1m22s      world    eu-west/service/tcp finds silent: no answer within 2s
   1m22s      world    us-east/reach/tcp finds silent: no answer within 2s
-  1m45s      blind    eu-west, us-east, ap-south fell silent together, and nobody else answers
+  1m45s      blind    eu-west, us-east, ap-south stopped responding together, and no other target responds
   2m         order    approve move-ledger tell --even-if-unfit
-  2m5ms      reply    move-ledger-11-xth3
+  2m5ms      reply    move-ledger-11-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-ledger-11-xth3`
   3m         order    run move-ledger eu-west
-  3m         refused  no region that could be moved to is healthy
+  3m         refused  no possible target region is healthy
   4m         world    ap-south/reach/tcp finds pass
   4m         world    eu-west/reach/tcp finds fail: connection refused
   4m         world    eu-west/service/tcp finds pass
   4m         world    us-east/reach/tcp finds pass
-  4m18s      sighted  enough answers again
+  4m18s      sighted  enough targets respond again
   4m18s5ms   call     tell (capacity), attempt 2, approved
   4m19s5ms   outcome  tell: applied, done
   4m19s15ms  call     settle (wait), attempt 1

@@ -11,7 +11,7 @@ expect: |
   1m15s      answers  table 3: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
   1m20s      flip     us-east healthy -> no_quorum (generation 1): us-east/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
-  1m20s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m20s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: storefront = eu-west + us-east for 15s (no region is fit: all_down is serve_all); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s      trigger  petstore-failover blocked: us-east is not fit to take over: no_quorum
   1m38s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: us-east is not fit to take over: no_quorum. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
@@ -19,7 +19,7 @@ expect: |
   3m         answers  table 5: storefront = eu-west + us-east for 10s (no region is fit: all_down is serve_all)
   3m5s       answers  table 6: storefront = eu-west + us-east for 5s (no region is fit: all_down is serve_all)
   3m10s      flip     us-east no_quorum -> healthy (generation 2): every layer passes
-  3m10s      answers  table 7: storefront = us-east for 10s (no region has its place; one that waits for failback is better than none; policy failover)
+  3m10s      answers  table 7: storefront = us-east for 10s (no region is in service, so one that waits for failback is used; policy failover)
   3m10s      duty     us-east active -> held
   3m10s10ms  call     prescale (capacity), attempt 1
   3m10s10ms  call     promote-database (database), attempt 1

@@ -15,10 +15,10 @@ expect: |
   20m        world    eu-west/service/tcp finds silent: no answer within 2s
   20m        answers  table 2: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   20m15s     flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
-  20m15s     trigger  move-ledger holding: eu-west turned; it starts in 10s
+  20m15s     trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   20m15s     answers  table 3: shop = ap-south for 30s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
-  20m30s     trigger  move-ledger blocked: no region that could be moved to is healthy
-  20m33s     stalled  test sees eu-west lost, and move-ledger has not failed over: no region that could be moved to is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
+  20m30s     trigger  move-ledger blocked: no possible target region is healthy
+  20m33s     stalled  test sees eu-west lost, and move-ledger has not failed over: no possible target region is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   22m        world    eu-west/reach/tcp finds pass
   22m        world    eu-west/service/tcp finds pass
   22m        world    us-east/reach/tcp finds pass
@@ -60,12 +60,12 @@ expect: |
   24m        world    us-east/reach/tcp finds silent: no answer within 2s
   24m        world    the process is killed and started again
   24m        answers  table 1001: shop = eu-west for 15s (policy failover); ledger = eu-west for 15s (not dialled yet: the policy's first choice)
-  24m15s     blind    eu-west, us-east, ap-south fell silent together, and nobody else answers
+  24m15s     blind    eu-west, us-east, ap-south stopped responding together, and no other target responds
   26m        world    ap-south/reach/tcp finds pass
   26m        world    eu-west/reach/tcp finds pass
   26m        world    eu-west/service/tcp finds pass
   26m        world    us-east/reach/tcp finds pass
   26m        answers  table 1002: shop = eu-west for 10s (policy failover); ledger = eu-west for 10s (not dialled yet: the policy's first choice)
-  26m18s     sighted  enough answers again
+  26m18s     sighted  enough targets respond again
   26m18s     duty     eu-west active -> held
   26m18s     duty     us-east active -> held

@@ -8,7 +8,7 @@ expect: |
   1m1s       world    eu-west/replication/tcp finds fail: behind
   1m5s       answers  table 2: wallet = eu-west + us-east + ap-south for 5s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     eu-west healthy -> degraded (generation 1): eu-west/replication/tcp: behind
-  1m10s      trigger  move holding: eu-west turned; it starts in 10s
+  1m10s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: wallet = eu-west + us-east + ap-south for 10s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s10ms  answers  table 4: ledger-api = us-east for 5s (dialled by move-14-xth3/dial: a workflow's stage)
   1m20s15ms  answers  table 5: ledger-api = us-east for 10s (dialled by move-14-xth3/dial: a workflow's stage)

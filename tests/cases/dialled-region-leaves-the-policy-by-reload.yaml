@@ -15,5 +15,5 @@ expect: |
   3m         order    dial ledger-api rome=100
   3m         reply    ledger-api is dialled: rome 100
   3m         answers  table 3: ledger-api = rome for 10s (dialled by alice: scenario)
-  4m         world    reload/ledger-without-oslo.yaml is taken over
+  4m         world    reload/ledger-without-oslo.yaml is applied
   4m         answers  table 4: wallet = paris for 10s (policy failover); ledger-api = rome for 10s (dialled by alice: scenario)

@@ -11,9 +11,9 @@ expect: |
   1m         world    orders-db is xs
   1m         answers  table 2: catalogue = fra 70 + ams 30 for 5s (policy weighted); cart = fra for 5s (not dialled yet: the policy's first choice); checkout = fra for 5s (not dialled yet: the policy's first choice); ledger = fra for 5s (not dialled yet: the policy's first choice)
   1m300ms    flip     fra healthy -> unreachable (generation 1): fra/reach/http: connection refused
-  1m300ms    trigger  make-room holding: fra turned; it starts in 5s
-  1m300ms    trigger  shop-failover holding: fra turned; it starts in 20s
-  1m300ms    trigger  ledger-failover holding: fra turned; it starts in 20s
+  1m300ms    trigger  make-room holding: fra changed health; the workflow starts in 5s
+  1m300ms    trigger  shop-failover holding: fra changed health; the workflow starts in 20s
+  1m300ms    trigger  ledger-failover holding: fra changed health; the workflow starts in 20s
   1m300ms    answers  table 3: catalogue = ams for 10s (policy weighted); cart = fra for 5s (not dialled yet: the policy's first choice); checkout = fra for 5s (not dialled yet: the policy's first choice); ledger = fra for 5s (not dialled yet: the policy's first choice)
   1m5s300ms  trigger  make-room blocked: ams is not fit to take over: unknown, last known healthy
   1m10s18ms  call     scale (capacity), attempt 1

@@ -12,10 +12,10 @@ expect: |
   1m30s      world    sessions/eu-west is n--
   1m40s      answers  table 3: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m45s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
-  1m45s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m45s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m45s      answers  table 4: storefront = eu-west for 15s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m55s      trigger  petstore-failover blocked: eu-west is kept in service (force by alice until 1970-01-01T00:03:01Z: scenario); `pointsman region release eu-west` lets the workflow start
-  2m3s       stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: eu-west is kept in service (force by alice until 1970-01-01T00:03:01Z: scenario); `pointsman region release eu-west` lets the workflow start. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --reason 'eu-west is lost'
+  1m55s      trigger  petstore-failover blocked: eu-west is kept in service (force by alice until 1970-01-01T00:03:01Z: scenario); `pointsman region release eu-west` allows the workflow to start
+  2m3s       stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: eu-west is kept in service (force by alice until 1970-01-01T00:03:01Z: scenario); `pointsman region release eu-west` allows the workflow to start. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --reason 'eu-west is lost'
   3m1s       released eu-west: expired: scenario
   3m1s       answers  table 5: storefront = us-east for 10s (policy failover)
   3m1s       duty     eu-west forced -> active

@@ -17,7 +17,7 @@ expect: |
   4m         world    eu-west/reach/tcp finds fail: connection refused
   4m         answers  table 3: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   4m5s       flip     eu-west healthy -> unreachable (generation 2): eu-west/reach/tcp: connection refused
-  4m5s       trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  4m5s       trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   4m5s       answers  table 4: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   4m15s10ms  call     prescale (capacity), attempt 1
   4m15s10ms  call     promote-database (database), attempt 1

@@ -9,7 +9,7 @@ expect: |
   1m1s       world    the process is killed and started again
   1m1s       answers  table 1001: storefront = eu-west for 10s (policy failover); petstore = eu-west for 10s (not dialled yet: the policy's first choice)
   1m6s       flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 3 of 3 voters refuse connections
-  1m6s       trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m6s       trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m6s       answers  table 1002: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m16s10ms  call     prescale (capacity), attempt 1
   1m16s10ms  call     promote-database (database), attempt 1

@@ -15,10 +15,10 @@ expect: |
   3m         world    self_check/tcp finds pass
   3m         world    self_check/tcp-2 finds pass
   3m         world    us-east/reach/tcp finds pass
-  3m18s      sighted  enough answers again
+  3m18s      sighted  enough targets respond again
   3m20s      answers  table 3: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   3m25s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
-  3m25s      trigger  move-ledger holding: eu-west turned; it starts in 10s
+  3m25s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   3m25s      answers  table 4: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   3m35s10ms  call     tell (capacity), attempt 1
   3m36s10ms  outcome  tell: applied, done

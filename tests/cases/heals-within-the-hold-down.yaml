@@ -16,7 +16,7 @@ expect: |
   2m1s       world    eu-west/service/http finds fail: status 503
   2m5s       answers  table 4: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   2m10s      flip     eu-west healthy -> unreachable (generation 1): eu-west/service/http: status 503
-  2m10s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  2m10s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   2m10s      answers  table 5: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   2m11s      world    eu-west/service/http finds pass
   2m25s      flip     eu-west unreachable -> healthy (generation 2): every layer passes

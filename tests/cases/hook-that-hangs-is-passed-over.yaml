@@ -10,7 +10,7 @@ expect: |
   1m         answers  table 2: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
   1m5s       flip     us-east healthy -> degraded (generation 1): us-east/quorum/ledger-db: 192.0.2.2:5432 is a standby and can be promoted; the writer 192.0.2.1:5432 does not answer: no answer
-  1m5s       trigger  move holding: eu-west turned; it starts in 10s
+  1m5s       trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m5s       answers  table 3: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m15s10ms  call     room (capacity), attempt 1
   1m15s10ms  call     promote (database), attempt 1
@@ -20,5 +20,5 @@ expect: |
   1m31s30ms  answers  table 4: ledger-api = us-east for 5s (dialled by move-14-xth3/dial: a workflow's stage)
   1m31s35ms  answers  table 5: ledger-api = us-east for 10s (dialled by move-14-xth3/dial: a workflow's stage)
   1m31s40ms  over     move succeeded_with_exceptions
-  1m31s40ms  tell     on-call: move-14-xth3 (from eu-west to us-east) is over, succeeded with exceptions: `stop-jobs` failed, and may still take effect
-  1m31s40ms  tell     pager: move-14-xth3 (from eu-west to us-east) is over, succeeded with exceptions: `stop-jobs` failed, and may still take effect
+  1m31s40ms  tell     on-call: move-14-xth3 (from eu-west to us-east) has ended, succeeded with exceptions: `stop-jobs` failed, and may still take effect
+  1m31s40ms  tell     pager: move-14-xth3 (from eu-west to us-east) has ended, succeeded with exceptions: `stop-jobs` failed, and may still take effect

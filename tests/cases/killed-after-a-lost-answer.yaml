@@ -8,7 +8,7 @@ expect: |
   1m1s       world    sessions/eu-west is n--
   1m15s      answers  table 3: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
-  1m20s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m20s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s10ms  call     prescale (capacity), attempt 1
   1m30s10ms  call     promote-database (database), attempt 1

@@ -9,10 +9,10 @@ expect: |
   1m1s       world    sessions/eu-west is xxx
   1m5s       answers  table 2: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 3 of 3 voters refuse connections
-  1m10s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m10s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m15s      world    the process is killed and started again
-  1m15s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m15s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m15s      answers  table 1001: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m25s10ms  call     prescale (capacity), attempt 1
   1m25s10ms  call     promote-database (database), attempt 1

@@ -15,7 +15,7 @@ expect: |
   2m1s       world    eu-west/service/http finds fail: status 503
   2m5s300ms  answers  table 4: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   2m5s600ms  flip     eu-west healthy -> unreachable (generation 1): eu-west/service/http: status 503
-  2m5s600ms  trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  2m5s600ms  trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   2m5s600ms  answers  table 5: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   2m15s610ms call     prescale (capacity), attempt 1
   2m15s610ms call     promote-database (database), attempt 1

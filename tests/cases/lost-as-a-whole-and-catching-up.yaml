@@ -11,12 +11,12 @@ expect: |
   1m15s      answers  table 3: wallet = eu-west + us-east + ap-south for 5s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/ledger: 3 of 3 voters answer and know of no leader
   1m20s      flip     us-east healthy -> no_quorum (generation 1): us-east/quorum/ledger: 3 of 3 voters answer and know of no leader
-  1m20s      trigger  move holding: eu-west turned; it starts in 10s
+  1m20s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: wallet = ap-south for 10s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m30s      trigger  move blocked: the loss is that of a whole cluster (eu-west/quorum/ledger: 3 of 3 voters answer and know of no leader), not of eu-west: moving roles would not mend it
-  1m38s      stalled  test sees eu-west lost, and move has not failed over: the loss is that of a whole cluster (eu-west/quorum/ledger: 3 of 3 voters answer and know of no leader), not of eu-west: moving roles would not mend it. To override: pointsman workflow run move --from eu-west --to ap-south --reason 'eu-west is lost'
+  1m30s      trigger  move blocked: a whole cluster is lost (eu-west/quorum/ledger: 3 of 3 voters answer and know of no leader), not just eu-west: a failover would not fix it
+  1m38s      stalled  test sees eu-west lost, and move has not failed over: a whole cluster is lost (eu-west/quorum/ledger: 3 of 3 voters answer and know of no leader), not just eu-west: a failover would not fix it. To override: pointsman workflow run move --from eu-west --to ap-south --reason 'eu-west is lost'
   4m         world    ledger is Lbb
-  4m         trigger  move blocked: the loss is that of a whole cluster (eu-west/quorum/ledger: quorum is back; 1 voters have applied up to 100), not of eu-west: moving roles would not mend it
+  4m         trigger  move blocked: a whole cluster is lost (eu-west/quorum/ledger: quorum is back; 1 voters have applied up to 100), not just eu-west: a failover would not fix it
   6m         world    ledger is Lff
   6m10s      flip     eu-west no_quorum -> healthy (generation 2): every layer passes
   6m10s      flip     us-east no_quorum -> healthy (generation 2): every layer passes

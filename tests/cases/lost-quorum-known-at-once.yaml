@@ -13,7 +13,7 @@ expect: |
   2m1s       world    sessions/eu-west is nn-
   2m10s316ms answers  table 5: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   2m10s616ms flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 2 of 3 voters answer and know of no leader (1 silent)
-  2m10s616ms trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  2m10s616ms trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   2m10s616ms answers  table 6: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   2m20s626ms call     prescale (capacity), attempt 1
   2m20s626ms call     promote-database (database), attempt 1

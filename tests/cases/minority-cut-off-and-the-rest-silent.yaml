@@ -8,7 +8,7 @@ expect: |
   1m1s       world    ledger is n--
   1m15s      answers  table 3: wallet = eu-west + us-east + ap-south for 5s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/ledger: 1 of 3 voters answer and know of no leader (2 silent)
-  1m20s      trigger  move holding: eu-west turned; it starts in 10s
+  1m20s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: wallet = us-east + ap-south for 10s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m30s      trigger  move blocked: the loss is that of a whole cluster (eu-west/quorum/ledger: 1 of 3 voters answer and know of no leader (2 silent)), not of eu-west: moving roles would not mend it
-  1m38s      stalled  test sees eu-west lost, and move has not failed over: the loss is that of a whole cluster (eu-west/quorum/ledger: 1 of 3 voters answer and know of no leader (2 silent)), not of eu-west: moving roles would not mend it. To override: pointsman workflow run move --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
+  1m30s      trigger  move blocked: a whole cluster is lost (eu-west/quorum/ledger: 1 of 3 voters answer and know of no leader (2 silent)), not just eu-west: a failover would not fix it
+  1m38s      stalled  test sees eu-west lost, and move has not failed over: a whole cluster is lost (eu-west/quorum/ledger: 1 of 3 voters answer and know of no leader (2 silent)), not just eu-west: a failover would not fix it. To override: pointsman workflow run move --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'

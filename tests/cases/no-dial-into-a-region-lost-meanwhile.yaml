@@ -16,13 +16,13 @@ expect: |
   1m1s10ms   outcome  veto: asks: Does anybody object?
   1m30s      order    drain eu-west 1h
   1m30s      reply    eu-west: drain by alice until 1970-01-01T01:01:30Z: scenario
-                      still there until somebody moves it: cart
+                      still there until you move it: cart
                         pointsman workflow run move --from eu-west --to us-east --reason scenario
   1m30s      duty     eu-west active -> drained
   2m         world    us-east/reach/tcp finds fail: connection refused
   2m5s       flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: connection refused
   4m         order    cancel move
-  4m5ms      reply    move-5-xth3
+  4m5ms      reply    move-5-xth3: cancelled. The execution ends once its running stages have finished; follow it with `pointsman workflow show move-5-xth3`
   4m10ms     over     move cancelled
   4m10ms     answers  table 4: cart = eu-west for 10s (not dialled yet: the policy's first choice)
   5m         order    run move eu-west us-east --even-if-unfit

@@ -16,14 +16,14 @@ expect: |
   1m         world    shop-db is xs
   1m         answers  table 2: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m5s       flip     fra healthy -> unreachable (generation 1): fra/reach/tcp: refused
-  1m5s       trigger  failover holding: fra turned; it starts in 10s
+  1m5s       trigger  failover holding: fra changed health; the workflow starts in 10s
   1m5s       answers  table 3: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m15s10ms  call     promote (database), attempt 1
   1m16s10ms  outcome  promote: applied, done
   1m16s20ms  answers  table 4: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s25ms  answers  table 5: shop = ams for 10s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s30ms  over     failover succeeded
-  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) is over, succeeded
+  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) has ended, succeeded
   1m20s      world    shop-db is xw
   1m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   2m         world    fra/reach/tcp finds pass
@@ -36,18 +36,18 @@ expect: |
   10m        world    shop-db is sx
   10m        answers  table 6: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   10m5s      flip     ams healthy -> unreachable (generation 3): ams/reach/tcp: refused
-  10m5s      trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+  10m5s      trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   10m5s      answers  table 7: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
-  10m5s      tell     on-call: failover does not start by itself: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+  10m5s      tell     on-call: failover cannot start automatically: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   10m20s     flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
-  10m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
+  10m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   10m30s     tell     on-call: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections. To make fra the writer:
   12m        world    the process is killed and started again
-  12m        trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+  12m        trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   12m        answers  table 1001: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
-  12m        tell     on-call: failover does not start by itself: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+  12m        tell     on-call: failover cannot start automatically: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   12m15s     duty     fra active -> held
-  12m18s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
+  12m18s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   15m        order    run failover ams fra
   15m        trigger  failover blocked: workflow `failover` is in use by `failover`, which is not over
   15m5ms     trigger  failover blocked: workflow `failover` is in use by `failover-54-g7zp`, which is not over
@@ -57,9 +57,9 @@ expect: |
   15m1s20ms  answers  table 1002: shop = fra for 5s (dialled by failover-54-g7zp/dial: a workflow's stage)
   15m1s20ms  duty     fra held -> active
   15m1s30ms  over     failover succeeded
-  15m1s30ms  trigger  failover idle: nothing of what it moves is in ams
+  15m1s30ms  trigger  failover idle: nothing to move out of ams
   15m1s30ms  answers  table 1003: shop = fra for 10s (dialled by failover-54-g7zp/dial: a workflow's stage)
-  15m1s30ms  tell     on-call: failover waits for nobody any more: nothing of what it moves is in ams
+  15m1s30ms  tell     on-call: failover is no longer blocked: nothing to move out of ams
   15m2s      world    shop-db is wx
   15m10s     tell     on-call: The alert no_writer for `shop-db` is resolved: fra accepts writes, ams refuses connections.
   16m        world    ams/reach/tcp finds pass

@@ -8,7 +8,7 @@ expect: |
   1m         world    eu-west/reach/tcp finds fail: connection refused
   1m         answers  table 2: cart = eu-west for 5s (not dialled yet: the policy's first choice)
   1m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
-  1m5s       trigger  move holding: eu-west turned; it starts in 10s
+  1m5s       trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m5s       answers  table 3: cart = eu-west for 5s (not dialled yet: the policy's first choice)
   1m15s10ms  answers  table 4: cart = us-east for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   1m15s15ms  answers  table 5: cart = us-east for 10s (dialled by move-8-xth3/dial: a workflow's stage)

@@ -17,7 +17,7 @@ expect: |
   20s        world    db is wss
   30s        world    ams/reach/tcp finds fail: refused
   30s        order    automation off 1h
-  30s        reply    automation is off until 1970-01-01T01:00:30Z: no workflow starts or goes on; answers still follow health
+  30s        reply    automation is off until 1970-01-01T01:00:30Z: no workflow starts or continues; answers still follow health
   30s        automation off: scenario
   32s        flip     ams healthy -> unreachable (generation 1): ams/reach/tcp: refused
   40s        world    db is xtt
@@ -31,9 +31,9 @@ expect: |
   1m15s5ms   reply    move-15-xth3
   1m15s10ms  call     promote (database), attempt 1
   1m16s10ms  outcome  promote: asks: may it be done?
-  1m16s15ms  tell     on-call: move-15-xth3 (from fra to ams) waits for a word: promote is asking: may it be done?
+  1m16s15ms  tell     on-call: move-15-xth3 (from fra to ams) waits for an operator: promote is asking: may it be done?
   1m20s      order    pointsman workflow approve move-15-xth3 promote --even-if-unfit --reason no_writer
-  1m20s5ms   reply    move-15-xth3
+  1m20s5ms   reply    move-15-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-15-xth3`
   1m20s10ms  call     promote (database), attempt 2, approved
   1m21s      world    db is xws
   1m21s10ms  outcome  promote: applied, done
@@ -41,6 +41,6 @@ expect: |
   1m21s30ms  call     announce (notify), attempt 1
   1m22s30ms  outcome  announce: applied, done
   1m22s40ms  over     move succeeded
-  1m22s40ms  tell     on-call: move-15-xth3 (from fra to ams) is over, succeeded
+  1m22s40ms  tell     on-call: move-15-xth3 (from fra to ams) has ended, succeeded
   1m26s      database The alert no_writer for `db` is resolved: fra refuses connections, ams (192.0.2.2:5432) accepts writes, ams (192.0.2.3:5432) is a standby.
   1m26s      tell     on-call: The alert no_writer for `db` is resolved: fra refuses connections, ams (192.0.2.2:5432) accepts writes, ams (192.0.2.3:5432) is a standby.

@@ -12,14 +12,14 @@ expect: |
   1m         world    shop-db is xs
   1m         answers  table 2: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m5s       flip     fra healthy -> unreachable (generation 1): fra/reach/tcp: refused
-  1m5s       trigger  failover holding: fra turned; it starts in 10s
+  1m5s       trigger  failover holding: fra changed health; the workflow starts in 10s
   1m5s       answers  table 3: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m15s10ms  call     promote (database), attempt 1
   1m16s10ms  outcome  promote: applied, done
   1m16s20ms  answers  table 4: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s25ms  answers  table 5: shop = ams for 10s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s30ms  over     failover succeeded
-  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) is over, succeeded
+  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) has ended, succeeded
   1m20s      world    shop-db is xw
   1m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   2m         world    fra/reach/tcp finds pass
@@ -32,18 +32,18 @@ expect: |
   50m        world    shop-db is sx
   50m        answers  table 6: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   50m5s      flip     ams healthy -> unreachable (generation 3): ams/reach/tcp: refused
-  50m5s      trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+  50m5s      trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   50m5s      answers  table 7: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
-  50m5s      tell     on-call: failover does not start by itself: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+  50m5s      tell     on-call: failover cannot start automatically: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   50m20s     flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
-  50m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: by itself this moves back at 1970-01-01T01:01:16Z; if it shall move: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
+  50m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   50m30s     tell     on-call: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections. To make fra the writer:
-  1h1m17s    trigger  failover holding: ams turned; it starts
-  1h1m17s5ms tell     on-call: failover waits for nobody any more: it has run for this turn of ams
+  1h1m17s    trigger  failover holding: ams changed health; the workflow is starting
+  1h1m17s5ms tell     on-call: failover is no longer blocked: the workflow has already run for this health change of ams
   1h1m17s10ms call     promote (database), attempt 1
   1h1m18s10ms outcome  promote: applied, done
   1h1m18s20ms answers  table 8: shop = fra for 5s (dialled by failover-44-a325/dial: a workflow's stage)
   1h1m18s20ms duty     fra held -> active
   1h1m18s25ms answers  table 9: shop = fra for 10s (dialled by failover-44-a325/dial: a workflow's stage)
   1h1m18s30ms over     failover succeeded
-  1h1m18s30ms tell     on-call: failover-44-a325 (from ams to fra) is over, succeeded
+  1h1m18s30ms tell     on-call: failover-44-a325 (from ams to fra) has ended, succeeded

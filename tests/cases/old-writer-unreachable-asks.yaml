@@ -12,14 +12,14 @@ expect: |
   1m1s       world    eu-west/reach/tcp finds fail: no answer within 2s
   1m5s       answers  table 2: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
-  1m10s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m10s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s10ms  call     prescale (capacity), attempt 1
   1m20s10ms  call     promote-database (database), attempt 1
   1m21s10ms  outcome  prescale: applied, done
   1m21s10ms  outcome  promote-database: asks: may it be done?
   3m         order    approve petstore-failover promote-database
-  3m5ms      reply    petstore-failover-16-xth3
+  3m5ms      reply    petstore-failover-16-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show petstore-failover-16-xth3`
   3m10ms     call     promote-database (database), attempt 2, approved
   3m1s10ms   outcome  promote-database: applied, done
   3m1s20ms   call     demote-database (database), attempt 1
@@ -81,5 +81,5 @@ expect: |
   9m42s      answers  table 10: storefront = us-east for 5s (policy failover)
   9m48s      answers  table 11: storefront = eu-west for 10s (policy failover)
   12m        order    release eu-west
-  12m        reply    eu-west is released; petstore moves when it is dialled; workflows may move back to it by themselves
+  12m        reply    eu-west is released; petstore moves when it is dialled; workflows may move back to it automatically
   12m        duty     eu-west held -> active

@@ -13,14 +13,14 @@ expect: |
   1m         world    shop-db is xs
   1m         answers  table 2: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m5s       flip     fra healthy -> unreachable (generation 1): fra/reach/tcp: refused
-  1m5s       trigger  failover holding: fra turned; it starts in 10s
+  1m5s       trigger  failover holding: fra changed health; the workflow starts in 10s
   1m5s       answers  table 3: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m15s10ms  call     promote (database), attempt 1
   1m16s10ms  outcome  promote: applied, done
   1m16s20ms  answers  table 4: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s25ms  answers  table 5: shop = ams for 10s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s30ms  over     failover succeeded
-  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) is over, succeeded
+  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) has ended, succeeded
   1m20s      world    shop-db is xw
   1m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   2m         world    fra/reach/tcp finds pass
@@ -33,7 +33,7 @@ expect: |
   1h10m      world    shop-db is sx
   1h10m      answers  table 6: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1h10m5s    flip     ams healthy -> unreachable (generation 3): ams/reach/tcp: refused
-  1h10m5s    trigger  failover holding: ams turned; it starts in 10s
+  1h10m5s    trigger  failover holding: ams changed health; the workflow starts in 10s
   1h10m5s    answers  table 7: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1h10m15s10ms call     promote (database), attempt 1
   1h10m16s10ms outcome  promote: applied, done
@@ -41,6 +41,6 @@ expect: |
   1h10m16s20ms duty     fra held -> active
   1h10m16s25ms answers  table 9: shop = fra for 10s (dialled by failover-39-a325/dial: a workflow's stage)
   1h10m16s30ms over     failover succeeded
-  1h10m16s30ms tell     on-call: failover-39-a325 (from ams to fra) is over, succeeded
+  1h10m16s30ms tell     on-call: failover-39-a325 (from ams to fra) has ended, succeeded
   1h10m17s   world    shop-db is wx
   1h10m20s   flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is the writer; no standby follows

@@ -10,7 +10,7 @@ expect: |
   1m1s       world    eu-west/service/tcp finds silent: no answer within 2s
   1m5s       answers  table 2: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
-  1m10s      trigger  move-ledger holding: eu-west turned; it starts in 10s
+  1m10s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s10ms  call     tell (capacity), attempt 1
   1m21s10ms  outcome  tell: applied, done

@@ -31,14 +31,14 @@ expect: |
   3m5s       answers  table 1002: shop = eu-west + us-east for 5s (no region is fit: all_down is serve_all)
   3m10s      place    shop in eu-west unreachable -> healthy: every layer passes
   3m10s      place    shop in us-east unreachable -> healthy: every layer passes
-  3m10s      answers  table 1003: shop = eu-west for 10s (no region has its place; one that waits for failback is better than none; policy failover)
+  3m10s      answers  table 1003: shop = eu-west for 10s (no region is in service, so one that waits for failback is used; policy failover)
   3m10s      duty     eu-west active -> held
   3m10s      duty     us-east active -> held
-  3m31s      answers  table 1004: shop = eu-west for 9s (no region has its place; one that waits for failback is better than none; policy failover)
-  3m32s      answers  table 1005: shop = eu-west for 8s (no region has its place; one that waits for failback is better than none; policy failover)
-  3m33s      answers  table 1006: shop = eu-west for 7s (no region has its place; one that waits for failback is better than none; policy failover)
-  3m34s      answers  table 1007: shop = eu-west for 6s (no region has its place; one that waits for failback is better than none; policy failover)
-  3m35s      answers  table 1008: shop = eu-west for 5s (no region has its place; one that waits for failback is better than none; policy failover)
+  3m31s      answers  table 1004: shop = eu-west for 9s (no region is in service, so one that waits for failback is used; policy failover)
+  3m32s      answers  table 1005: shop = eu-west for 8s (no region is in service, so one that waits for failback is used; policy failover)
+  3m33s      answers  table 1006: shop = eu-west for 7s (no region is in service, so one that waits for failback is used; policy failover)
+  3m34s      answers  table 1007: shop = eu-west for 6s (no region is in service, so one that waits for failback is used; policy failover)
+  3m35s      answers  table 1008: shop = eu-west for 5s (no region is in service, so one that waits for failback is used; policy failover)
   3m40s      answers  table 1009: shop = eu-west for 10s (policy failover)
   3m40s      duty     eu-west held -> active
   3m40s      duty     us-east held -> active

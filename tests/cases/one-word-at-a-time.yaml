@@ -11,15 +11,15 @@ expect: |
   0s         answers  table 1: storefront = eu-west for 10s (policy failover); petstore = eu-west for 10s (not dialled yet: the policy's first choice)
   1m1s       order    drain eu-west 2h
   1m1s       reply    eu-west: drain by alice until 1970-01-01T02:01:01Z: scenario
-                      still there until somebody moves it: petstore and the writer of petstore-db
+                      still there until you move it: petstore and the writer of petstore-db
                         pointsman workflow run petstore-failover --from eu-west --to us-east --reason scenario
   1m1s       answers  table 2: storefront = us-east for 10s (policy failover)
   1m1s       duty     eu-west active -> drained
   1m2s       order    hold eu-west 1m
-  1m2s       refused  there is another word on eu-west: drain by alice until 1970-01-01T02:01:01Z: scenario; `pointsman region release eu-west` takes it back
+  1m2s       refused  eu-west already has an override: drain by alice until 1970-01-01T02:01:01Z: scenario; remove it first with `pointsman region release eu-west`
   1m3s       order    drain eu-west 3h
   1m3s       reply    eu-west: drain by alice until 1970-01-01T03:01:03Z: scenario
-                      still there until somebody moves it: petstore and the writer of petstore-db
+                      still there until you move it: petstore and the writer of petstore-db
                         pointsman workflow run petstore-failover --from eu-west --to us-east --reason scenario
   1m4s       order    release eu-west
   1m4s       reply    eu-west is released; it was: drain by alice until 1970-01-01T03:01:03Z: scenario

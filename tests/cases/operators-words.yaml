@@ -17,19 +17,19 @@ expect: |
   0s         answers  table 1: storefront = eu-west for 10s (policy failover); petstore = eu-west for 10s (not dialled yet: the policy's first choice)
   30s        order    drain eu-west 2m
   30s        reply    eu-west: drain by alice until 1970-01-01T00:02:30Z: scenario
-                      still there until somebody moves it: petstore and the writer of petstore-db
+                      still there until you move it: petstore and the writer of petstore-db
                         pointsman workflow run petstore-failover --from eu-west --to us-east --reason scenario
   30s        answers  table 2: storefront = us-east for 10s (policy failover)
   30s        duty     eu-west active -> drained
   40s        order    drain us-east 2m
   40s        refused  without us-east there would be no fit region for storefront
-                      to do it all the same:
+                      to do it anyway:
                         pointsman region drain us-east --expires 2m --even-if-empty --reason scenario
   1m         order    dial petstore us-east=100 --even-if-standby
   1m         reply    petstore is dialled: us-east 100
   1m         answers  table 3: petstore = us-east for 10s (dialled by alice: scenario (--even-if-standby: `petstore-db` in us-east is a standby; its writer is in eu-west))
   1m10s      order    dial petstore us-east=0
-  1m10s      refused  `petstore` would be left without any share: never empty
+  1m10s      refused  `petstore` would have no region: give at least one region a share above 0
   1m20s      order    dial petstore mars=100
   1m20s      refused  region `mars` is not in the policy of `petstore`
   2m30s      released eu-west: expired: scenario
@@ -45,7 +45,7 @@ expect: |
   5m10s      world    eu-west/service/http finds fail: status 503
   5m10s      answers  table 10: storefront = eu-west for 5s (policy failover)
   5m15s      flip     eu-west healthy -> unreachable (generation 1): eu-west/service/http: status 503
-  5m15s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  5m15s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   5m15s      answers  table 11: storefront = us-east for 10s (policy failover); petstore = us-east for 5s (dialled by alice: scenario (--even-if-standby: `petstore-db` in us-east is a standby; its writer is in eu-west))
   5m15s      duty     eu-west held -> active
   5m25s10ms  call     prescale (capacity), attempt 1
@@ -66,10 +66,10 @@ expect: |
   7m4s       answers  table 16: storefront = us-east for 6s (policy failover)
   7m5s       answers  table 17: storefront = us-east for 5s (policy failover)
   10m        order    release eu-west
-  10m        reply    eu-west is released; it was: hold by alice until 1970-01-01T00:15:00Z: scenario; it returns to storefront; petstore moves when it is dialled; workflows may move back to it by themselves
+  10m        reply    eu-west is released; it was: hold by alice until 1970-01-01T00:15:00Z: scenario; it returns to storefront; petstore moves when it is dialled; workflows may move back to it automatically
   10m        answers  table 18: storefront = eu-west for 10s (policy failover)
   10m        duty     eu-west held -> active
   11m        order    release eu-west
-  11m        refused  nothing holds eu-west: no override, no cooldown, and no service waits to have it back
+  11m        refused  nothing to release: eu-west has no override and no cooldown, and no service is waiting to fail back to it
   12m        order    drain eu-west 100h
-  12m        refused  at most 72h at a time: what nobody remembers must not bind for ever
+  12m        refused  `--expires` can be at most 72h, so that a forgotten order ends

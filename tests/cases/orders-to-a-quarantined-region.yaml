@@ -44,10 +44,10 @@ expect: |
   44s700ms   call     demote-database/owed-35 (database), attempt 4
   45s700ms   outcome  demote-database/owed-35: unreachable, no answer
   50s        order    dial petstore eu-west=100 --even-if-unfit --even-if-standby
-  50s        refused  eu-west owes, and must not serve before that is done: `petstore-db` in eu-west must become a reader (not reached in 10s235ms: no answer)
-                      once somebody has seen to that:
+  50s        refused  eu-west is quarantined until this obligation is met: `petstore-db` in eu-west must become a reader (not reached in 10.2 s: no answer)
+                      once you have done that, confirm it with:
                         pointsman workflow resolve 35 --as applied --reason scenario
   51s        order    run petstore-failover us-east eu-west --even-if-unfit
-  51s        refused  eu-west owes, and must not serve before that is done: `petstore-db` in eu-west must become a reader (not reached in 10s235ms: no answer)
-                      once somebody has seen to that:
+  51s        refused  eu-west is quarantined until this obligation is met: `petstore-db` in eu-west must become a reader (not reached in 10.2 s: no answer)
+                      once you have done that, confirm it with:
                         pointsman workflow resolve 35 --as applied --reason scenario

@@ -15,12 +15,12 @@ until: 80s
 expect: |
   0s         order    dial ledger-api us-east=100
   0s         refused  `ledger-db` in us-east may be a standby: no server has been asked yet since the daemon started
-                      to do it all the same:
+                      to do it anyway:
                         pointsman dial ledger-api us-east=100 --even-if-standby --reason scenario
   0s         answers  table 1: ledger-api = eu-west for 10s (not dialled yet: the policy's first choice)
   30s        order    dial ledger-api us-east=100
   30s        refused  `ledger-db` in us-east is a standby; its writer is in eu-west
-                      to do it all the same:
+                      to do it anyway:
                         pointsman dial ledger-api us-east=100 --even-if-standby --reason scenario
   31s        order    dial ledger-api us-east=100 --even-if-standby
   31s        reply    ledger-api is dialled: us-east 100
@@ -35,10 +35,10 @@ expect: |
   41s10ms    outcome  promote: asks: may it be done?
   50s        order    skip move promote
   50s        refused  `ledger-db` in us-east is a standby; its writer is in eu-west
-                      to do it all the same:
+                      to do it anyway:
                         pointsman workflow skip move-12-xth3 promote --even-if-standby --reason scenario
   1m         order    approve move promote
-  1m5ms      reply    move-12-xth3
+  1m5ms      reply    move-12-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-12-xth3`
   1m10ms     call     promote (database), attempt 2, approved
   1m1s       world    ledger-db is fw
   1m1s10ms   outcome  promote: applied, done
@@ -47,11 +47,11 @@ expect: |
   1m1s30ms   over     move succeeded
   1m2s       order    dial ledger-api eu-west=100
   1m2s       refused  `ledger-db` in eu-west takes no writes: its writer has just moved to us-east
-                      to do it all the same:
+                      to do it anyway:
                         pointsman dial ledger-api eu-west=100 --even-if-standby --reason scenario
   1m10s      order    dial ledger-api eu-west=100
   1m10s      refused  `ledger-db` in eu-west is fenced; its writer is in us-east
-                      to do it all the same:
+                      to do it anyway:
                         pointsman dial ledger-api eu-west=100 --even-if-standby --reason scenario
   1m10s      flip     eu-west healthy -> degraded (generation 1): eu-west/quorum/ledger-db: 192.0.2.1:5432 is fenced and must be rewound
   1m10s      flip     us-east healthy -> degraded (generation 1): us-east/quorum/ledger-db: 192.0.2.2:5432 is the writer; no standby follows

@@ -24,12 +24,12 @@ expect: |
   30s300ms   flip     us-east healthy -> unreachable (generation 1): us-east/service/http: status 500
   1m         order    run petstore-failover eu-west us-east
   1m         refused  us-east is not fit to take over: unreachable (us-east/service/http: status 500)
-                      to do it all the same:
+                      to do it anyway:
                         pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason scenario
   1m1s       order    dial petstore us-east=100
   1m1s       refused  us-east is not fit to take over: unreachable (us-east/service/http: status 500)
                       `petstore-db` in us-east is a standby; its writer is in eu-west
-                      to do it all the same:
+                      to do it anyway:
                         pointsman dial petstore us-east=100 --even-if-unfit --even-if-standby --reason scenario
   1m2s       order    dial storefront us-east=100
   1m2s       reply    storefront is dialled: us-east 100; `pointsman dial storefront --release` lets its policy decide again
@@ -42,7 +42,7 @@ expect: |
   1m5s       order    dial petstore us-east=60 eu-west=40
   1m5s       refused  us-east is not fit to take over: unreachable (us-east/service/http: status 500)
                       `petstore-db` in us-east is a standby; its writer is in eu-west
-                      to do it all the same:
+                      to do it anyway:
                         pointsman dial petstore eu-west=40 us-east=60 --even-if-unfit --even-if-standby --reason scenario
   1m10s      order    dial petstore eu-west=100
   1m10s      reply    petstore is dialled: eu-west 100
@@ -56,10 +56,10 @@ expect: |
   2m         duty     us-east active -> drained
   2m10s      order    run petstore-failover eu-west us-east
   2m10s      refused  us-east is not fit to take over: drained (drain by alice until 1970-01-01T00:07:00Z: scenario)
-                      to do it all the same:
+                      to do it anyway:
                         pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason scenario
   2m20s      order    release us-east
-  2m20s      reply    us-east is released; it was: drain by alice until 1970-01-01T00:07:00Z: scenario; workflows may move back to it by themselves
+  2m20s      reply    us-east is released; it was: drain by alice until 1970-01-01T00:07:00Z: scenario; workflows may move back to it automatically
   2m20s      answers  table 7: storefront = us-east for 10s (dialled by alice: scenario)
   2m20s      duty     us-east drained -> active
   2m30s      order    run petstore-failover eu-west us-east
@@ -75,10 +75,10 @@ expect: |
   2m41s200ms answers  table 10: storefront = eu-west for 10s (policy failover; the regions that alice dialled cannot serve)
   3m         order    approve petstore-failover promote-database
   3m         refused  us-east is not fit to take over: unreachable (us-east/service/http: status 500)
-                      to do it all the same:
+                      to do it anyway:
                         pointsman workflow approve petstore-failover-30-xth3 promote-database --even-if-unfit --reason scenario
   3m10s      order    approve petstore-failover promote-database --even-if-unfit
-  3m10s5ms   reply    petstore-failover-30-xth3
+  3m10s5ms   reply    petstore-failover-30-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show petstore-failover-30-xth3`
   3m10s10ms  call     promote-database (database), attempt 2, approved
   3m11s10ms  outcome  promote-database: applied, done
   3m11s20ms  call     demote-database (database), attempt 1

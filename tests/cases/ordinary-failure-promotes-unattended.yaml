@@ -10,7 +10,7 @@ expect: |
   1m20s      answers  table 3: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m25s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/ledger-db: the writer 192.0.2.1:5432 refuses connections
   1m25s      flip     us-east healthy -> degraded (generation 1): us-east/quorum/ledger-db: 192.0.2.2:5432 is a standby and can be promoted; the writer 192.0.2.1:5432 refuses connections
-  1m25s      trigger  move holding: eu-west turned; it starts in 10s
+  1m25s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m25s      answers  table 4: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m35s10ms  call     promote (database), attempt 1
   1m36s10ms  outcome  promote: applied, done

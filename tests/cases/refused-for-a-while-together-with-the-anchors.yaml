@@ -17,4 +17,4 @@ expect: |
   5m         world    self_check/tcp-2 finds pass
   5m         world    self_check/tcp-3 finds pass
   5m         world    sessions/eu-west is Lff
-  5m8s       sighted  enough answers again
+  5m8s       sighted  enough targets respond again

@@ -15,10 +15,10 @@ expect: |
   10m        world    self_check/tcp finds pass
   10m        world    self_check/tcp-2 finds pass
   10m        world    self_check/tcp-3 finds pass
-  10m8s      sighted  enough answers again
+  10m8s      sighted  enough targets respond again
   10m10s     answers  table 3: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   10m15s     flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
-  10m15s     trigger  move-ledger holding: eu-west turned; it starts in 2s
+  10m15s     trigger  move-ledger holding: eu-west changed health; the workflow starts in 2s
   10m15s     answers  table 4: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   10m17s10ms call     tell (capacity), attempt 1
   10m18s10ms outcome  tell: applied, done

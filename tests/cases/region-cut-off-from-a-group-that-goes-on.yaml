@@ -10,8 +10,8 @@ expect: |
   1m10s      flip     us-east healthy -> degraded (generation 1): us-east/quorum/ledger: 2 of 3 voters follow http://192.0.2.2:2379 in term 2; none can be spared
   1m10s      flip     ap-south healthy -> degraded (generation 1): ap-south/quorum/ledger: 2 of 3 voters follow http://192.0.2.2:2379 in term 2; none can be spared
   1m15s      answers  table 3: wallet = eu-west + us-east + ap-south for 5s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m20s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/ledger: its voters are cut off from the leader of term 2; the group goes on elsewhere
-  1m20s      trigger  move holding: eu-west turned; it starts in 10s
+  1m20s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/ledger: its voters are cut off from the leader of term 2; the rest of the group is working
+  1m20s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: wallet = us-east + ap-south for 10s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s10ms  answers  table 5: ledger-api = us-east for 5s (dialled by move-19-xth3/dial: a workflow's stage)
   1m30s15ms  answers  table 6: ledger-api = us-east for 10s (dialled by move-19-xth3/dial: a workflow's stage)

@@ -12,9 +12,9 @@ expect: |
   1m10s      flip     eu-west healthy -> degraded (generation 1): eu-west/quorum/ledger: 2 of 3 voters follow http://192.0.2.2:2379 in term 2; none can be spared
   1m10s      flip     us-east healthy -> degraded (generation 1): us-east/quorum/ledger: 2 of 3 voters follow http://192.0.2.2:2379 in term 2; none can be spared
   1m15s      answers  table 3: wallet = eu-west + us-east + ap-south for 5s (policy all)
-  1m20s      flip     ap-south healthy -> no_quorum (generation 1): ap-south/quorum/ledger: its voters are cut off from the leader of term 2; the group goes on elsewhere
+  1m20s      flip     ap-south healthy -> no_quorum (generation 1): ap-south/quorum/ledger: its voters are cut off from the leader of term 2; the rest of the group is working
   1m20s      answers  table 4: wallet = eu-west + us-east for 10s (policy all)
-  2m         world    three/pointsman.yaml is taken over
+  2m         world    three/pointsman.yaml is applied
   2m         answers  table 5: wallet = eu-west + us-east for 10s (policy all); ledger-api = eu-west for 10s (not dialled yet: the policy's first choice)
   4m         world    ledger is fLb
   4m10s      flip     eu-west degraded -> healthy (generation 2): every layer passes

@@ -12,7 +12,7 @@ expect: |
   1m1s       world    sessions/eu-west is n--
   1m15s      answers  table 3: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
-  1m20s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m20s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s10ms  call     prescale (capacity), attempt 1
   1m30s10ms  call     promote-database (database), attempt 1
@@ -33,7 +33,7 @@ expect: |
   3m6s811ms  call     promote-database (database), attempt 2
   3m10s      answers  table 13: storefront = eu-west for 5s (policy failover)
   3m15s      flip     eu-west healthy -> no_quorum (generation 3): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
-  3m15s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  3m15s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   3m15s      answers  table 14: storefront = us-east for 10s (policy failover)
   3m15s      duty     eu-west held -> active
   3m25s      trigger  petstore-failover blocked: workflow `petstore-failover` is in use by `petstore-failover-20-xth3`, which is not over
@@ -46,5 +46,5 @@ expect: |
   4m46s      world    petstore-db is sw
   4m46s537ms outcome  demote-database: applied, done
   4m46s547ms over     petstore-failover succeeded
-  4m46s547ms trigger  petstore-failover idle: nothing of what it moves is in eu-west
+  4m46s547ms trigger  petstore-failover idle: nothing to move out of eu-west
   4m46s547ms answers  table 16: petstore = us-east for 10s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)

@@ -14,21 +14,21 @@ expect: |
   1m         world    shop-db is xs
   1m         answers  table 2: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m5s       flip     fra healthy -> unreachable (generation 1): fra/reach/tcp: refused
-  1m5s       trigger  failover holding: fra turned; it starts in 10s
+  1m5s       trigger  failover holding: fra changed health; the workflow starts in 10s
   1m5s       answers  table 3: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m12s      world    fra/reach/tcp finds pass
   1m12s      world    shop-db is ws
-  1m23s      stalled  test sees fra lost, and failover has not failed over: fra turned; it starts as soon as fra can be measured. To override: pointsman workflow run failover --from fra --to ams --reason 'fra is lost'
+  1m23s      stalled  test sees fra lost, and failover has not failed over: fra changed health; the workflow starts as soon as fra can be measured. To override: pointsman workflow run failover --from fra --to ams --reason 'fra is lost'
   1m25s      flip     fra unreachable -> healthy (generation 2): every layer passes
   1m25s      trigger  failover idle: fra is healthy
-  1m25s      trigger  failover idle: nothing of what it moves is in ams
+  1m25s      trigger  failover idle: nothing to move out of ams
   1m25s      answers  table 4: shop = fra for 10s (not dialled yet: the policy's first choice)
   1m25s      duty     fra active -> held
   10m        world    fra/reach/tcp finds fail: refused
   10m        world    shop-db is xs
   10m        answers  table 5: shop = fra for 5s (not dialled yet: the policy's first choice)
   10m5s      flip     fra healthy -> unreachable (generation 3): fra/reach/tcp: refused
-  10m5s      trigger  failover holding: fra turned; it starts in 10s
+  10m5s      trigger  failover holding: fra changed health; the workflow starts in 10s
   10m5s      trigger  failover idle: fra is unreachable
   10m5s      answers  table 6: shop = fra for 5s (not dialled yet: the policy's first choice)
   10m5s      duty     fra held -> active
@@ -37,7 +37,7 @@ expect: |
   10m16s20ms answers  table 7: shop = ams for 5s (dialled by failover-30-xth3/dial: a workflow's stage)
   10m16s25ms answers  table 8: shop = ams for 10s (dialled by failover-30-xth3/dial: a workflow's stage)
   10m16s30ms over     failover succeeded
-  10m16s30ms tell     on-call: failover-30-xth3 (from fra to ams) is over, succeeded
+  10m16s30ms tell     on-call: failover-30-xth3 (from fra to ams) has ended, succeeded
   10m17s     world    shop-db is xw
   10m20s     flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   11m        world    fra/reach/tcp finds pass
@@ -45,7 +45,7 @@ expect: |
   11m10s     flip     fra unreachable -> healthy (generation 4): every layer passes
   11m10s     flip     ams degraded -> healthy (generation 2): every layer passes
   11m10s     trigger  failover idle: fra is healthy
-  11m10s     trigger  failover holding: fra turned, and what it moves to was left not long ago; it starts at 1970-01-01T01:10:16Z
+  11m10s     trigger  failover holding: fra changed health, but the target region is in its cooldown; the workflow starts at 1970-01-01T01:10:16Z
   11m10s     answers  table 9: shop = ams for 5s (dialled by failover-30-xth3/dial: a workflow's stage)
   11m10s     duty     fra active -> held
   1h10m17s10ms call     promote (database), attempt 1
@@ -54,5 +54,5 @@ expect: |
   1h10m18s20ms duty     fra held -> active
   1h10m18s25ms answers  table 11: shop = fra for 10s (dialled by failover-50-a325/dial: a workflow's stage)
   1h10m18s30ms over     failover succeeded
-  1h10m18s30ms tell     on-call: failover-50-a325 (from ams to fra) is over, succeeded
+  1h10m18s30ms tell     on-call: failover-50-a325 (from ams to fra) has ended, succeeded
   1h10m19s   world    shop-db is ws

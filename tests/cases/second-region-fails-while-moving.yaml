@@ -16,7 +16,7 @@ expect: |
   1m1s       world    sessions/eu-west is n--
   1m15s      answers  table 3: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m20s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
-  1m20s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  1m20s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s10ms  call     prescale (capacity), attempt 1
   1m30s10ms  call     promote-database (database), attempt 1
@@ -43,7 +43,7 @@ expect: |
   5m5s       answers  table 11: storefront = eu-west + us-east for 5s (no region is fit: all_down is serve_all)
   5m10s      flip     eu-west no_quorum -> healthy (generation 2): every layer passes
   5m10s      trigger  petstore-failover idle
-  5m10s      answers  table 12: storefront = eu-west for 10s (no region has its place; one that waits for failback is better than none; policy failover)
+  5m10s      answers  table 12: storefront = eu-west for 10s (no region is in service, so one that waits for failback is used; policy failover)
   5m10s      duty     eu-west active -> held
   6m         order    run petstore-failover us-east eu-west
   6m5ms      answers  table 13: petstore = us-east for 5s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
@@ -59,13 +59,13 @@ expect: |
   6m2s20ms   outcome  demote-database: applied, done
   6m2s30ms   over     petstore-failover succeeded
   6m5s       order    release us-east
-  6m5s       reply    us-east is released; workflows may move back to it by themselves
+  6m5s       reply    us-east is released; workflows may move back to it automatically
   6m10s      answers  table 15: storefront = eu-west for 10s (policy failover)
   6m10s      duty     eu-west held -> active
   7m         world    sessions/eu-west is n--
   7m10s      answers  table 17: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (dialled by petstore-failover-51-5vfb/dial: a workflow's stage)
   7m15s      flip     eu-west healthy -> no_quorum (generation 3): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
-  7m15s      trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  7m15s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   7m15s      answers  table 18: storefront = eu-west + us-east for 15s (no region is fit: all_down is serve_all); petstore = eu-west for 5s (dialled by petstore-failover-51-5vfb/dial: a workflow's stage)
   7m25s      trigger  petstore-failover blocked: us-east is not fit to take over: no_quorum
   7m33s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: us-east is not fit to take over: no_quorum. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'

@@ -10,15 +10,15 @@ expect: |
   1m1s       world    paris/service/tcp finds fail: connection refused
   1m5s       answers  table 2: wallet = paris for 5s (policy failover); ledger-api = paris for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     paris healthy -> unreachable (generation 1): paris/service/tcp: connection refused
-  1m10s      trigger  move holding: paris turned; it starts in 10s
+  1m10s      trigger  move holding: paris changed health; the workflow starts in 10s
   1m10s      answers  table 3: wallet = oslo for 10s (policy failover); ledger-api = paris for 5s (not dialled yet: the policy's first choice)
   1m20s10ms  answers  table 4: ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
   1m20s15ms  answers  table 5: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   1m20s20ms  over     move succeeded
-  2m         world    reload/without-ledger.yaml is taken over
+  2m         world    reload/without-ledger.yaml is applied
   2m         answers  table 6: wallet = oslo for 10s (policy failover)
-  3m         world    reload/pointsman.yaml is taken over
-  3m         trigger  move holding: paris turned; it starts in 10s
+  3m         world    reload/pointsman.yaml is applied
+  3m         trigger  move holding: paris changed health; the workflow starts in 10s
   3m         answers  table 7: wallet = oslo for 10s (policy failover); ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
-  3m10s      trigger  move ran: it has run for this turn of paris
+  3m10s      trigger  move ran: the workflow has already run for this health change of paris
   3m10s      answers  table 8: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)

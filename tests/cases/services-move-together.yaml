@@ -8,7 +8,7 @@ expect: |
   1m         world    eu-west/reach/tcp finds fail: connection refused
   1m         answers  table 2: cart = eu-west for 5s (not dialled yet: the policy's first choice); checkout = eu-west for 5s (not dialled yet: the policy's first choice)
   1m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
-  1m5s       trigger  move holding: eu-west turned; it starts in 10s
+  1m5s       trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m5s       answers  table 3: cart = eu-west for 5s (not dialled yet: the policy's first choice); checkout = eu-west for 5s (not dialled yet: the policy's first choice)
   1m15s10ms  call     settle (wait), attempt 1
   1m16s10ms  outcome  settle: applied, done

@@ -12,7 +12,7 @@ expect: |
   30s        world    ledger-db is swsss
   1m         order    dial ledger-api us-east=100
   1m         refused  `ledger-db` in us-east is a standby; its writer is in eu-west
-                      to do it all the same:
+                      to do it anyway:
                         pointsman dial ledger-api us-east=100 --even-if-standby --reason scenario
   2m         order    dial ledger-api eu-west=100
   2m         reply    ledger-api is dialled: eu-west 100

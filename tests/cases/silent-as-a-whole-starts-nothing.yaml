@@ -9,7 +9,7 @@ expect: |
   1m5s       answers  table 2: wallet = eu-west + us-east + ap-south for 5s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/ledger: no voter answers (3 silent): no answer
   1m10s      flip     us-east healthy -> no_quorum (generation 1): us-east/quorum/ledger: no voter answers (3 silent): no answer
-  1m10s      trigger  move holding: eu-west turned; it starts in 10s
+  1m10s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: wallet = ap-south for 10s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m20s      trigger  move blocked: the loss is that of a whole cluster (eu-west/quorum/ledger: no voter answers (3 silent): no answer), not of eu-west: moving roles would not mend it
-  1m28s      stalled  test sees eu-west lost, and move has not failed over: the loss is that of a whole cluster (eu-west/quorum/ledger: no voter answers (3 silent): no answer), not of eu-west: moving roles would not mend it. To override: pointsman workflow run move --from eu-west --to ap-south --reason 'eu-west is lost'
+  1m20s      trigger  move blocked: a whole cluster is lost (eu-west/quorum/ledger: no voter answers (3 silent): no answer), not just eu-west: a failover would not fix it
+  1m28s      stalled  test sees eu-west lost, and move has not failed over: a whole cluster is lost (eu-west/quorum/ledger: no voter answers (3 silent): no answer), not just eu-west: a failover would not fix it. To override: pointsman workflow run move --from eu-west --to ap-south --reason 'eu-west is lost'

@@ -24,7 +24,7 @@ expect: |
   5m         world    eu-west/reach/tcp finds fail: connection refused
   5m         answers  table 6: cart = eu-west for 5s (dialled by move-5-xth3/dial.5.rollback: a workflow's stage)
   5m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
-  5m5s       trigger  move holding: eu-west turned; it starts in 10s
+  5m5s       trigger  move holding: eu-west changed health; the workflow starts in 10s
   5m5s       answers  table 7: cart = eu-west for 5s (dialled by move-5-xth3/dial.5.rollback: a workflow's stage)
   5m15s10ms  answers  table 8: cart = us-east for 5s (dialled by move-25-a325/dial: a workflow's stage)
   5m15s10ms  duty     us-east held -> active

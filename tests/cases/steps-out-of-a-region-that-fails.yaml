@@ -14,15 +14,15 @@ expect: |
   1m20ms     call     dial.5.wait (wait), attempt 1
   1m30s      order    drain eu-west 1h
   1m30s      reply    eu-west: drain by alice until 1970-01-01T01:01:30Z: scenario
-                      still there until somebody moves it: cart
+                      still there until you move it: cart
                         pointsman workflow run move --from eu-west --to us-east --reason scenario
   1m30s      duty     eu-west active -> drained
   2m         world    eu-west/reach/tcp finds fail: connection refused
   2m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
-  2m5s       trigger  move holding: eu-west turned; it starts in 10s
+  2m5s       trigger  move holding: eu-west changed health; the workflow starts in 10s
   2m5s10ms   answers  table 4: cart = eu-west 50 + us-east 50 for 5s (dialled by move-5-xth3/dial.50: a workflow's stage)
   2m5s20ms   call     dial.50.wait (wait), attempt 1
   2m5s30ms   answers  table 5: cart = us-east for 5s (dialled by move-5-xth3/dial: a workflow's stage)
   2m5s40ms   over     move succeeded
-  2m6s       trigger  move idle: nothing of what it moves is in eu-west
+  2m6s       trigger  move idle: nothing to move out of eu-west
   2m6s       answers  table 6: cart = us-east for 10s (dialled by move-5-xth3/dial: a workflow's stage)

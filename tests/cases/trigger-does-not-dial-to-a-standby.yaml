@@ -9,11 +9,11 @@ expect: |
   30s        world    eu-west/reach/tcp finds fail: refused
   30s        answers  table 2: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   35s        flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: refused
-  35s        trigger  clients holding: eu-west turned; it starts in 10s
+  35s        trigger  clients holding: eu-west changed health; the workflow starts in 10s
   35s        answers  table 3: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   45s        trigger  clients blocked: `ledger-db` in us-east is a standby; its writer is in eu-west
   53s        stalled  test sees eu-west lost, and clients has not failed over: `ledger-db` in us-east is a standby; its writer is in eu-west. To override: pointsman workflow run clients --from eu-west --to us-east --even-if-standby --reason 'eu-west is lost'
   1m30s      order    run clients eu-west us-east
   1m30s      refused  `ledger-db` in us-east is a standby; its writer is in eu-west
-                      to do it all the same:
+                      to do it anyway:
                         pointsman workflow run clients --from eu-west --to us-east --even-if-standby --reason scenario

@@ -10,7 +10,7 @@ expect: |
   1m1s       world    us-east/reach/tcp finds silent: no answer within 2s
   1m15s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
   1m15s      flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: no answer within 2s
-  1m15s      trigger  move-ledger holding: eu-west turned; it starts in 10s
+  1m15s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m15s      answers  table 2: shop = ap-south for 30s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m30s      trigger  move-ledger blocked: no region that could be moved to is healthy
-  1m33s      stalled  test sees eu-west lost, and move-ledger has not failed over: no region that could be moved to is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
+  1m30s      trigger  move-ledger blocked: no possible target region is healthy
+  1m33s      stalled  test sees eu-west lost, and move-ledger has not failed over: no possible target region is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'

@@ -24,7 +24,7 @@ expect: |
   12s30ms    outcome  announce: applied, done
   12s40ms    over     move succeeded
   20s        order    automation off 1h
-  20s        reply    automation is off until 1970-01-01T01:00:20Z: no workflow starts or goes on; answers still follow health
+  20s        reply    automation is off until 1970-01-01T01:00:20Z: no workflow starts or continues; answers still follow health
   20s        automation off: scenario
   21s        world    db is wws
   28s        database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Automation is off. First turn it on:

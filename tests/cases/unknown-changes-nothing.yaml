@@ -12,7 +12,7 @@ expect: |
   3m         world    sessions/eu-west is xx-
   3m         answers  table 3: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   3m5s       flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 2 of 3 voters refuse connections
-  3m5s       trigger  petstore-failover holding: eu-west turned; it starts in 10s
+  3m5s       trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   3m5s       answers  table 4: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   3m15s10ms  call     prescale (capacity), attempt 1
   3m15s10ms  call     promote-database (database), attempt 1

@@ -10,19 +10,19 @@ expect: |
   1m1s       world    eu-west/reach/tcp finds fail: connection refused
   1m5s       answers  table 2: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m10s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
-  1m10s      trigger  move-ledger holding: eu-west turned; it starts in 10s
+  1m10s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m12s      world    ap-south/reach/tcp finds silent: no answer within 2s
   1m12s      world    eu-west/reach/tcp finds silent: no answer within 2s
   1m12s      world    eu-west/service/tcp finds silent: no answer within 2s
   1m12s      world    us-east/reach/tcp finds silent: no answer within 2s
-  1m28s      stalled  test sees eu-west lost, and move-ledger has not failed over: eu-west turned; it starts as soon as eu-west can be measured. To override: pointsman workflow run move-ledger --from eu-west --to us-east --reason 'eu-west is lost'
-  1m30s      blind    eu-west, us-east, ap-south fell silent together, and nobody else answers
+  1m28s      stalled  test sees eu-west lost, and move-ledger has not failed over: eu-west changed health; the workflow starts as soon as eu-west can be measured. To override: pointsman workflow run move-ledger --from eu-west --to us-east --reason 'eu-west is lost'
+  1m30s      blind    eu-west, us-east, ap-south stopped responding together, and no other target responds
   4m         world    ap-south/reach/tcp finds pass
   4m         world    eu-west/reach/tcp finds fail: connection refused
   4m         world    eu-west/service/tcp finds pass
   4m         world    us-east/reach/tcp finds pass
-  4m18s      sighted  enough answers again
+  4m18s      sighted  enough targets respond again
   4m18s10ms  call     tell (capacity), attempt 1
   4m19s10ms  outcome  tell: applied, done
   4m19s20ms  call     settle (wait), attempt 1

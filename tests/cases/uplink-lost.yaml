@@ -10,9 +10,9 @@ expect: |
   1m1s       world    eu-west/reach/tcp finds silent: no answer within 2s
   1m1s       world    eu-west/service/tcp finds silent: no answer within 2s
   1m1s       world    us-east/reach/tcp finds silent: no answer within 2s
-  1m30s      blind    eu-west, us-east, ap-south fell silent together, and nobody else answers
+  1m30s      blind    eu-west, us-east, ap-south stopped responding together, and no other target responds
   5m         world    ap-south/reach/tcp finds pass
   5m         world    eu-west/reach/tcp finds pass
   5m         world    eu-west/service/tcp finds pass
   5m         world    us-east/reach/tcp finds pass
-  5m18s      sighted  enough answers again
+  5m18s      sighted  enough targets respond again

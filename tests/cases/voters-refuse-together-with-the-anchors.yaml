@@ -15,7 +15,7 @@ expect: |
   5m         world    self_check/tcp-3 finds pass
   5m5s       answers  table 3: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   5m10s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 3 of 3 voters refuse connections
-  5m10s      trigger  move-ledger holding: eu-west turned; it starts in 2s
+  5m10s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 2s
   5m10s      answers  table 4: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   5m12s10ms  call     tell (capacity), attempt 1
   5m13s10ms  outcome  tell: applied, done

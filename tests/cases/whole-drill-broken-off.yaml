@@ -9,7 +9,7 @@ expect: |
   0s         answers  table 1: ledger-api = eu-west for 10s (not dialled yet: the policy's first choice)
   1m         order    drill move eu-west whole 30m
   1m5ms      answers  table 2: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m5ms      reply    move-8-xth3
+  1m5ms      reply    move-8-xth3: the drill has started. The workflow runs now, and moves back to eu-west at 1970-01-01T00:31:00Z; follow it with `pointsman workflow show move-8-xth3`
   1m10ms     call     promote (database), attempt 1
   1m1s10ms   outcome  promote: applied, done
   1m1s20ms   answers  table 3: ledger-api = us-east for 5s (dialled by move-8-xth3/dial: a workflow's stage)
@@ -20,7 +20,7 @@ expect: |
   5m         answers  table 5: ledger-api = us-east for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   5m5s       flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: connection refused
   5m5s       answers  table 6: ledger-api = us-east for 15s (dialled by move-8-xth3/dial: a workflow's stage)
-  5m7s       clock    pointsman workflow run move --from us-east --to eu-west --reason 'us-east has turned bad during the drill'
+  5m7s       clock    pointsman workflow run move --from us-east --to eu-west --reason 'us-east has failed during the drill'
   5m7s5ms    answers  table 7: ledger-api = us-east for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   5m7s5ms    reply    move-18-a325
   5m7s10ms   call     promote (database), attempt 1
